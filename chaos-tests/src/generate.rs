@@ -58,7 +58,7 @@ fn taken(fault: &Fault) -> Option<Target> {
 
 /// Returns whether a fault can overlap another, which requires an unclaimed member that matches its target. The nemesis prefers
 /// unclaimed members, but there is only one leader.
-fn goes_beside(fault: &Fault, before: &Fault, members: u64) -> bool {
+fn can_overlap(fault: &Fault, before: &Fault, members: u64) -> bool {
     let (Some(mine), Some(theirs)) = (taken(fault), taken(before)) else {
         return true;
     };
@@ -263,7 +263,7 @@ fn faults(
         let hold_ms = rng.random_range(kind.hold_ms.clone());
         let in_the_way = planned
             .iter()
-            .filter(|held| !goes_beside(&fault, &held.fault, members))
+            .filter(|held| !can_overlap(&fault, &held.fault, members))
             .map(|held| held.at_ms + held.hold_ms);
         if let Some(end) = in_the_way.max().filter(|end| *end > at_ms) {
             at_ms = end + rng.random_range(500..3000);

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 struct Simulation {
     began: Instant,
-    chance: SmallRng,
+    rng: SmallRng,
 }
 
 thread_local! {
@@ -24,7 +24,7 @@ thread_local! {
 pub fn simulate(seed: Option<u64>) {
     let simulation = seed.map(|seed| Simulation {
         began: Instant::now(),
-        chance: SmallRng::seed_from_u64(seed),
+        rng: SmallRng::seed_from_u64(seed),
     });
     SIMULATION.replace(simulation);
 }
@@ -41,7 +41,7 @@ pub fn time() -> Option<Duration> {
 )]
 pub fn chance() -> u64 {
     SIMULATION.with_borrow_mut(|it| match it {
-        Some(it) => it.chance.random(),
+        Some(it) => it.rng.random(),
         None => rand::random(),
     })
 }

@@ -62,7 +62,7 @@ pub fn read(path: &Path) -> Result<BTreeMap<String, String>> {
 /// directory is used, so that the directory can be moved.
 pub fn resolve(file: &Path, path: &str) -> String {
     let named = file.with_file_name(path);
-    let beside = named.file_name().map(|name| file.with_file_name(name));
-    let moved = beside.filter(|beside| !named.exists() && beside.exists());
+    let sibling = named.file_name().map(|name| file.with_file_name(name));
+    let moved = sibling.filter(|sibling| !named.exists() && sibling.exists());
     moved.unwrap_or(named).to_string_lossy().into_owned()
 }

@@ -15,7 +15,7 @@ pub const INTERRUPTED: u8 = 5;
 /// `status` has found a problem.
 pub const UNHEALTHY: u8 = 69;
 /// A lock, leadership or job was not acquired.
-pub const NOT_OBTAINED: u8 = 75;
+pub const NOT_ACQUIRED: u8 = 75;
 /// A lock, leadership or job was lost, or a fenced write was rejected.
 pub const LOST: u8 = 76;
 /// Invalid arguments.

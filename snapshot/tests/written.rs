@@ -88,8 +88,8 @@ fn written_rows_are_read_back() {
 /// Returns revision rows of mostly similar size, as one application would write them.
 fn random_changes(random: &mut SmallRng) -> Vec<(Vec<u8>, Vec<u8>)> {
     let usual = 1 << random.random_range(0..15);
-    let most = [1, 300, 3000][random.random_range(0..3)];
-    let count = random.random_range(0..=most);
+    let upper_bound = [1, 300, 3000][random.random_range(0..3)];
+    let count = random.random_range(0..=upper_bound);
     let change = |number: u64| {
         let mut key = vec![b'_'; random.random_range(17..=18)];
         key[..8].copy_from_slice(&number.to_be_bytes());
@@ -126,9 +126,9 @@ fn changes_that_are_only_counted_are_read_back_and_leave_few_pages_free() {
         layout.write(&mut file, fill).expect("write");
         assert_eq!(file.metadata().expect("its size").len(), layout.bytes());
         let content = bytes + 40 * rows;
-        let most = content + content / 10 + 50_000;
+        let upper_bound = content + content / 10 + 50_000;
         assert!(
-            layout.bytes() <= most,
+            layout.bytes() <= upper_bound,
             "{rows} rows of {bytes} bytes take {layout:?}"
         );
 

@@ -121,7 +121,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
             // Password hashing uses its own randomness and is slow.
             Users::Certificates
         } else {
-            Users::Nobody
+            Users::Anonymous
         }),
         members: plan.members,
         recorder: cluster.recorder().clone(),

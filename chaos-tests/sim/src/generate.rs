@@ -194,8 +194,14 @@ mod tests {
     #[test]
     fn every_fault_of_a_plan_is_about_somebody() {
         for plan in (0..1000).map(plan) {
-            let nobody = |planned: &&PlannedFault| !planned.fault.has_target_in(plan.members);
-            assert_eq!(plan.faults.iter().find(nobody), None, "{}", plan.name);
+            let has_no_target =
+                |planned: &&PlannedFault| !planned.fault.has_target_in(plan.members);
+            assert_eq!(
+                plan.faults.iter().find(has_no_target),
+                None,
+                "{}",
+                plan.name
+            );
         }
     }
 

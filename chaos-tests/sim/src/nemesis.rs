@@ -737,7 +737,7 @@ impl Injection {
         &mut self,
         target: Target,
         fail: impl Fn(&SimDisk),
-        mend: impl Fn(&SimDisk),
+        repair: impl Fn(&SimDisk),
     ) {
         if !self.aim(target) {
             return;
@@ -766,7 +766,7 @@ impl Injection {
         for member in &self.members {
             if let Some(disks) = self.nemesis.disks(*member) {
                 disks.log.heal();
-                mend(&disks.log);
+                repair(&disks.log);
             }
             control.excuse_no_more(*member, self.number);
         }

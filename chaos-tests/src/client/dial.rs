@@ -63,7 +63,7 @@ pub async fn tcp(address: impl ToSocketAddrs) -> io::Result<Stream> {
 pub enum Users {
     /// Authentication is disabled.
     #[default]
-    Nobody,
+    Anonymous,
     /// Client certificates.
     Certificates,
     /// Tokens obtained with passwords.
@@ -93,7 +93,7 @@ impl Dial {
     {
         Self {
             open: Arc::new(move |member, user| open(member, user).boxed()),
-            users: Users::Nobody,
+            users: Users::Anonymous,
         }
     }
 
@@ -111,7 +111,7 @@ impl Dial {
     /// Returns `name`, or the empty user while authentication is disabled.
     pub fn user(&self, name: &'static str) -> &'static str {
         match self.users {
-            Users::Nobody => "",
+            Users::Anonymous => "",
             Users::Certificates | Users::Tokens(_) => name,
         }
     }
@@ -128,7 +128,7 @@ impl Dial {
                 user: user.to_owned(),
                 tokens: tokens.clone(),
             }),
-            Users::Nobody | Users::Certificates => None,
+            Users::Anonymous | Users::Certificates => None,
         };
         Connection {
             channel: self.opened_later(member, user),

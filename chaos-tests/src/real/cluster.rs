@@ -83,7 +83,7 @@ impl Cluster {
             voters: plan.voters(),
             users: match plan.has_users() {
                 true => Users::Tokens(Tokens::default()),
-                false => Users::Nobody,
+                false => Users::Anonymous,
             },
             certificates: match plan.server.tls {
                 true => Some(Arc::new(Certificates::make(plan.members)?)),

@@ -334,10 +334,10 @@ async fn run_with_timeout<T: Send + 'static>(
 
 /// Returns the default server: `batond` next to this executable, or in `$PATH`.
 pub fn default_server() -> Result<PathBuf, String> {
-    let beside = std::env::current_exe()
+    let sibling = std::env::current_exe()
         .ok()
         .and_then(|program| Some(program.parent()?.join("batond")));
-    match beside.filter(|server| server.is_file()) {
+    match sibling.filter(|server| server.is_file()) {
         Some(server) => Ok(server),
         None => super::host::program("batond"),
     }

@@ -196,8 +196,8 @@ pub fn text(campaign: &Campaign) -> String {
             .flat_map(|episode| &episode.growth)
             .map(|growth| of(&growth.last))
             .collect();
-        if let (Some(usual), Some(most)) = (percentile(&mut used, 50), used.last()) {
-            let formatted = format!("{usual}{unit} at the end of a run, at most {most}{unit}");
+        if let (Some(usual), Some(max)) = (percentile(&mut used, 50), used.last()) {
+            let formatted = format!("{usual}{unit} at the end of a run, at most {max}{unit}");
             row(name, formatted);
         }
     }

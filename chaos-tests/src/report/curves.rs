@@ -56,19 +56,19 @@ pub fn throughput(history: &History, scale: Scale) -> Part {
             bins[bin(scale, operation.returned)] += 1;
         }
     }
-    let most = bins.iter().copied().max().unwrap_or_default().max(1);
+    let max = bins.iter().copied().max().unwrap_or_default().max(1);
     let mut area = format!("M{} {HEIGHT}", px(LEFT));
     for (place, count) in bins.iter().enumerate() {
         let _ = write!(
             area,
             "L{} {}",
             px(x(place)),
-            px(HEIGHT - f64::from(*count) / f64::from(most) * HEIGHT)
+            px(HEIGHT - f64::from(*count) / f64::from(max) * HEIGHT)
         );
     }
     let _ = write!(area, "L{} {HEIGHT}z", px(LEFT + PLOT));
     let bins_per_second = POINTS as f64 * 1e9 / scale.end as f64;
-    let peak = format!("{:.0}", f64::from(most) * bins_per_second);
+    let peak = format!("{:.0}", f64::from(max) * bins_per_second);
     let markup = html! {
         text.lane x="0" y="9" { "ok per second" }
         line.grid x1=(px(LEFT)) y1="0" x2=(px(LEFT + PLOT)) y2="0" {}

@@ -205,7 +205,7 @@ fn tale(band: &Band) -> String {
 
 /// Draws a member's lane: its faults, role, term and applied index.
 fn member(lane: &MemberLane, timeline: &Timeline<'_>, scale: Scale) -> Part {
-    let most = timeline
+    let max = timeline
         .lanes
         .iter()
         .flat_map(|lane| &lane.applied)
@@ -249,8 +249,8 @@ fn member(lane: &MemberLane, timeline: &Timeline<'_>, scale: Scale) -> Part {
         @for (x, kind, label) in &terms {
             text class=(format!("term {}", role(*kind))) x=(px(x + 4.0)) y="17.5" { (label) }
         }
-        @if let Some(most) = most.filter(|most| *most > 0) {
-            polyline.applied points=(points(lane, scale, most)) {
+        @if let Some(max) = max.filter(|max| *max > 0) {
+            polyline.applied points=(points(lane, scale, max)) {
                 title { "m" (lane.member) " applied up to index " (describe::number(lane.applied.last().map_or(0, |(_, i)| *i))) }
             }
         }
@@ -286,7 +286,7 @@ fn role(role: Role) -> &'static str {
     }
 }
 
-fn points(lane: &MemberLane, scale: Scale, most: u64) -> String {
+fn points(lane: &MemberLane, scale: Scale, max: u64) -> String {
     // At most one point per pixel: long runs have more status reports than pixels.
     let mut last = f64::MIN;
     let mut points = Vec::new();
@@ -296,7 +296,7 @@ fn points(lane: &MemberLane, scale: Scale, most: u64) -> String {
             points.push(format!(
                 "{},{}",
                 px(x),
-                px(37.0 - *index as f64 / most as f64 * 12.0)
+                px(37.0 - *index as f64 / max as f64 * 12.0)
             ));
             last = x;
         }
@@ -371,7 +371,7 @@ pub fn close_up(operations: &[&Operation]) -> Markup {
                 @let y = ROW * row as f64;
                 @let (x, to) = (scale.x(operation.called.saturating_sub(from)), scale.x(operation.returned.saturating_sub(from)));
                 @let label = format!("{}  {}", operation.id, short(&describe::request(&operation.request)));
-                @let (place, anchor) = beside(x, to, &label);
+                @let (place, anchor) = place_label(x, to, &label);
                 line.grid x1=(px(LEFT)) y1=(px(y + 10.0)) x2=(px(LEFT + PLOT)) y2=(px(y + 10.0)) {}
                 text.lane x="0" y=(px(y + 14.0)) { "c" (operation.client) " at m" (operation.member) }
                 rect class=(clients::class(&operation.outcome)) x=(px(x)) y=(px(y + 3.0)) width=(px((to - x).max(3.0)))
@@ -385,7 +385,7 @@ pub fn close_up(operations: &[&Operation]) -> Markup {
 }
 
 /// Places a bar's label where it fits: after, before or inside the bar.
-fn beside(from: f64, to: f64, label: &str) -> (f64, &'static str) {
+fn place_label(from: f64, to: f64, label: &str) -> (f64, &'static str) {
     let width = label.chars().count() as f64 * LETTER;
     let to = to.max(from + 3.0);
     if to + width + 6.0 <= WIDTH {

@@ -68,7 +68,7 @@ pub trait Contended: Sized + Send + 'static {
     ) -> impl Future<Output = bool> + Send;
 
     /// Releases through the service.
-    fn give_back(contender: &Contender<Self>, session: &Session, held: &Held) -> Request;
+    fn release_request(contender: &Contender<Self>, session: &Session, held: &Held) -> Request;
 }
 
 /// The result of an attempt to reach the head of a wait queue.
@@ -181,7 +181,7 @@ impl<P: Contended> Contender<P> {
                     // The service must delete the key itself, although the lease lives on.
                     if P::LOOKS_BACK || by_service && manner == Behavior::WalksAway {
                         let wait = manner.lives_on(&mut self.rng);
-                        patience_ends(&self.context, &session, wait).await;
+                        wait_deadline(&self.context, &session, wait).await;
                         self.client.call(get(&self.key(&session))).await;
                     }
                     break;
@@ -189,7 +189,7 @@ impl<P: Contended> Contender<P> {
             };
             match manner {
                 Behavior::Orderly | Behavior::WalksAway | Behavior::Outlived => {
-                    if !self.work_and_give_back(&session, held, by_service).await {
+                    if !self.work_and_release(&session, held, by_service).await {
                         break;
                     }
                 }
@@ -210,12 +210,7 @@ impl<P: Contended> Contender<P> {
     }
 
     /// Works while the hold is certain, then releases it. Returns whether the session is reusable.
-    async fn work_and_give_back(
-        &mut self,
-        session: &Session,
-        held: Held,
-        by_service: bool,
-    ) -> bool {
+    async fn work_and_release(&mut self, session: &Session, held: Held, by_service: bool) -> bool {
         let read = self.resources.read(&self.name, &held);
         let shows = P::work(self, session, &held, by_service).await;
         let deadline = session.deadline();
@@ -230,7 +225,9 @@ impl<P: Contended> Contender<P> {
         self.hold_ended(session, &held, until, HoldEnd::Released);
         for _ in 0..3 {
             let outcome = if by_service {
-                self.client.call(P::give_back(self, session, &held)).await
+                self.client
+                    .call(P::release_request(self, session, &held))
+                    .await
             } else {
                 let release = txn(
                     [created_at(&held.key, held.token)],
@@ -286,7 +283,7 @@ impl<P: Contended> Contender<P> {
         }
         tokio::select! {
             biased;
-            () = patience_ends(&self.context, session, limit) => None,
+            () = wait_deadline(&self.context, session, limit) => None,
             outcome = self.client.call_within(request, WAIT_MAX * 2) => Some(outcome),
         }
     }
@@ -300,7 +297,7 @@ impl<P: Contended> Contender<P> {
         tokio::select! {
             biased;
             pending = &mut pending => return Some(pending),
-            () = patience_ends(&self.context, session, limit) => {}
+            () = wait_deadline(&self.context, session, limit) => {}
         }
         let id = session.lease();
         let waits_on = async {
@@ -332,7 +329,7 @@ impl<P: Contended> Contender<P> {
     /// Creates a key and watches each predecessor in turn, until the key is at the head.
     async fn come_first(&mut self, session: &Session, value: Bytes, limit: Duration) -> Attempt {
         let context = self.context.clone();
-        let mut give_up = pin!(patience_ends(&context, session, limit));
+        let mut give_up = pin!(wait_deadline(&context, session, limit));
         let line = format!("{}/", self.line());
         let key = self.key(session);
         let create = txn(
@@ -413,7 +410,7 @@ impl<P: Contended> Contender<P> {
 }
 
 /// Completes when a wait must be abandoned: after `limit`, when the session may have expired, or when the workload must stop.
-async fn patience_ends(context: &Context, session: &Session, limit: Duration) {
+async fn wait_deadline(context: &Context, session: &Session, limit: Duration) {
     tokio::select! {
         biased;
         () = context.until_stopped() => {}

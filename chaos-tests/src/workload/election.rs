@@ -131,7 +131,7 @@ impl Contended for Leadership {
         true
     }
 
-    fn give_back(candidate: &Contender<Self>, session: &Session, held: &Held) -> Request {
+    fn release_request(candidate: &Contender<Self>, session: &Session, held: &Held) -> Request {
         let leader = Some(leader_key(candidate, session, held));
         service::ResignRequest { leader }.into()
     }
@@ -164,7 +164,7 @@ impl Observer {
             self.client.call(service::LeaderRequest { name }).await;
             let observer = self.context.recorder.next_observer();
             // Restart now and then, even without a failure.
-            let most = Duration::from_millis(self.rng.random_range(1000..=20_000));
+            let max_duration = Duration::from_millis(self.rng.random_range(1000..=20_000));
             let stopped = self.context.until_stopped();
             let observing = async {
                 if by_service {
@@ -176,7 +176,7 @@ impl Observer {
             tokio::select! {
                 biased;
                 () = stopped => return,
-                () = tokio::time::sleep(most) => {}
+                () = tokio::time::sleep(max_duration) => {}
                 () = observing => {}
             }
             self.client.move_to(self.context.any_member(&mut self.rng));

@@ -113,12 +113,12 @@ impl Contended for Lock {
         held: &Held,
         by_service: bool,
     ) -> bool {
-        let most = if contender.rng.random_bool(0.8) {
+        let max_duration = if contender.rng.random_bool(0.8) {
             100
         } else {
             500
         };
-        let work = Duration::from_millis(contender.rng.random_range(10..=most));
+        let work = Duration::from_millis(contender.rng.random_range(10..=max_duration));
         let half = tokio::time::timeout(work / 2, session.lost()).await;
         if half.is_ok() || !Self::say(contender, session, held, by_service).await {
             return false;
@@ -127,7 +127,7 @@ impl Contended for Lock {
         rest.is_err() && session.is_alive()
     }
 
-    fn give_back(_: &Contender<Self>, _: &Session, held: &Held) -> Request {
+    fn release_request(_: &Contender<Self>, _: &Session, held: &Held) -> Request {
         let key = Bytes::copy_from_slice(held.key.as_bytes());
         service::UnlockRequest { key }.into()
     }

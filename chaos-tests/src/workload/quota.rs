@@ -132,7 +132,7 @@ impl Tenant {
         let number = self.rng.random_range(0..KEYS);
         let [first, second] = [number, (number + 1) % KEYS].map(|n| format!("{directory}{n}"));
         let write = put(&first, self.value(), 0);
-        let beside = match self.rng.random_range(0..16) {
+        let second_op = match self.rng.random_range(0..16) {
             0..=4 => return write.into(),
             5..=8 => return delete(&first).into(),
             9 => return delete_prefix(&directory).into(),
@@ -140,7 +140,7 @@ impl Tenant {
             // Only the net effect counts, so this may fit a full quota.
             _ => Op::RequestDeleteRange(delete(&second)),
         };
-        batch([Op::RequestPut(write), beside]).into()
+        batch([Op::RequestPut(write), second_op]).into()
     }
 
     /// Writes a key that only the end of its lease deletes.

@@ -7,7 +7,7 @@ use clap::Subcommand;
 
 use super::timeout::{seconds, within};
 use crate::context::Context;
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::output;
 
 /// Block processes at a barrier until it is opened
@@ -61,7 +61,7 @@ impl Barrier {
             Self::Wait { name, timeout } if timeout == Some(Duration::ZERO) => {
                 match gate(&name)?.is_closed().await? {
                     true => Err(Failure::new(
-                        NOT_OBTAINED,
+                        NOT_ACQUIRED,
                         format!("barrier {name:?} is closed"),
                     )),
                     false => Ok(()),

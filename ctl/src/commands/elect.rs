@@ -19,7 +19,7 @@ use super::session::{Options, TEMPORARY_TTL, close};
 use super::timeout::within;
 use super::{stray, text};
 use crate::context::Context;
-use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
+use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::output::{self, Column, Reply, json_line, print_stderr, table_or_columns, word};
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
@@ -321,7 +321,7 @@ impl Elect {
             }
             if self.options.never_waits() {
                 let text = format!("the leader of {name:?} has not handed over yet");
-                return Err(Failure::new(NOT_OBTAINED, text));
+                return Err(Failure::new(NOT_ACQUIRED, text));
             }
             tokio::select! {
                 change = changes.next() => drop(change.transpose()?),

@@ -19,7 +19,7 @@ use self::nesting::Wanted;
 use super::session::{self, Options};
 use crate::arguments::Program;
 use crate::context::Context;
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::go;
 use crate::output::word;
 use crate::signals::{Signals, exit_code_for};
@@ -126,7 +126,7 @@ fn explain_open_error(error: Error, options: &Options) -> Failure {
     let is_denied = is_denied(&error);
     let mut failure = Failure::from(error);
     if failure.is_transient && options.timeout.is_some() {
-        failure.code = NOT_OBTAINED;
+        failure.code = NOT_ACQUIRED;
     }
     if is_denied {
         failure.text.push_str(
@@ -158,7 +158,7 @@ impl<'a> Holding<'a> {
         let session = tokio::select! {
             session = opening => match session {
                 Ok(session) => session.map_err(|error| explain_open_error(error, options))?,
-                Err(_) => return Err(Failure::new(NOT_OBTAINED, format!(
+                Err(_) => return Err(Failure::new(NOT_ACQUIRED, format!(
                     "{} {name:?} was not acquired within {}: no server responded",
                     words.what,
                     go::duration(limit.unwrap_or_default()),

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 
 use super::timeout::{seconds, within};
 use crate::context::Context;
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::output::{self, json_line};
 
 /// Wait until a number of participants have arrived (countdown latch)
@@ -94,7 +94,7 @@ impl Latch {
                 match which.latch(context)?.missing().await? {
                     0 => Ok(()),
                     missing => Err(Failure::new(
-                        NOT_OBTAINED,
+                        NOT_ACQUIRED,
                         format!("latch {:?} is waiting for {missing} more", which.name),
                     )),
                 }

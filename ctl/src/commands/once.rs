@@ -21,7 +21,7 @@ use super::session::{Options, close, with_session};
 use super::text;
 use crate::arguments::name_and_command;
 use crate::context::Context;
-use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
+use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::go;
 use crate::output::{self, json_line};
 use crate::signals::{Signals, exit_code_for};
@@ -223,7 +223,7 @@ impl Run {
             }
             once.try_run(work).await?.ok_or_else(|| {
                 let text = format!("another client is running {:?}", once.name());
-                Failure::new(NOT_OBTAINED, text)
+                Failure::new(NOT_ACQUIRED, text)
             })
         };
         let mut done = std::pin::pin!(done);
@@ -248,7 +248,7 @@ impl Run {
                     return Err(Failure::silent(exit_code_for(signal)));
                 },
                 () = &mut timeout, if !has_started.get() => if !has_started.get() {
-                    return Err(Failure::new(NOT_OBTAINED, format!(
+                    return Err(Failure::new(NOT_ACQUIRED, format!(
                         "{:?} did not complete within {}",
                         once.name(),
                         go::duration(self.options.timeout.unwrap_or_default())

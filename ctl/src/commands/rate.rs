@@ -8,7 +8,7 @@ use clap::Args;
 
 use super::timeout::seconds;
 use crate::context::Context;
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::go;
 use crate::output::flush_stderr;
 use crate::signals::{Signals, exit_code_for};
@@ -80,7 +80,7 @@ impl Rate {
     async fn acquire(&self, limiter: &RateLimiter) -> Result<()> {
         let refused = |why: &str| {
             let text = format!("rate limiter {:?} {why}", self.name);
-            Err(Failure::new(NOT_OBTAINED, text))
+            Err(Failure::new(NOT_ACQUIRED, text))
         };
         match self.timeout {
             None if self.only_try => match limiter.try_acquire().await? {

@@ -11,7 +11,7 @@ use super::presence::while_registered;
 use super::probe;
 use super::timeout::seconds;
 use crate::context::Context;
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::output::{self, Column, Value, json_line, on_one_line, table_or_columns};
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::Reporter;
@@ -131,7 +131,7 @@ impl Service {
                 let instances = Named::new(&context.client, &name)?.instances().await?;
                 let instance = instances.pick().ok_or_else(|| {
                     Failure::new(
-                        NOT_OBTAINED,
+                        NOT_ACQUIRED,
                         format!("service {name:?} has no ready instance"),
                     )
                 })?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::go;
 
 /// Scripts write a huge number for "forever". It is reduced to about 30,000 years, which cannot overflow a deadline.
@@ -43,7 +43,7 @@ pub async fn within<T, E: Into<Failure>>(
     match tokio::time::timeout(limit, waiting).await {
         Ok(done) => done.map_err(Into::into),
         Err(_) => Err(Failure::new(
-            NOT_OBTAINED,
+            NOT_ACQUIRED,
             format!("{failed} within {}", go::duration(limit)),
         )),
     }

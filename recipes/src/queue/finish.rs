@@ -118,7 +118,7 @@ impl Claim {
                 key: text(job.key),
                 options: JobOptions {
                     headers: job.headers,
-                    attempts: Some(job.max_attempts).filter(|most| *most > 0),
+                    attempts: Some(job.max_attempts).filter(|max| *max > 0),
                     ..JobOptions::default()
                 },
                 ..JobMetadata::default()

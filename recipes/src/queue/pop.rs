@@ -41,8 +41,8 @@ impl Queue {
             .await
     }
 
-    async fn wait_for_jobs(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let limit = most.clamp(1, BATCH_MAX);
+    async fn wait_for_jobs(&self, max: usize) -> Result<Vec<Job>, Error> {
+        let limit = max.clamp(1, BATCH_MAX);
         if self.inner.has_job_api().await? {
             let (cancel, cancelled) = oneshot::channel();
             let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
@@ -80,8 +80,8 @@ impl Queue {
             .await
     }
 
-    async fn claim_available(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let limit = most.clamp(1, BATCH_MAX);
+    async fn claim_available(&self, max: usize) -> Result<Vec<Job>, Error> {
+        let limit = max.clamp(1, BATCH_MAX);
         if self.inner.has_job_api().await? {
             let (queue, cleanup) = (self.clone(), self.inner.session().cleanup());
             // The task outlives a cancelled call, and releases the jobs by dropping them before `cleanup`.

@@ -203,10 +203,10 @@ impl Queue {
     }
 }
 
-/// Returns how many of the first jobs, up to `most`, fit the size of a request.
-fn fitting(queue: &str, jobs: &[NewJob], most: usize) -> usize {
+/// Returns how many of the first jobs, up to `limit`, fit the size of a request.
+fn fitting(queue: &str, jobs: &[NewJob], limit: usize) -> usize {
     let mut bytes = 0;
-    let fitting = jobs.iter().take(most).take_while(|job| {
+    let fitting = jobs.iter().take(limit).take_while(|job| {
         bytes += job.size(queue);
         bytes <= BYTES_MAX
     });

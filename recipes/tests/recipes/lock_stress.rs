@@ -48,8 +48,8 @@ impl Drop for Share {
 
 /// Returns a timeout between microseconds and 100 ms, so that cancellations hit every phase on any machine.
 fn timeout(rng: &mut SmallRng) -> Duration {
-    let at_most = [1_000, 10_000, 100_000][rng.random_range(0..3)];
-    Duration::from_micros(rng.random_range(0..at_most))
+    let upper_bound = [1_000, 10_000, 100_000][rng.random_range(0..3)];
+    Duration::from_micros(rng.random_range(0..upper_bound))
 }
 
 /// Acquires with a random timeout, and holds briefly on success.

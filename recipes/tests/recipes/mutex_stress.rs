@@ -91,7 +91,7 @@ async fn stress(server: &Server, client: &Client) {
         sessions.push(session.unwrap());
     }
     let random = Lock::new(SmallRng::seed_from_u64(25));
-    let pick = |most: usize| random.lock().random_range(0..most);
+    let pick = |limit: usize| random.lock().random_range(0..limit);
     let mut tasks = JoinSet::new();
     for _ in 0..attempt_count() {
         if tasks.len() >= TASKS {

@@ -40,8 +40,8 @@ async fn worker(queue: Queue, pops: u64, seed: u64, history: Arc<Mutex<History>>
             assert!(history.lock().pushed.insert(id));
         }
         // A wide range of timeouts makes cancellations hit every phase on any machine.
-        let at_most = [2, 20, 100, 1_000][rng.random_range(0..4)];
-        let timeout = Duration::from_millis(at_most).mul_f64(rng.random());
+        let upper_bound = [2, 20, 100, 1_000][rng.random_range(0..4)];
+        let timeout = Duration::from_millis(upper_bound).mul_f64(rng.random());
         let Ok(job) = tokio::time::timeout(timeout, queue.pop()).await else {
             history.lock().dropped += 1;
             continue;

@@ -125,13 +125,13 @@ pub(crate) async fn list(
 ) -> Result<Vec<pb::Quota>, RpcError> {
     coordinator.core().read_barrier().await?;
     let state = coordinator.core().state().read();
-    let rights = state.auth().rights(Some(caller))?;
+    let permissions = state.auth().permissions_of(Some(caller))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut quotas = Vec::new();
     for (prefix, quota) in state.quotas().by_prefix() {
         let range_end = baton_recipes_core::txn::prefix(prefix).range_end;
         let range = KeyRange::new(prefix.clone(), range_end);
-        if rights.check(Access::Read, &range).is_ok() {
+        if permissions.check(Access::Read, &range).is_ok() {
             let mut listed = listed(&quota.limits, quota.usage);
             match queue_of_prefix(prefix) {
                 Some(queue) => listed.queue = text(queue),
@@ -141,7 +141,7 @@ pub(crate) async fn list(
         }
     }
     for (user, limits) in state.quotas().by_user() {
-        if *user == caller.user || rights.everything().is_ok() {
+        if *user == caller.user || permissions.everything().is_ok() {
             quotas.push(pb::Quota {
                 user: user.clone(),
                 ..listed(limits, Usage::default())

@@ -88,7 +88,7 @@ impl GrpcNet {
         if let Some(channel) = channels.get(&(url.to_owned(), load)) {
             return Ok(channel.clone());
         }
-        let (interval, patience) = load.keep_alive(self.round_trip_max);
+        let (interval, timeout) = load.keep_alive(self.round_trip_max);
         let dialed = self.proxies.get(url).map_or(url, String::as_str);
         let (connector, uri) = self.connector.to(dialed)?;
         let endpoint = Endpoint::from(uri)
@@ -97,7 +97,7 @@ impl GrpcNet {
             .initial_stream_window_size(1 << 20)
             .initial_connection_window_size(16 << 20)
             .http2_keep_alive_interval(interval)
-            .keep_alive_timeout(patience);
+            .keep_alive_timeout(timeout);
         let channel = endpoint.connect_with_connector_lazy(connector);
         channels.insert((url.to_owned(), load), channel.clone());
         Ok(channel)

@@ -161,14 +161,14 @@ pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
     }
 }
 
-/// Returns when there has been no leader for `patience` without interruption.
-async fn leader_lost(mut leadership: watch::Receiver<Leadership>, patience: Duration) {
+/// Returns when there has been no leader for `timeout` without interruption.
+async fn leader_lost(mut leadership: watch::Receiver<Leadership>, timeout: Duration) {
     loop {
         if leadership.wait_for(|l| l.leader == 0).await.is_err() {
             return;
         }
         let back = leadership.wait_for(|l| l.leader != 0);
-        if tokio::time::timeout(patience, back).await.is_err() {
+        if tokio::time::timeout(timeout, back).await.is_err() {
             return;
         }
     }

@@ -252,9 +252,9 @@ mod tests {
             leader.renew(3).await
         };
         let stuck = timeout(4 * STALL, leader.renew(STUCK));
-        let beside = timeout(4 * STALL, leader.renew(2));
-        let (_, _, beside, _) = tokio::join!(biased; leader.renew(1), stuck, beside, later);
+        let concurrent = timeout(4 * STALL, leader.renew(2));
+        let (_, _, concurrent, _) = tokio::join!(biased; leader.renew(1), stuck, concurrent, later);
         assert_eq!(leader.requests.lock()[1], [STUCK, 2]);
-        assert_eq!(beside, Ok(2));
+        assert_eq!(concurrent, Ok(2));
     }
 }

@@ -41,7 +41,7 @@ const MEMBERS: &str = "members.json";
 /// The safeguards that `--force-new-cluster` applied. Exists until a start without that flag.
 const FORCED: &str = "forced";
 /// Subdirectory for the WAL in a `--wal-dir` that holds etcd's WAL.
-const BESIDE_ETCD: &str = "baton";
+const WAL_SUBDIRECTORY: &str = "baton";
 
 /// A data directory, exclusively locked until the value is dropped.
 #[derive(Debug)]
@@ -388,7 +388,7 @@ impl DataDir {
     /// Like [`set_log_dir`](Self::set_log_dir), but uses a subdirectory if `dir` holds etcd's WAL.
     pub(crate) fn set_log_dir_for_import(&self, dir: &Path) -> Result<(), DataDirError> {
         match etcd::has_wal(dir) {
-            true => self.set_log_dir(&dir.join(BESIDE_ETCD)),
+            true => self.set_log_dir(&dir.join(WAL_SUBDIRECTORY)),
             false => self.set_log_dir(dir),
         }
     }
@@ -405,7 +405,9 @@ impl DataDir {
         };
         let absolute = |path| std::path::absolute(path).map_err(about(path));
         let found = fs::canonicalize(&link).map_err(about(&link))?;
-        if fs::canonicalize(dir).is_ok_and(|dir| dir == found || dir.join(BESIDE_ETCD) == found) {
+        if fs::canonicalize(dir)
+            .is_ok_and(|dir| dir == found || dir.join(WAL_SUBDIRECTORY) == found)
+        {
             return Ok(());
         }
         if !is_empty(&found)? {

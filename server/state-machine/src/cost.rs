@@ -15,9 +15,9 @@ use crate::{KeyRange, State, quotas, txn};
 /// Cost of reading one value from the archive, in key visits.
 const READ: usize = 512;
 
-/// Returns the cost of reading these keys, capped at `most`.
-pub(crate) fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, most: usize) -> usize {
-    let mut left = most;
+/// Returns the cost of reading these keys, capped at `limit`.
+pub(crate) fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, limit: usize) -> usize {
+    let mut left = limit;
     for key in keys {
         let takes = match key.lacks_value() {
             true => READ,
@@ -28,40 +28,40 @@ pub(crate) fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, most: usize) 
             break;
         }
     }
-    most - left
+    limit - left
 }
 
 impl State {
-    /// Estimates how many keys `command` visits besides those it names, capped at `most`. A key whose value must be read
+    /// Estimates how many keys `command` visits besides those it names, capped at `limit`. A key whose value must be read
     /// from the archive counts as many visits.
-    pub fn keys_visited(&self, command: &Command, most: usize) -> usize {
+    pub fn keys_visited(&self, command: &Command, limit: usize) -> usize {
         match &command.op {
-            Some(Op::Put(put)) => self.keys_read_by_put(put, most),
-            Some(Op::DeleteRange(delete)) => self.keys_deleted(delete, most),
-            Some(Op::Txn(txn)) => self.keys_visited_by_txn(txn, most),
-            Some(Op::QueueStep(step)) => self.keys_visited_by_step(step, most),
-            Some(Op::AddToCounter(add)) => self.keys_in(&add.key, &Bytes::new(), true, most),
-            Some(Op::LeaseRevoke(revoke)) => self.keys_of(revoke.id).min(most),
+            Some(Op::Put(put)) => self.keys_read_by_put(put, limit),
+            Some(Op::DeleteRange(delete)) => self.keys_deleted(delete, limit),
+            Some(Op::Txn(txn)) => self.keys_visited_by_txn(txn, limit),
+            Some(Op::QueueStep(step)) => self.keys_visited_by_step(step, limit),
+            Some(Op::AddToCounter(add)) => self.keys_in(&add.key, &Bytes::new(), true, limit),
+            Some(Op::LeaseRevoke(revoke)) => self.keys_of(revoke.id).min(limit),
             Some(Op::Expire(expire)) => {
                 let keys: usize = expire.lease_ids.iter().map(|id| self.keys_of(*id)).sum();
-                keys.min(most)
+                keys.min(limit)
             }
             Some(Op::SetQuota(quota)) => match &quota.subject {
                 Some(subject) if subject.user.is_empty() => {
                     let keys = quotas::keys_under(&self.index, &subject.prefix);
-                    keys.take(most).count()
+                    keys.take(limit).count()
                 }
                 _ => 0,
             },
-            Some(Op::V2Change(change)) => self.v2.removed_by(change, most),
-            Some(Op::V2Expire(expire)) => self.v2.removed_by_expiry(expire, most),
+            Some(Op::V2Change(change)) => self.v2.removed_by(change, limit),
+            Some(Op::V2Expire(expire)) => self.v2.removed_by_expiry(expire, limit),
             _ => 0,
         }
     }
 
     /// Both branches count, whichever is taken.
-    fn keys_visited_by_txn(&self, txn: &TxnRequest, most: usize) -> usize {
-        let mut left = most;
+    fn keys_visited_by_txn(&self, txn: &TxnRequest, limit: usize) -> usize {
+        let mut left = limit;
         for compare in &txn.compare {
             left -= self.keys_compared(compare, left);
         }
@@ -74,52 +74,52 @@ impl State {
                 None => 0,
             };
         }
-        most - left
+        limit - left
     }
 
-    fn keys_compared(&self, compare: &Compare, most: usize) -> usize {
+    fn keys_compared(&self, compare: &Compare, limit: usize) -> usize {
         let reads = compare.target == CompareTarget::Value as i32;
         if !compare.range_end.is_empty() {
             let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
-            let directories = self.directories_in(&range, most).unwrap_or(0);
-            if directories == most || txn::settled_by_creation(self, compare, &range).is_some() {
+            let directories = self.directories_in(&range, limit).unwrap_or(0);
+            if directories == limit || txn::settled_by_creation(self, compare, &range).is_some() {
                 return directories;
             }
         }
-        self.keys_in(&compare.key, &compare.range_end, reads, most)
+        self.keys_in(&compare.key, &compare.range_end, reads, limit)
     }
 
-    fn keys_read_by_put(&self, put: &PutRequest, most: usize) -> usize {
+    fn keys_read_by_put(&self, put: &PutRequest, limit: usize) -> usize {
         let reads = put.prev_kv || put.ignore_value;
-        self.keys_in(&put.key, &Bytes::new(), reads, most)
+        self.keys_in(&put.key, &Bytes::new(), reads, limit)
     }
 
-    fn keys_deleted(&self, delete: &DeleteRangeRequest, most: usize) -> usize {
-        self.keys_in(&delete.key, &delete.range_end, delete.prev_kv, most)
+    fn keys_deleted(&self, delete: &DeleteRangeRequest, limit: usize) -> usize {
+        self.keys_in(&delete.key, &delete.range_end, delete.prev_kv, limit)
     }
 
-    fn keys_read(&self, request: &RangeRequest, most: usize) -> usize {
+    fn keys_read(&self, request: &RangeRequest, max: usize) -> usize {
         let reads = !request.keys_only && !request.count_only;
         let limit = usize::try_from(request.limit).unwrap_or(0);
         if limit > 0 && !request.range_end.is_empty() {
             let range = KeyRange::new(request.key.clone(), request.range_end.clone());
             // For these ranges the scan stops at the limit, or the directory index has the oldest and newest keys.
-            let directories = self.directories_in(&range, most);
+            let directories = self.directories_in(&range, max);
             if self.index.is_within(&range) || directories.is_some() {
                 let keys = match self.may_be_missing(reads) {
-                    true => effort(self.index.live(&range).take(limit), most),
-                    false => most.min(limit),
+                    true => effort(self.index.live(&range).take(limit), max),
+                    false => max.min(limit),
                 };
                 return keys.max(directories.unwrap_or(0));
             }
         }
-        self.keys_in(&request.key, &request.range_end, reads, most)
+        self.keys_in(&request.key, &request.range_end, reads, max)
     }
 
-    /// Counts the directories that a lookup of `range` visits, capped at `most`. Returns `None` if their index does not cover it.
-    fn directories_in(&self, range: &KeyRange, most: usize) -> Option<usize> {
+    /// Counts the directories that a lookup of `range` visits, capped at `limit`. Returns `None` if their index does not cover it.
+    fn directories_in(&self, range: &KeyRange, limit: usize) -> Option<usize> {
         let covering = self.index.directories().covering(range)?;
-        Some(covering.directories(most))
+        Some(covering.directories(limit))
     }
 
     /// Whether the operation may have to read values from the archive.
@@ -127,20 +127,20 @@ impl State {
         reads && !self.index.has_all_values()
     }
 
-    fn keys_in(&self, key: &Bytes, range_end: &Bytes, reads: bool, most: usize) -> usize {
+    fn keys_in(&self, key: &Bytes, range_end: &Bytes, reads: bool, limit: usize) -> usize {
         let may_be_missing = self.may_be_missing(reads);
         if range_end.is_empty() {
             let found = may_be_missing.then(|| self.index.find(key)).flatten();
             return match found.is_some_and(KeyEntry::lacks_value) {
-                true => most.min(READ),
+                true => limit.min(READ),
                 false => 0,
             };
         }
         let range = KeyRange::new(key.clone(), range_end.clone());
         let keys = self.index.live(&range);
         match may_be_missing {
-            true => effort(keys, most),
-            false => keys.take(most).count(),
+            true => effort(keys, limit),
+            false => keys.take(limit).count(),
         }
     }
 

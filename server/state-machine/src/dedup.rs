@@ -266,15 +266,15 @@ impl DedupTable {
         is_new && is_next
     }
 
-    /// Evicts the oldest responses until at most `most` remain and they fit the size limit. Returns the changed rows.
-    fn forget(&mut self, most: usize, rules: DedupRules) -> Vec<RowChange> {
+    /// Evicts the oldest responses until at most `limit` remain and they fit the size limit. Returns the changed rows.
+    fn forget(&mut self, limit: usize, rules: DedupRules) -> Vec<RowChange> {
         let (mut rows, mut fingerprints) = (Vec::new(), Vec::new());
-        let has_batch = self.kept.len() >= most + EVICTION_BATCH
+        let has_batch = self.kept.len() >= limit + EVICTION_BATCH
             || self.bytes >= BYTES_MAX + EVICTION_BATCH * RESPONSE_BYTES_MAX;
         if rules != DedupRules::Shared && !has_batch {
             return rows;
         }
-        while (self.kept.len() > most || self.bytes > BYTES_MAX)
+        while (self.kept.len() > limit || self.bytes > BYTES_MAX)
             && let Some(stored) = self.kept.pop_front()
         {
             self.bytes -= stored.len();

@@ -338,24 +338,24 @@ pub(crate) struct Covering<'a> {
 }
 
 impl<'a> Covering<'a> {
-    /// Number of non-empty directories, capped at `most`.
-    pub fn directories(&self, most: usize) -> usize {
-        self.within.clone().take(most).count()
+    /// Number of non-empty directories, capped at `limit`.
+    pub fn directories(&self, limit: usize) -> usize {
+        self.within.clone().take(limit).count()
     }
 
-    /// Returns the oldest `most` keys of each directory with a create revision in `min..=max`, unordered.
-    pub fn first_created(&self, min: i64, max: i64, most: usize) -> Vec<Vec<u8>> {
-        let first = self.created(min, max).flat_map(|keys| keys.take(most));
+    /// Returns the oldest `limit` keys of each directory with a create revision in `min..=max`, unordered.
+    pub fn first_created(&self, min: i64, max: i64, limit: usize) -> Vec<Vec<u8>> {
+        let first = self.created(min, max).flat_map(|keys| keys.take(limit));
         first.map(Listed::key).collect()
     }
 
-    /// Returns the newest `most` keys of each directory with a create revision in `min..=max`, plus ties, unordered.
-    pub fn last_created(&self, min: i64, max: i64, most: usize) -> Vec<Vec<u8>> {
+    /// Returns the newest `limit` keys of each directory with a create revision in `min..=max`, plus ties, unordered.
+    pub fn last_created(&self, min: i64, max: i64, limit: usize) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
         for keys in self.created(min, max) {
             let mut last = None;
             for (taken, key) in keys.rev().enumerate() {
-                if taken >= most && last != Some(key.create_revision) {
+                if taken >= limit && last != Some(key.create_revision) {
                     break;
                 }
                 last = Some(key.create_revision);

@@ -139,8 +139,9 @@ impl<'a> Claim<'a> {
 
     fn refusal(&self, prefix: &Bytes, lock: &Bytes, holder: Option<Holder>) -> ApplyError {
         let line = KeyRange::directory(lock);
-        let rights = self.state.auth.rights(Some(self.caller));
-        let may_know = rights.is_ok_and(|rights| rights.check(Access::Read, &line).is_ok());
+        let permissions = self.state.auth.permissions_of(Some(self.caller));
+        let may_know =
+            permissions.is_ok_and(|permissions| permissions.check(Access::Read, &line).is_ok());
         ApplyError::NotHeld(Arc::new(NotHeld {
             prefix: prefix.clone(),
             lock: lock.clone(),

@@ -180,16 +180,16 @@ impl RangeScan {
         self.total = Some(index.count(&self.range));
         let by_creation =
             self.order.target == SortTarget::Create && !filters_modification(&self.request);
-        let most = match self.keep {
+        let limit = match self.keep {
             Keep::Nothing => {
                 self.done = true;
                 return;
             }
-            Keep::Best(most) if by_creation => most,
+            Keep::Best(limit) if by_creation => limit,
             _ => return,
         };
         let is_brief = |covering: &Covering<'_>| {
-            most.saturating_mul(covering.directories(LOOKUP_MAX + 1)) <= LOOKUP_MAX
+            limit.saturating_mul(covering.directories(LOOKUP_MAX + 1)) <= LOOKUP_MAX
         };
         let Some(covering) = index.directories().covering(&self.range).filter(is_brief) else {
             return;
@@ -201,9 +201,9 @@ impl RangeScan {
             max => max,
         };
         let keys = if self.order.descending {
-            covering.last_created(min, max, most)
+            covering.last_created(min, max, limit)
         } else {
-            covering.first_created(min, max, most)
+            covering.first_created(min, max, limit)
         };
         for key in keys {
             if let Some(entry) = index.find(&key)
@@ -284,7 +284,7 @@ impl RangeScan {
         self.seen += 1;
         let wanted = match self.keep {
             Keep::Nothing => false,
-            Keep::First(most) => self.picks.len() < most,
+            Keep::First(limit) => self.picks.len() < limit,
             Keep::Best(_) => self.worst.as_ref().is_none_or(|worst| {
                 self.order
                     .compare((entry.key(), &change), (&worst.key, &worst.change))
@@ -298,7 +298,7 @@ impl RangeScan {
         }
         let has_enough = match self.keep {
             Keep::Nothing => true,
-            Keep::First(most) => self.picks.len() == most,
+            Keep::First(limit) => self.picks.len() == limit,
             Keep::Best(_) | Keep::All => false,
         };
         self.done = has_enough && self.total.is_some();
@@ -306,15 +306,15 @@ impl RangeScan {
 
     /// Periodically drops picks that cannot be in the response, so that the total work stays linear.
     fn prune(&mut self) {
-        let Keep::Best(most) = self.keep else { return };
-        if self.picks.len() < most.saturating_mul(2) {
+        let Keep::Best(limit) = self.keep else { return };
+        if self.picks.len() < limit.saturating_mul(2) {
             return;
         }
         let order = self.order;
-        self.picks.select_nth_unstable_by(most - 1, |a, b| {
+        self.picks.select_nth_unstable_by(limit - 1, |a, b| {
             order.compare((&a.key, &a.change), (&b.key, &b.change))
         });
-        self.picks.truncate(most);
+        self.picks.truncate(limit);
         self.bytes = self
             .picks
             .iter()

@@ -41,8 +41,8 @@ impl Chart {
             .fold(1.0, f64::min)
             .log2()
             .floor();
-        let most = all().map(|mark| mark.to).fold(2.0, f64::max).log2().ceil();
-        let x = |value: f64| LEFT + (value.log2() - least) / (most - least) * PLOT;
+        let max = all().map(|mark| mark.to).fold(2.0, f64::max).log2().ceil();
+        let x = |value: f64| LEFT + (value.log2() - least) / (max - least) * PLOT;
         let bottom = TOP + self.rows.len() as f64 * ROW;
         let height = bottom + 40.0;
         let mut svg = format!(
@@ -60,7 +60,7 @@ impl Chart {
             );
         }
         let mut power = least;
-        while power <= most {
+        while power <= max {
             let value = power.exp2();
             let (at, color) = (x(value), if power == 0.0 { "#555" } else { "#ddd" });
             let _ = writeln!(
@@ -71,7 +71,7 @@ impl Chart {
                 self.unit
             );
             // At most eight axis labels.
-            power += ((most - least) / 8.0).ceil();
+            power += ((max - least) / 8.0).ceil();
         }
         for (number, row) in self.rows.iter().enumerate() {
             let middle = TOP + (number as f64 + 0.5) * ROW;

@@ -189,7 +189,7 @@ impl Product {
 }
 
 /// Runs a row on all products, and repeats it if the first did worse or a result is unclear.
-fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<RowResult> {
+fn play(products: &mut [Product], row: Row, max_rounds: usize) -> Result<RowResult> {
     let mut rounds: Vec<Vec<Measurements>> = vec![Vec::new(); products.len()];
     let mut round = 0;
     loop {
@@ -210,7 +210,7 @@ fn play(products: &mut [Product], row: Row, at_most: usize) -> Result<RowResult>
         }
         let is_worse = rounds[0].len() > 1 || !played.worse().is_empty();
         let is_settled = !is_worse && !played.is_unclear();
-        if is_settled || round == at_most || interrupt::is_requested() {
+        if is_settled || round == max_rounds || interrupt::is_requested() {
             return Ok(played);
         }
     }

@@ -52,7 +52,7 @@ impl Replay {
 }
 
 /// Returns the first unused path of `name-1`, `name-2`, … next to a file.
-fn free(beside: &Path, name: &str) -> PathBuf {
-    let mut paths = (1..=u32::MAX).map(|number| beside.with_file_name(format!("{name}-{number}")));
+fn free(sibling: &Path, name: &str) -> PathBuf {
+    let mut paths = (1..=u32::MAX).map(|number| sibling.with_file_name(format!("{name}-{number}")));
     paths.find(|path| !path.exists()).unwrap_or_default()
 }

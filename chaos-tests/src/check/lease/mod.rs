@@ -398,11 +398,11 @@ impl Judge {
                 let least = promised.map_or(0, |until| {
                     until.saturating_sub(left.returned) / 1_000_000_000
                 });
-                let most = ttl.cast_unsigned() + self.slack.election.as_secs() + 2;
+                let upper_bound = ttl.cast_unsigned() + self.slack.election.as_secs() + 2;
                 let reported = left.ttl.cast_unsigned();
-                if reported < least || reported > most {
+                if reported < least || reported > upper_bound {
                     let what = format!(
-                        "member {} reported a remaining TTL of {reported} s for lease {id:x}, expected {least} to {most} s",
+                        "member {} reported a remaining TTL of {reported} s for lease {id:x}, expected {least} to {upper_bound} s",
                         left.member
                     );
                     violations.push(Violation::new(what).by([left.op]).at(left.returned));

@@ -54,10 +54,10 @@ fn sums(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         judgement.count("sums", 1);
         let least =
             completed_at.partition_point(|completed_at| *completed_at < recipe_op.asked) + own;
-        let most = started_at.partition_point(|started_at| *started_at < recipe_op.told);
+        let upper_bound = started_at.partition_point(|started_at| *started_at < recipe_op.told);
         let sum = usize::try_from(sum).unwrap_or(0);
-        if !(least..=most).contains(&sum) {
-            let what = format!("got the counter value {sum}, expected {least} to {most}");
+        if !(least..=upper_bound).contains(&sum) {
+            let what = format!("got the counter value {sum}, expected {least} to {upper_bound}");
             judgement.violated(violation(recipe_op, what));
         }
         if own == 1 && !seen.insert(sum) {
@@ -129,11 +129,12 @@ fn arrivals(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
             continue;
         };
         judgement.count("looks at latches", 1);
-        let most = missing(&|arrived| arrived.told < recipe_op.asked);
+        let upper_bound = missing(&|arrived| arrived.told < recipe_op.asked);
         let least = missing(&|arrived| arrived.asked < recipe_op.told);
-        if !(least..=most).contains(&reported) {
-            let what =
-                format!("saw {reported} missing arrivals at the latch, expected {least} to {most}");
+        if !(least..=upper_bound).contains(&reported) {
+            let what = format!(
+                "saw {reported} missing arrivals at the latch, expected {least} to {upper_bound}"
+            );
             judgement.violated(violation(recipe_op, what));
         }
     }

@@ -122,7 +122,7 @@ mod tests {
 
     #[test]
     fn detects_excess_permits_unless_possibly_granted_earlier() {
-        let most = Nanos::from(BURST) + 1;
+        let upper_bound = Nanos::from(BURST) + 1;
         let at_once = |permits, started_at: Nanos| {
             wrong((0..permits).map(|at| {
                 (
@@ -132,8 +132,8 @@ mod tests {
                 )
             }))
         };
-        assert_eq!(at_once(most, 2 * INTERVAL - 9), 0);
-        assert_eq!(at_once(most + 1, 2 * INTERVAL - 9), 1);
-        assert_eq!(at_once(most + 1, 0), 0);
+        assert_eq!(at_once(upper_bound, 2 * INTERVAL - 9), 0);
+        assert_eq!(at_once(upper_bound + 1, 2 * INTERVAL - 9), 1);
+        assert_eq!(at_once(upper_bound + 1, 0), 0);
     }
 }

@@ -177,11 +177,11 @@ mod tests {
 
     #[test]
     fn read_holds_are_shared_and_write_holds_exclusive() {
-        let beside = |share| {
+        let concurrent = |share| {
             let first = held(1, 2, 10, Share::Read);
             wrong(&[first, held(3, 5, 8, share)])
         };
-        assert_eq!((beside(Share::Read), beside(Share::Alone)), (0, 1));
+        assert_eq!((concurrent(Share::Read), concurrent(Share::Alone)), (0, 1));
         let after = [held(1, 2, 5, Share::Alone), held(3, 5, 8, Share::Alone)];
         assert_eq!(wrong(&after), 0);
     }

@@ -35,7 +35,7 @@ const WAIT_OBSERVED: Duration = Duration::from_secs(2);
 
 pub(super) async fn disks(injection: &mut Injection, order: &[DiskState]) -> FaultResult {
     let mut nodes = injection.take(Target::All).await?;
-    if nodes.len() != order.len() || !matches!(injection.cluster().users, Users::Nobody) {
+    if nodes.len() != order.len() || !matches!(injection.cluster().users, Users::Anonymous) {
         return skip("wiping disks needs one disk state per member, and no authentication");
     }
     nodes.shuffle(&mut injection.rng);

@@ -144,8 +144,8 @@ impl Actor {
         };
         let reset = self.call_with_retries(life, "latch", request, method!(reset_latch));
         if reset.await.is_ok() {
-            let anew = format!("{latch} anew");
-            self.pass_latch(life, &latch, &anew, "").await;
+            let fresh_name = format!("{latch} anew");
+            self.pass_latch(life, &latch, &fresh_name, "").await;
         }
     }
 

@@ -156,11 +156,11 @@ impl Actor {
     /// Claims jobs twice in a row, and acknowledges, fails or abandons each.
     async fn work_by_policy(&mut self, life: &Incarnation) {
         let (mut session, mut done) = (0, Vec::new());
-        for most in [self.rng.random_range(1..=CONCURRENCY + 1), 1, 0] {
+        for limit in [self.rng.random_range(1..=CONCURRENCY + 1), 1, 0] {
             let request = rpc::NextJobsRequest {
                 queue: QUEUE.to_owned(),
-                most: Some(most),
-                wait_ms: if most > 1 {
+                most: Some(limit),
+                wait_ms: if limit > 1 {
                     self.rng.random_range(0..=1) * 200
                 } else {
                     0

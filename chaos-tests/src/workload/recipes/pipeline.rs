@@ -133,9 +133,9 @@ impl Actor {
     async fn pipeline_step(&mut self, life: &Incarnation) -> Option<()> {
         let key = KEYS[self.rng.random_range(0..KEYS.len())];
         self.push_to_pipeline(life, key, BACKLOG).await;
-        let most = self.rng.random_range(1..=3);
+        let limit = self.rng.random_range(1..=3);
         let mut done = Vec::new();
-        for job in self.claim_from_pipeline(life, most).await? {
+        for job in self.claim_from_pipeline(life, limit).await? {
             if !job.key.is_empty() && self.rng.random_range(0..3) == 0 {
                 self.push_to_pipeline(life, &job.key, 0).await;
             }
@@ -267,12 +267,12 @@ impl Actor {
     async fn claim_from_pipeline(
         &mut self,
         life: &Incarnation,
-        most: u32,
+        limit: u32,
     ) -> Option<Vec<rpc::Job>> {
         let started_at = self.now();
         let request = rpc::NextJobsRequest {
             queue: QUEUE.to_owned(),
-            most: Some(most),
+            most: Some(limit),
             wait_ms: 200,
             session: life.session.id().lease(),
             client_renews: true,
@@ -339,14 +339,19 @@ impl Actor {
         is_confirmed.then_some(())
     }
 
-    /// Acknowledges jobs, each with up to `most` follow-ups. Fails the jobs if the call is refused.
-    async fn complete(&mut self, life: &Incarnation, jobs: &[rpc::Job], most: usize) -> Option<()> {
+    /// Acknowledges jobs, each with up to `limit` follow-ups. Fails the jobs if the call is refused.
+    async fn complete(
+        &mut self,
+        life: &Incarnation,
+        jobs: &[rpc::Job],
+        limit: usize,
+    ) -> Option<()> {
         if jobs.is_empty() {
             return Some(());
         }
         let request = rpc::AcknowledgeJobsRequest {
             queue: QUEUE.to_owned(),
-            jobs: jobs.iter().map(|job| self.done(job, most)).collect(),
+            jobs: jobs.iter().map(|job| self.done(job, limit)).collect(),
         };
         let done = self.call_with_retries(life, QUEUE, request, method!(acknowledge_jobs));
         match done.await {
@@ -361,8 +366,8 @@ impl Actor {
         Some(())
     }
 
-    fn done(&mut self, job: &rpc::Job, most: usize) -> rpc::DoneJob {
-        let count = self.rng.random_range(0..=most);
+    fn done(&mut self, job: &rpc::Job, limit: usize) -> rpc::DoneJob {
+        let count = self.rng.random_range(0..=limit);
         let completion = Completion {
             output: format!("output {}.", self.unique()),
             follow_ups: (0..count).map(|_| self.unique()).collect(),

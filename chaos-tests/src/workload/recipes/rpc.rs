@@ -95,8 +95,8 @@ impl Responses {
         }
         let safe_for = Duration::from_millis(response.safe_ms.into());
         // The response may have been delayed.
-        let at_most = self.sent + Duration::from_millis(response.safe_until_ms);
-        self.safe = at_most.min(Instant::now() + safe_for);
+        let upper_bound = self.sent + Duration::from_millis(response.safe_until_ms);
+        self.safe = upper_bound.min(Instant::now() + safe_for);
         Ok(response)
     }
 

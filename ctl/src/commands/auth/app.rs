@@ -73,10 +73,10 @@ impl Add {
         }
         let given = self.given_password()?;
         let directory = self.out.clone().or_else(|| {
-            let beside = context.flags.env_file.clone().unwrap_or_default();
+            let sibling = context.flags.env_file.clone().unwrap_or_default();
             given
                 .is_none()
-                .then(|| beside.with_file_name("apps").join(&self.name))
+                .then(|| sibling.with_file_name("apps").join(&self.name))
         });
         let given = given.or_else(|| self.rotate_password.then(random_secret));
         let apply = async || {

@@ -6,7 +6,7 @@ use baton_recipes::{Acquire, Error, Hold, Position};
 use tokio::sync::oneshot;
 
 use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied, nesting};
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::go;
 use crate::output::word;
 use crate::signals::exit_code_for;
@@ -77,14 +77,14 @@ impl<'a> Holding<'a> {
                     Err(Error::TimedOut(waited)) => {
                         let blockers = self.blockers().await.unwrap_or_default();
                         self.close().await;
-                        Err(Failure::new(NOT_OBTAINED, format!(
+                        Err(Failure::new(NOT_ACQUIRED, format!(
                             "{} {:?} was not acquired within {}{}",
                             self.words.what, self.name, go::duration(waited), blockers.text
                         )))
                     }
                     Err(Error::Lost(reason)) => {
                         let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.close()).await;
-                        Err(Failure::new(NOT_OBTAINED, format!(
+                        Err(Failure::new(NOT_ACQUIRED, format!(
                             "{} {:?} was not acquired, and the wait queue position was lost: {reason}",
                             self.words.what, self.name
                         ))
@@ -152,7 +152,7 @@ impl<'a> Holding<'a> {
             return Err(failure);
         }
         Err(Failure::new(
-            NOT_OBTAINED,
+            NOT_ACQUIRED,
             format!(
                 "{} {:?} is not available{}",
                 self.words.what, self.name, blockers.text

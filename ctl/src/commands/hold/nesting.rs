@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::commands::why::describe_cycle;
 use crate::context::Context;
-use crate::error::{Failure, NOT_OBTAINED};
+use crate::error::{Failure, NOT_ACQUIRED};
 use crate::output::queue_stderr;
 
 /// Environment variable with the ancestors' holds, outermost first: `<token>:<key in hexadecimal>`, separated by spaces.
@@ -154,7 +154,7 @@ impl Wait<'_> {
 
     fn failure(&self, reason: &str) -> Failure {
         let text = format!("{} was not acquired: {reason}", self.what);
-        Failure::new(NOT_OBTAINED, text)
+        Failure::new(NOT_ACQUIRED, text)
     }
 
     async fn conflict(&self) -> Result<Option<String>, Error> {

@@ -11,7 +11,7 @@ use super::command::{COMPLETED, JobCommand, Overrides, RETURNED, describe, failu
 use crate::commands::session::{Options, close};
 use crate::commands::timeout::within;
 use crate::context::Context;
-use crate::error::{Failure, LOST, NOT_OBTAINED, Result};
+use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::output;
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::{Exit, Reporter, describe_loss};
@@ -105,7 +105,7 @@ impl Pop {
         if self.only_try || self.options.never_waits() {
             let none = || {
                 Failure::new(
-                    NOT_OBTAINED,
+                    NOT_ACQUIRED,
                     format!("queue {:?} has no available job", self.name),
                 )
             };

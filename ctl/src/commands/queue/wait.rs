@@ -9,7 +9,7 @@ use clap::Args;
 use super::require_job_options;
 use crate::commands::timeout::seconds;
 use crate::context::Context;
-use crate::error::{Failure, NOT_OBTAINED, Result};
+use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::output::{self, json_line};
 
 /// Wait until a job has completed, and print its output
@@ -47,7 +47,7 @@ pub async fn print_output(
     let output = queue.wait(job, timeout.unwrap_or(Duration::MAX)).await;
     let output = output.map_err(|error| match error {
         WaitError::Other(error) => error.into(),
-        WaitError::TimedOut(..) => Failure::new(NOT_OBTAINED, error.to_string()),
+        WaitError::TimedOut(..) => Failure::new(NOT_ACQUIRED, error.to_string()),
         error => Failure::error(error.to_string()),
     })?;
     if context.output.is_json() {

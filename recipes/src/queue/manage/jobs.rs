@@ -189,7 +189,7 @@ impl JobInfo {
                 label: info.worker,
             }),
             headers: job.headers,
-            max_attempts: Some(job.max_attempts).filter(|most| *most > 0),
+            max_attempts: Some(job.max_attempts).filter(|max| *max > 0),
             time_limit: (job.time_limit_ms > 0)
                 .then(|| Duration::from_millis(job.time_limit_ms.into())),
             time_left: info.time_left_ms.map(Duration::from_millis),

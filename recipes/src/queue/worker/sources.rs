@@ -111,8 +111,8 @@ impl Sources {
                 backoff = None;
                 continue;
             };
-            let most = self.idle.lock().tasks.min(self.batch_max);
-            let jobs = queue.try_pop_many(most).await?;
+            let limit = self.idle.lock().tasks.min(self.batch_max);
+            let jobs = queue.try_pop_many(limit).await?;
             match &mut backoff {
                 _ if !jobs.is_empty() => self.idle.lock().jobs.extend(jobs),
                 // Other workers can win the race for a job. A series of such losses must not become a busy loop.

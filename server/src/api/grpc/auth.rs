@@ -176,7 +176,7 @@ impl pb::auth_server::Auth for Auth {
         let name = request.into_inner().name;
         let found = self.read(|auth| {
             if name != caller.user {
-                auth.rights(Some(&caller))?.everything()?;
+                auth.permissions_of(Some(&caller))?.everything()?;
             }
             let user = auth.users().get(&name);
             Ok(user.ok_or(RpcError::UserNotFound)?.roles.clone())
@@ -248,7 +248,7 @@ impl pb::auth_server::Auth for Auth {
         let role = request.into_inner().role;
         let found = self.read(|auth| {
             if !auth.has_role(&caller.user, &role) {
-                auth.rights(Some(&caller))?.everything()?;
+                auth.permissions_of(Some(&caller))?.everything()?;
             }
             auth.permissions(&role).ok_or(RpcError::RoleNotFound)
         });

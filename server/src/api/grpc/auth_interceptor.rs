@@ -117,9 +117,11 @@ impl Authenticator {
         let auth = self.core.lease_view().auth();
         match requirement {
             Requirement::Anonymous | Requirement::KeyPermissions => {}
-            Requirement::Authenticated => drop(auth.rights(Some(caller))?),
+            Requirement::Authenticated => drop(auth.permissions_of(Some(caller))?),
             Requirement::Backup if may_back_up(&auth, &caller.user) => {}
-            Requirement::Backup | Requirement::Root => auth.rights(Some(caller))?.everything()?,
+            Requirement::Backup | Requirement::Root => {
+                auth.permissions_of(Some(caller))?.everything()?
+            }
         }
         Ok(())
     }

@@ -40,8 +40,8 @@ impl V2 {
         };
         let state = self.core.state().read();
         self.core.recheck_credentials(&caller).ok()?;
-        let rights = state.auth().rights(Some(&caller)).ok()?;
-        rights.everything().is_ok().then_some(caller)
+        let permissions = state.auth().permissions_of(Some(&caller)).ok()?;
+        permissions.everything().is_ok().then_some(caller)
     }
 }
 

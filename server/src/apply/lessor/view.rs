@@ -118,7 +118,7 @@ impl LeaseView {
             && self.ttl(id).is_none()
             && !self.has_alarms.load(Ordering::Acquire)
             && caller.is_none_or(is_current)
-            && auth.rights(caller).is_ok()
+            && auth.permissions_of(caller).is_ok()
     }
 
     fn copy_key(&self, state: &State, id: i64, key: &Bytes) {
@@ -179,7 +179,7 @@ impl LeaseView {
     /// The caller is not a user, or lacks the permission for a key.
     pub fn authorize(&self, caller: &Caller, access: Access, id: i64) -> Result<(), ApplyError> {
         let auth = self.auth();
-        if auth.rights(Some(caller))?.is_everything() {
+        if auth.permissions_of(Some(caller))?.is_everything() {
             return Ok(());
         }
         let mut from = Bound::<Bytes>::Unbounded;

@@ -37,15 +37,15 @@ pub(crate) struct Page<T> {
 }
 
 impl<T> Page<T> {
-    /// Takes up to `most` entries of a sorted list, starting with the first one that `is_after` the request's cursor.
+    /// Takes up to `limit` entries of a sorted list, starting with the first one that `is_after` the request's cursor.
     pub(crate) fn new(
         mut all: Vec<T>,
-        most: u32,
+        limit: u32,
         is_after: impl Fn(&T) -> bool,
         cursor: impl Fn(&T) -> String,
     ) -> Self {
         let (total, start) = (all.len(), all.partition_point(|it| !is_after(it)));
-        let end = total.min(start + page_size(most));
+        let end = total.min(start + page_size(limit));
         let next = (end < total).then(|| cursor(&all[end - 1]));
         Self {
             entries: all.drain(start..end).collect(),
@@ -55,8 +55,8 @@ impl<T> Page<T> {
     }
 
     /// Like [`new`](Self::new), for a list that is sorted by unique names.
-    pub(crate) fn by_name(all: Vec<T>, after: &str, most: u32, name: fn(&T) -> &str) -> Self {
-        Self::new(all, most, |it| name(it) > after, |it| name(it).to_owned())
+    pub(crate) fn by_name(all: Vec<T>, after: &str, limit: u32, name: fn(&T) -> &str) -> Self {
+        Self::new(all, limit, |it| name(it) > after, |it| name(it).to_owned())
     }
 }
 

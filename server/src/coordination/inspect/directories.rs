@@ -141,7 +141,7 @@ async fn entries<E: Entry>(
     viewer: &Viewer<'_>,
     name: String,
     after: &str,
-    most: u32,
+    limit: u32,
 ) -> Result<(Vec<(E, KeyValue, Option<pb::SessionInfo>)>, String), RpcError> {
     let prefix = Bytes::from(discovery::prefix(&check_name(name)?));
     let mut range = txn::prefix(&prefix);
@@ -154,7 +154,7 @@ async fn entries<E: Entry>(
         let entry = E::decode(&prefix, &pair).filter(|_| str::from_utf8(&pair.key).is_ok());
         let Some(entry) = entry else { return true };
         if let Some((_, last)) = found.last()
-            && (found.len() == page_size(most) || bytes > PAGE_BYTES)
+            && (found.len() == page_size(limit) || bytes > PAGE_BYTES)
         {
             next = String::from_utf8_lossy(&last.key[prefix.len()..]).into_owned();
             return false;

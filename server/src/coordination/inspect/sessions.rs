@@ -83,10 +83,10 @@ pub(crate) async fn describe(
     Ok(session)
 }
 
-/// Returns the first `most` keys of a lease, or `None` if the lease does not exist.
-fn keys_of(viewer: &Viewer<'_>, id: i64, most: usize) -> Option<Vec<Bytes>> {
+/// Returns the first `limit` keys of a lease, or `None` if the lease does not exist.
+fn keys_of(viewer: &Viewer<'_>, id: i64, limit: usize) -> Option<Vec<Bytes>> {
     let state = viewer.core().state().read();
-    Some(state.lease(id)?.keys.iter().take(most).cloned().collect())
+    Some(state.lease(id)?.keys.iter().take(limit).cloned().collect())
 }
 
 fn is_visible(viewer: &Viewer<'_>, id: i64) -> bool {

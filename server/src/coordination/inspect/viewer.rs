@@ -57,7 +57,7 @@ impl<'a> Viewer<'a> {
         Ok(Self {
             coordinator,
             caller,
-            sees_everything: state.auth().rights(Some(caller))?.is_everything(),
+            sees_everything: state.auth().permissions_of(Some(caller))?.is_everything(),
         })
     }
 

@@ -27,13 +27,13 @@ impl Queue {
         let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
         let mut planner = Planner::guarded(&step).map_err(|_| RpcError::MalformedEntry)?;
         let spread = &coordinator.job_queues.spread;
-        let most = step.claims.first().map_or(0, |claim| claim.most as usize);
+        let limit = step.claims.first().map_or(0, |claim| claim.most as usize);
         let (mut caller, later) = (identified, without_id(identified));
         // The planner concludes from this member's state that a claim is lost or the queue is empty.
         coordinator.core().read_barrier().await?;
         loop {
             let skipped = random(coordinator) % spread.get() as u64;
-            planner.skip(most * usize::try_from(skipped).unwrap_or_default());
+            planner.skip(limit * usize::try_from(skipped).unwrap_or_default());
             let plan = read_state(coordinator, |state, values| {
                 state.plan_queue_step(&planner, values)
             })?;
@@ -47,7 +47,7 @@ impl Queue {
                 .rpc
                 .write_planned(&noted, plan.txn.clone(), priority, cost)
                 .await?;
-            if most > 0 {
+            if limit > 0 {
                 spread.record(usize::from(committed.response.succeeded));
             }
             if committed.response.succeeded {

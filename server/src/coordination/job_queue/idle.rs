@@ -30,7 +30,7 @@ use crate::coordination::locks::wait_queue::Waiter;
 use crate::rpc::error::RpcError;
 
 /// The create revision of a worker's key, and a number that distinguishes calls that share the key.
-type Ticket = (i64, u64);
+type SeatKey = (i64, u64);
 
 /// This member's waiting workers, by queue.
 #[derive(Default)]
@@ -40,9 +40,9 @@ pub(super) struct IdleWorkers(Mutex<BTreeMap<String, Seats>>);
 #[derive(Default)]
 struct Seats {
     /// The workers that can be given a turn.
-    idle: BTreeMap<Ticket, Seat>,
+    idle: BTreeMap<SeatKey, Seat>,
     /// The workers that are having their turn.
-    busy: BTreeMap<Ticket, Seat>,
+    busy: BTreeMap<SeatKey, Seat>,
     arrivals: u64,
 }
 
@@ -70,7 +70,7 @@ pub(crate) enum Turn {
     Handoff(Handoff),
 }
 
-fn sharing_key(create_revision: i64) -> RangeInclusive<Ticket> {
+fn sharing_key(create_revision: i64) -> RangeInclusive<SeatKey> {
     (create_revision, 0)..=(create_revision, u64::MAX)
 }
 
@@ -81,10 +81,10 @@ impl Seats {
         }
     }
 
-    fn begin_turn(&mut self, ticket: Ticket) -> Option<&mut Seat> {
-        let seat = self.idle.remove(&ticket)?;
+    fn begin_turn(&mut self, seat_key: SeatKey) -> Option<&mut Seat> {
+        let seat = self.idle.remove(&seat_key)?;
         self.wake_first();
-        Some(self.busy.entry(ticket).or_insert(seat))
+        Some(self.busy.entry(seat_key).or_insert(seat))
     }
 }
 
@@ -98,11 +98,11 @@ impl IdleWorkers {
         let mut queues = self.0.lock();
         let mut offers = Vec::new();
         while let Some(seats) = queues.get_mut(queue)
-            && let Some((&ticket, first)) = seats.idle.first_key_value()
+            && let Some((&seat_key, first)) = seats.idle.first_key_value()
             // A handoff deletes the worker's key, so no other call may be waiting with it.
-            && [&seats.idle, &seats.busy].map(|it| it.range(sharing_key(ticket.0)).take(2).count()) == [1, 0]
+            && [&seats.idle, &seats.busy].map(|it| it.range(sharing_key(seat_key.0)).take(2).count()) == [1, 0]
             && is_wanted(&first.claim)
-            && let Some(seat) = seats.begin_turn(ticket)
+            && let Some(seat) = seats.begin_turn(seat_key)
         {
             let (outcome, handoff) = oneshot::channel();
             seat.handoff = Some(handoff);
@@ -119,7 +119,7 @@ pub(crate) struct IdleWorker<'a> {
     coordinator: &'a Coordinator,
     queue: &'a Queue,
     waiter: Arc<Waiter>,
-    ticket: Ticket,
+    seat_key: SeatKey,
     wake: Arc<Notify>,
 }
 
@@ -133,13 +133,13 @@ impl<'a> IdleWorker<'a> {
         let mut queues = coordinator.job_queues.idle.0.lock();
         let seats = queues.entry(queue.keys.name().to_owned()).or_default();
         seats.arrivals += 1;
-        let ticket = (waiter.create_revision, seats.arrivals);
-        let wake = Arc::clone(&seats.busy.entry(ticket).or_default().wake);
+        let seat_key = (waiter.create_revision, seats.arrivals);
+        let wake = Arc::clone(&seats.busy.entry(seat_key).or_default().wake);
         Self {
             coordinator,
             queue,
             waiter,
-            ticket,
+            seat_key,
             wake,
         }
     }
@@ -159,11 +159,11 @@ impl<'a> IdleWorker<'a> {
     ///
     /// If the future is dropped, the worker must be dropped too.
     pub(crate) async fn turn(&self, mut claim: QueueClaim) -> Result<Option<Turn>, RpcError> {
-        let (ticket, waiter) = (self.ticket, &self.waiter);
+        let (seat_key, waiter) = (self.seat_key, &self.waiter);
         claim.waiter = waiter.create_revision;
         self.with_seats(|seats| {
-            let seat = seats.busy.remove(&ticket).unwrap_or_default();
-            seats.idle.insert(ticket, Seat { claim, ..seat });
+            let seat = seats.busy.remove(&seat_key).unwrap_or_default();
+            seats.idle.insert(seat_key, Seat { claim, ..seat });
         });
         let keys = std::slice::from_ref(waiter.key());
         let mut gone = pin!(
@@ -176,13 +176,13 @@ impl<'a> IdleWorker<'a> {
             let (handoff, is_first, siblings) = self.with_seats(|seats| {
                 let handoff = seats
                     .busy
-                    .get_mut(&ticket)
+                    .get_mut(&seat_key)
                     .and_then(|seat| seat.handoff.take());
-                let is_first = seats.idle.keys().next() == Some(&ticket);
+                let is_first = seats.idle.keys().next() == Some(&seat_key);
                 (
                     handoff,
                     is_first,
-                    seats.busy.range(sharing_key(ticket.0)).count(),
+                    seats.busy.range(sharing_key(seat_key.0)).count(),
                 )
             });
             if let Some(handoff) = handoff {
@@ -197,7 +197,7 @@ impl<'a> IdleWorker<'a> {
                         .get_or_insert_with(|| Watch::new(self))
                         .may_claim(self, siblings)?;
             if is_due {
-                match self.with_seats(|seats| seats.begin_turn(ticket).is_some()) {
+                match self.with_seats(|seats| seats.begin_turn(seat_key).is_some()) {
                     true => return Ok((!is_gone).then_some(Turn::Claim)),
                     // A push was quicker.
                     false => continue,
@@ -228,8 +228,8 @@ impl Drop for IdleWorker<'_> {
         let Some(seats) = queues.get_mut(name) else {
             return;
         };
-        seats.idle.remove(&self.ticket);
-        seats.busy.remove(&self.ticket);
+        seats.idle.remove(&self.seat_key);
+        seats.busy.remove(&self.seat_key);
         seats.wake_first();
         if seats.idle.is_empty() && seats.busy.is_empty() {
             queues.remove(name);

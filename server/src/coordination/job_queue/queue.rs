@@ -50,10 +50,10 @@ impl Queue {
     }
 
     pub(crate) fn may_work(&self, state: &State, caller: &Caller) -> Result<(), ApplyError> {
-        let rights = state.auth().rights(Some(caller))?;
+        let permissions = state.auth().permissions_of(Some(caller))?;
         let queue = self.all_keys();
-        rights.check(Access::Read, &queue)?;
-        rights.check(Access::Write, &queue)
+        permissions.check(Access::Read, &queue)?;
+        permissions.check(Access::Write, &queue)
     }
 
     pub(super) fn range(&self, dir: Dir) -> KeyRange {

@@ -35,7 +35,7 @@ pub(crate) async fn list(
     let core = coordinator.core();
     core.read_barrier().await?;
     core.recheck_credentials(caller)?;
-    core.state().read().auth().rights(Some(caller))?;
+    core.state().read().auth().permissions_of(Some(caller))?;
     page(core, Some(caller), request).await
 }
 
@@ -77,7 +77,7 @@ async fn page(
         after: request.after.into(),
         most: match request.most {
             0 => PAGE_DEFAULT,
-            most => PAGE_MAX.min(most as usize),
+            limit => PAGE_MAX.min(limit as usize),
         },
         bytes: 0,
         response: pb::ListSchedulesResponse::default(),

@@ -124,9 +124,9 @@ fn authorize(core: &Core, caller: &Caller, keys: &Keys) -> Result<(), RpcError> 
         core.state().read(),
         under(keys.queue.root().to_owned().into()),
     );
-    let rights = state.auth().rights(Some(caller))?;
-    rights.check(Access::Read, &queue)?;
-    Ok(rights.check(Access::Write, &queue)?)
+    let permissions = state.auth().permissions_of(Some(caller))?;
+    permissions.check(Access::Read, &queue)?;
+    Ok(permissions.check(Access::Write, &queue)?)
 }
 
 /// Reads a schedule from this member's state, without authorization. Also returns the revision of the read.

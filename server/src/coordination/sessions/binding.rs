@@ -49,7 +49,7 @@ pub(crate) fn authorize<T>(
         let auth = view.auth();
         // An administrator may open a session for another user.
         if !auth.has_role(&binding.user, ROOT) {
-            auth.rights(Some(caller))?.everything()?;
+            auth.permissions_of(Some(caller))?.everything()?;
         }
     }
     Ok(())

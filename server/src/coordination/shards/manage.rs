@@ -126,14 +126,14 @@ pub(crate) async fn list(
         "" => None,
         after => Some(Keys::new(after)?),
     };
-    let most = match request.with_summaries {
+    let limit = match request.with_summaries {
         true => SUMMARIES_MAX,
         false => PAGE_MAX,
     };
     let mut response = pb::ListShardGroupsResponse::default();
     while let Some(keys) = summary::next_group(core, last.as_ref()).await? {
         let keys = last.insert(keys);
-        if response.groups.len() == most {
+        if response.groups.len() == limit {
             response.next = response.groups.last().cloned().unwrap_or_default();
             break;
         }

@@ -181,11 +181,11 @@ pub async fn start(
     let (id, seed) = (options.identity.member_id, options.raft.seed);
     let (log_disk, store) = (disks.log.attach(), disks.state.attach());
     net.join(id);
-    let mut chance = SmallRng::seed_from_u64(seed);
+    let mut rng = SmallRng::seed_from_u64(seed);
     let syncing = disks.clone();
     let driver = Driver::Task {
         sync: Box::new(move || {
-            let takes = Duration::from_micros(chance.random_range(SYNC_US));
+            let takes = Duration::from_micros(rng.random_range(SYNC_US));
             syncing.clone().sync(takes).boxed()
         }),
     };

@@ -679,8 +679,8 @@ impl SimNet {
 }
 
 impl Inner {
-    fn roll(&mut self, chance: f64) -> bool {
-        chance > 0.0 && self.rng.random_bool(chance)
+    fn roll(&mut self, probability: f64) -> bool {
+        probability > 0.0 && self.rng.random_bool(probability)
     }
 }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::{ApplyError, KeyRange};
 
-/// First feature level whose commands are authorized with the [rules for recipe keys](Rights::has_recipe_rules).
+/// First feature level whose commands are authorized with the [rules for recipe keys](Permissions::has_recipe_rules).
 pub const RECIPE_RULES_LEVEL: u32 = 10;
 
 /// The kind of access to a key.
@@ -22,13 +22,13 @@ pub enum Access {
 
 /// A caller's permissions.
 #[derive(Clone, Copy, Debug)]
-pub struct Rights<'a> {
+pub struct Permissions<'a> {
     /// The caller's role names and the role table, or `None` if the caller is unrestricted.
     limits: Option<(&'a [String], &'a BTreeMap<String, Role>)>,
     has_recipe_rules: bool,
 }
 
-impl<'a> Rights<'a> {
+impl<'a> Permissions<'a> {
     pub(super) const EVERYTHING: Self = Self {
         limits: None,
         has_recipe_rules: true,

@@ -11,7 +11,7 @@ use baton_proto::authpb::{Permission, User, UserAddOptions};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{AssignToken, Caller, StoredAuth};
 
-pub use grants::{Access, RECIPE_RULES_LEVEL, Rights};
+pub use grants::{Access, Permissions, RECIPE_RULES_LEVEL};
 pub(crate) use grants::{Role, is_range};
 
 use crate::applied::Changes;
@@ -83,19 +83,19 @@ impl Auth {
     ///
     /// # Errors
     /// Authentication is enabled, and the caller is anonymous or its user no longer exists.
-    pub fn rights(&self, caller: Option<&Caller>) -> Result<Rights<'_>, ApplyError> {
+    pub fn permissions_of(&self, caller: Option<&Caller>) -> Result<Permissions<'_>, ApplyError> {
         let caller = match caller {
             Some(caller) if self.is_enabled => &caller.user,
-            _ => return Ok(Rights::EVERYTHING),
+            _ => return Ok(Permissions::EVERYTHING),
         };
         if caller.is_empty() {
             return Err(ApplyError::UserEmpty);
         }
         let user = self.users.get(caller).ok_or(ApplyError::PermissionDenied)?;
         if user.roles.iter().any(|role| role == ROOT) {
-            return Ok(Rights::EVERYTHING);
+            return Ok(Permissions::EVERYTHING);
         }
-        Ok(Rights::of(user, &self.roles))
+        Ok(Permissions::of(user, &self.roles))
     }
 
     pub(crate) fn restore(&mut self, stored: &StoredAuth) {

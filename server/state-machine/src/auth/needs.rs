@@ -9,7 +9,7 @@ use baton_recipes_core::job_queue::step::{Planner, follow_ups, push_op};
 use baton_recipes_core::{txn, wait_queue};
 use bytes::Bytes;
 
-use super::grants::{Access, Rights};
+use super::grants::{Access, Permissions};
 use super::{Auth, session_keys};
 use crate::index::Index;
 use crate::lease::LeaseTable;
@@ -33,34 +33,34 @@ impl State {
         if auth.is_enabled() && identified_at != 0 && identified_at < auth.revision() {
             return Err(ApplyError::AuthRevisionOld);
         }
-        let rights = auth.rights(command.caller.as_ref())?;
-        let rights = rights.at_level(command.level);
-        if rights.is_everything() {
+        let permissions = auth.permissions_of(command.caller.as_ref())?;
+        let permissions = permissions.at_level(command.level);
+        if permissions.is_everything() {
             return Ok(());
         }
         let user = command.caller.as_ref().map(|caller| caller.user.clone());
-        leases.writer = user.map(|user| (user, auth.revision(), rights.has_recipe_rules()));
+        leases.writer = user.map(|user| (user, auth.revision(), permissions.has_recipe_rules()));
         if let Some(Op::QueueStep(step)) = &command.op
             && step.claims.iter().any(|claim| claim.waiter != 0)
         {
             // A handoff attaches keys that the caller may be unable to write, which must invalidate the lease's cached writer.
             leases.writer = None;
         }
-        let leases = &mut |lease| may_write_all(&rights, leases, lease);
+        let leases = &mut |lease| may_write_all(&permissions, leases, lease);
         match &command.op {
-            Some(Op::QueueStep(step)) => may_step(&rights, leases, index, step),
-            Some(Op::Put(put)) => may_put(&rights, leases, put),
-            Some(Op::DeleteRange(delete)) => may_delete(&rights, leases, index, delete),
-            Some(Op::Txn(txn)) => may_run(&rights, leases, index, txn),
+            Some(Op::QueueStep(step)) => may_step(&permissions, leases, index, step),
+            Some(Op::Put(put)) => may_put(&permissions, leases, put),
+            Some(Op::DeleteRange(delete)) => may_delete(&permissions, leases, index, delete),
+            Some(Op::Txn(txn)) => may_run(&permissions, leases, index, txn),
             Some(Op::AddToCounter(add)) => {
-                rights.check(Access::Read, &one(&add.key))?;
-                rights.check(Access::Write, &one(&add.key))
+                permissions.check(Access::Read, &one(&add.key))?;
+                permissions.check(Access::Write, &one(&add.key))
             }
             Some(Op::LeaseGrant(_) | Op::GrantLease(_)) => Ok(()),
             Some(Op::LeaseRevoke(revoke)) => leases(revoke.id),
             Some(Op::BindSession(bind)) => leases(bind.lease),
             Some(Op::Alarm(alarm)) if alarm.action == AlarmAction::Get as i32 => Ok(()),
-            _ => rights.everything(),
+            _ => permissions.everything(),
         }
     }
 
@@ -74,7 +74,7 @@ impl State {
         range: &RangeRequest,
     ) -> Result<(), ApplyError> {
         let leases = &mut |lease| self.may_touch_lease(caller, Access::Write, lease);
-        may_read(&self.auth.rights(caller)?, leases, range)
+        may_read(&self.auth.permissions_of(caller)?, leases, range)
     }
 
     /// Checks that the caller may run a [read-only](Self::is_write_txn) transaction.
@@ -86,13 +86,13 @@ impl State {
         caller: Option<&Caller>,
         txn: &TxnRequest,
     ) -> Result<(), ApplyError> {
-        let rights = self.auth.rights(caller)?;
+        let permissions = self.auth.permissions_of(caller)?;
         let leases = &mut |lease| self.may_touch_lease(caller, Access::Write, lease);
-        may_compare(&rights, leases, txn)?;
+        may_compare(&permissions, leases, txn)?;
         let mut ops = txn.success.iter().chain(&txn.failure);
         ops.try_for_each(|op| match &op.request {
-            Some(Request::RequestRange(range)) => may_read(&rights, leases, range),
-            _ => rights.everything(),
+            Some(Request::RequestRange(range)) => may_read(&permissions, leases, range),
+            _ => permissions.everything(),
         })
     }
 
@@ -101,7 +101,9 @@ impl State {
     /// # Errors
     /// Authorization failed.
     pub fn may_write(&self, caller: Option<&Caller>, key: &Bytes) -> Result<(), ApplyError> {
-        self.auth.rights(caller)?.check(Access::Write, &one(key))
+        self.auth
+            .permissions_of(caller)?
+            .check(Access::Write, &one(key))
     }
 
     /// Checks access to each key of a lease, except [markers](wait_queue::keys::is_marker). A lease that does not exist has no keys.
@@ -120,10 +122,12 @@ impl State {
 
     /// Returns the keys of a lease that a caller may read.
     pub fn readable_lease_keys(&self, caller: Option<&Caller>, lease: i64) -> Vec<Bytes> {
-        let (Ok(rights), Some(lease)) = (self.auth.rights(caller), self.leases.get(lease)) else {
+        let (Ok(permissions), Some(lease)) =
+            (self.auth.permissions_of(caller), self.leases.get(lease))
+        else {
             return Vec::new();
         };
-        let is_readable = |key: &&Bytes| rights.check(Access::Read, &one(key)).is_ok();
+        let is_readable = |key: &&Bytes| permissions.check(Access::Read, &one(key)).is_ok();
         lease.keys.iter().filter(is_readable).cloned().collect()
     }
 }
@@ -139,44 +143,44 @@ impl Auth {
         access: Access,
         keys: impl IntoIterator<Item = &'a Bytes>,
     ) -> Result<(), ApplyError> {
-        check_keys(&self.rights(caller)?, access, keys)
+        check_keys(&self.permissions_of(caller)?, access, keys)
     }
 }
 
 /// Checks a put. Attaching a key to a lease also requires permission on the lease's other keys, which expire with it.
 fn may_put(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
     put: &PutRequest,
 ) -> Result<(), ApplyError> {
     let key = one(&put.key);
     // A session key must end with its session.
-    if session_keys::lease_of(rights, Access::Write, &put.key) != Some(put.lease) {
-        rights.check(Access::Write, &key)?;
+    if session_keys::lease_of(permissions, Access::Write, &put.key) != Some(put.lease) {
+        permissions.check(Access::Write, &key)?;
     }
     if put.prev_kv {
-        may_access(rights, leases, Access::Read, &key)?;
+        may_access(permissions, leases, Access::Read, &key)?;
     }
-    may_affect_hold(rights, &put.key)?;
+    may_affect_hold(permissions, &put.key)?;
     leases(put.lease)
 }
 
 /// Checks both branches of a transaction and all nested ones. Checking only the branch taken would leak information about
 /// the compared keys.
 fn may_run(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
     index: &Index,
     txn: &TxnRequest,
 ) -> Result<(), ApplyError> {
-    may_compare(rights, leases, txn)?;
+    may_compare(permissions, leases, txn)?;
     let mut ops = txn.success.iter().chain(&txn.failure);
     ops.try_for_each(|op| match &op.request {
-        Some(Request::RequestRange(range)) => may_read(rights, leases, range),
-        Some(Request::RequestPut(put)) => may_put(rights, leases, put),
-        Some(Request::RequestDeleteRange(delete)) => may_delete(rights, leases, index, delete),
+        Some(Request::RequestRange(range)) => may_read(permissions, leases, range),
+        Some(Request::RequestPut(put)) => may_put(permissions, leases, put),
+        Some(Request::RequestDeleteRange(delete)) => may_delete(permissions, leases, index, delete),
         Some(Request::RequestTxn(_)) if planted(Mutant::NestedUnchecked) => Ok(()),
-        Some(Request::RequestTxn(nested)) => may_run(rights, leases, index, nested),
+        Some(Request::RequestTxn(nested)) => may_run(permissions, leases, index, nested),
         None => Ok(()),
     })
 }
@@ -184,7 +188,7 @@ fn may_run(
 /// Checks a queue step. A push needs the permissions of its transaction, and a worker needs the whole queue. A handoff needs none,
 /// because the waiter was authorized when it joined the wait queue.
 fn may_step(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
     index: &Index,
     step: &QueueStep,
@@ -194,7 +198,8 @@ fn may_step(
     let queue = KeyRange::directory(keys.root().trim_end_matches('/').as_bytes());
     let mut own = step.claims.iter().filter(|claim| claim.waiter == 0);
     let is_worker = step.push.is_empty() || own.clone().next().is_some();
-    let [read, write] = [Access::Read, Access::Write].map(|access| rights.check(access, &queue));
+    let [read, write] =
+        [Access::Read, Access::Write].map(|access| permissions.check(access, &queue));
     if is_worker {
         read.and(write)?;
     } else if read.is_err() || write.is_err() {
@@ -203,7 +208,7 @@ fn may_step(
         }
         for job in 0..step.push.len() {
             may_run(
-                rights,
+                permissions,
                 leases,
                 index,
                 &txn::when(Vec::new(), vec![push_op(keys, step, job)]),
@@ -211,86 +216,86 @@ fn may_step(
         }
     }
     for follow_up in follow_ups(step) {
-        may_step(rights, leases, index, follow_up)?;
+        may_step(permissions, leases, index, follow_up)?;
     }
     for result in step.finish.iter().flat_map(|finish| &finish.results) {
         let put = PutRequest {
             key: result.key.clone(),
             ..PutRequest::default()
         };
-        may_put(rights, leases, &put)?;
+        may_put(permissions, leases, &put)?;
     }
     own.try_for_each(|claim| leases(claim.lease))
 }
 
 fn may_compare(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
     txn: &TxnRequest,
 ) -> Result<(), ApplyError> {
     txn.compare.iter().try_for_each(|compare| {
         let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
-        may_access(rights, leases, Access::Read, &range)
+        may_access(permissions, leases, Access::Read, &range)
     })
 }
 
 fn may_read(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
     range: &RangeRequest,
 ) -> Result<(), ApplyError> {
     let range = KeyRange::new(range.key.clone(), range.range_end.clone());
-    may_access(rights, leases, Access::Read, &range)
+    may_access(permissions, leases, Access::Read, &range)
 }
 
 fn may_delete(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
     index: &Index,
     delete: &DeleteRangeRequest,
 ) -> Result<(), ApplyError> {
     let range = KeyRange::new(delete.key.clone(), delete.range_end.clone());
-    may_access(rights, leases, Access::Write, &range)?;
+    may_access(permissions, leases, Access::Write, &range)?;
     if delete.prev_kv {
-        may_access(rights, leases, Access::Read, &range)?;
+        may_access(permissions, leases, Access::Read, &range)?;
     }
     let prefix = baton_recipes_core::RESERVED.as_bytes();
     if !range.start().starts_with(prefix) && !range.contains(prefix) {
         return Ok(());
     }
     let mut deleted = index.live(&range);
-    deleted.try_for_each(|entry| may_affect_hold(rights, entry.key()))
+    deleted.try_for_each(|entry| may_affect_hold(permissions, entry.key()))
 }
 
 /// Checks that the caller may write the hold, if any, that a reserved key refers to. Otherwise permission for `baton.recipes/`
 /// would suffice to stand in any election, or to depose any holder.
-fn may_affect_hold(rights: &Rights<'_>, key: &[u8]) -> Result<(), ApplyError> {
-    match wait_queue::referenced_hold(key).filter(|_| rights.has_recipe_rules()) {
-        Some(hold) => rights.check(Access::Write, &one(&hold)),
+fn may_affect_hold(permissions: &Permissions<'_>, key: &[u8]) -> Result<(), ApplyError> {
+    match wait_queue::referenced_hold(key).filter(|_| permissions.has_recipe_rules()) {
+        Some(hold) => permissions.check(Access::Write, &one(&hold)),
         None => Ok(()),
     }
 }
 
 /// Checks access to a range, which may be a single [session key](session_keys).
 fn may_access(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
     access: Access,
     range: &KeyRange,
 ) -> Result<(), ApplyError> {
-    rights.check(access, range).or_else(|denied| {
-        let lease = session_keys::lease_of(rights, access, range.start());
+    permissions.check(access, range).or_else(|denied| {
+        let lease = session_keys::lease_of(permissions, access, range.start());
         leases(lease.filter(|_| range.is_single()).ok_or(denied)?)
     })
 }
 
 fn may_write_all(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     leases: &mut LeaseTable,
     lease: i64,
 ) -> Result<(), ApplyError> {
     if !leases.is_writer_cached(lease) {
-        check_keys(rights, Access::Write, keys_of(leases, lease))?;
+        check_keys(permissions, Access::Write, keys_of(leases, lease))?;
         leases.cache_writer(lease);
     }
     Ok(())
@@ -302,21 +307,21 @@ fn keys_of(leases: &LeaseTable, lease: i64) -> impl Iterator<Item = &Bytes> {
 
 /// Checks access to the keys of one lease.
 fn check_keys<'a>(
-    rights: &Rights<'_>,
+    permissions: &Permissions<'_>,
     access: Access,
     keys: impl IntoIterator<Item = &'a Bytes>,
 ) -> Result<(), ApplyError> {
-    if rights.is_everything() {
+    if permissions.is_everything() {
         return Ok(());
     }
     // Others attach markers, so markers must not change who can use the lease.
     keys.into_iter()
-        .filter(|key| !(rights.has_recipe_rules() && wait_queue::keys::is_marker(key)))
+        .filter(|key| !(permissions.has_recipe_rules() && wait_queue::keys::is_marker(key)))
         // Listing leases takes read access, and must not reveal sessions that hold nothing yet.
         .filter(|key| {
-            access == Access::Read || session_keys::lease_of(rights, access, key).is_none()
+            access == Access::Read || session_keys::lease_of(permissions, access, key).is_none()
         })
-        .try_for_each(|key| rights.check(access, &one(key)))
+        .try_for_each(|key| permissions.check(access, &one(key)))
 }
 
 fn one(key: &Bytes) -> KeyRange {

@@ -7,15 +7,15 @@
 use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 
-use super::grants::{Access, Rights};
+use super::grants::{Access, Permissions};
 use crate::KeyRange;
 
 /// The prefix of session labels without its trailing slash.
 const OWN_SESSIONS: Bytes = Bytes::from_static(keys::SESSIONS.as_bytes().split_last().unwrap().1);
 
 /// Returns the lease of a session key, if the caller has `access` to the keys of its own sessions.
-pub(super) fn lease_of(rights: &Rights<'_>, access: Access, key: &[u8]) -> Option<i64> {
+pub(super) fn lease_of(permissions: &Permissions<'_>, access: Access, key: &[u8]) -> Option<i64> {
     let lease = keys::session_lease(key)?;
     let own = KeyRange::new(OWN_SESSIONS, Bytes::new());
-    (rights.has_recipe_rules() && rights.check(access, &own).is_ok()).then_some(lease)
+    (permissions.has_recipe_rules() && permissions.check(access, &own).is_ok()).then_some(lease)
 }

@@ -10,15 +10,15 @@ use crate::State;
 use crate::cost::effort;
 
 impl State {
-    pub(crate) fn keys_visited_by_step(&self, step: &QueueStep, most: usize) -> usize {
+    pub(crate) fn keys_visited_by_step(&self, step: &QueueStep, limit: usize) -> usize {
         let wanted = step
             .claims
             .iter()
             .map(|claim| BATCH_MAX.min(claim.most as usize));
         let wanted: usize = wanted.sum();
         let follow_ups: usize = follow_ups(step).map(|step| step.push.len()).sum();
-        let jobs = most.min(step.push.len() + step.finish.len() + follow_ups + wanted);
-        if self.index.has_all_values() || jobs == most {
+        let jobs = limit.min(step.push.len() + step.finish.len() + follow_ups + wanted);
+        if self.index.has_all_values() || jobs == limit {
             return jobs;
         }
         let Ok(keys) = Keys::new(&step.queue) else {
@@ -38,6 +38,6 @@ impl State {
         let payloads = failed
             .chain(claimed)
             .filter_map(|key| self.index.find(&key));
-        jobs + effort(payloads, most - jobs)
+        jobs + effort(payloads, limit - jobs)
     }
 }

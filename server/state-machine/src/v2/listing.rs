@@ -33,11 +33,11 @@ impl Listing {
         }
     }
 
-    /// Visits up to `most` more nodes. Returns true when the listing is complete.
+    /// Visits up to `limit` more nodes. Returns true when the listing is complete.
     ///
     /// # Errors
     /// There is no such node, or not any more.
-    pub fn step(&mut self, tree: &Tree, most: usize) -> Result<bool, Refusal> {
+    pub fn step(&mut self, tree: &Tree, limit: usize) -> Result<bool, Refusal> {
         let node = tree.find(&self.key)?;
         if self.index != 0 {
             match tree.since(self.index + 1) {
@@ -54,7 +54,7 @@ impl Listing {
         let end = Bytes::from(directory_end(&self.key));
         let range = |next| tree.nodes.range((next, Bound::Excluded(end.clone())));
         let mut rest = range(self.next.clone());
-        for _ in 0..most {
+        for _ in 0..limit {
             let Some((key, node)) = rest.next() else {
                 return Ok(true);
             };

@@ -125,23 +125,23 @@ impl Tree {
         self.bytes
     }
 
-    /// How many nodes a change removes, `most` if there are more.
-    pub(crate) fn removed_by(&self, change: &V2Change, most: usize) -> usize {
+    /// How many nodes a change removes, `limit` if there are more.
+    pub(crate) fn removed_by(&self, change: &V2Change, limit: usize) -> usize {
         match change.action() {
-            V2Action::Delete if change.recursive => self.below(&change.key).take(most).count(),
+            V2Action::Delete if change.recursive => self.below(&change.key).take(limit).count(),
             _ => 0,
         }
     }
 
-    /// Counts the nodes that an expiry removes, capped at `most`.
-    pub(crate) fn removed_by_expiry(&self, expire: &V2Expire, most: usize) -> usize {
+    /// Counts the nodes that an expiry removes, capped at `limit`.
+    pub(crate) fn removed_by_expiry(&self, expire: &V2Expire, limit: usize) -> usize {
         let due = self.expiring.iter();
         let due = due.take_while(|(expiration, ..)| *expiration <= expire.time);
         let removed = due.flat_map(|(.., key)| {
             let below = self.below(key).map(|_| ());
             std::iter::once(()).chain(below)
         });
-        removed.take(most).count()
+        removed.take(limit).count()
     }
 
     /// Returns the node at a path, or an error that names the missing or non-directory component.

@@ -33,12 +33,12 @@ impl Calls {
     async fn next_jobs(
         &mut self,
         done: Vec<pb::DoneJob>,
-        most: usize,
+        limit: usize,
         wait_ms: u32,
     ) -> Result<Vec<(String, pb::DoneJob)>> {
         let request = pb::NextJobsRequest {
             queue: QUEUE.to_owned(),
-            most: Some(most.try_into()?),
+            most: Some(limit.try_into()?),
             wait_ms,
             time_limit_ms: u32::try_from(VISIBILITY_TIMEOUT.as_millis())?,
             session: self.session,
@@ -100,9 +100,9 @@ impl Client for Calls {
     async fn next(
         &mut self,
         done: Vec<Self::Job>,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(String, Self::Job)>> {
-        self.next_jobs(done, most, 0).await
+        self.next_jobs(done, limit, 0).await
     }
 
     async fn wait(&mut self) -> Result<Self::Job> {
@@ -172,8 +172,8 @@ impl Client for Library {
         Ok(())
     }
 
-    async fn next(&mut self, done: Vec<Job>, most: usize) -> Result<Vec<(String, Job)>> {
-        let (lost, jobs) = self.queue.ack_all_and_try_pop(done, most).await?;
+    async fn next(&mut self, done: Vec<Job>, limit: usize) -> Result<Vec<(String, Job)>> {
+        let (lost, jobs) = self.queue.ack_all_and_try_pop(done, limit).await?;
         ensure!(lost.is_empty(), "the claims on {lost:?} were lost");
         Ok(jobs.into_iter().map(|job| (payload(&job), job)).collect())
     }

@@ -17,12 +17,12 @@ pub trait Client: Send + 'static {
     /// Pushes jobs in one call.
     fn push(&mut self, payloads: &[String]) -> impl Future<Output = Result<()>> + Send;
 
-    /// Acknowledges `done` and claims up to `most` jobs, which is 1 or [`BATCH`], in one call. Returns the jobs with their
+    /// Acknowledges `done` and claims up to `limit` jobs, which is 1 or [`BATCH`], in one call. Returns the jobs with their
     /// payloads. Fails if a claim in `done` was lost.
     fn next(
         &mut self,
         done: Vec<Self::Job>,
-        most: usize,
+        limit: usize,
     ) -> impl Future<Output = Result<Vec<(String, Self::Job)>>> + Send;
 
     /// Waits for a job without polling, and claims it.

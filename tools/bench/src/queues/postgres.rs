@@ -37,16 +37,16 @@ const LISTEN: &str = "
     CREATE TRIGGER announce AFTER INSERT ON jobs EXECUTE FUNCTION announce();
     LISTEN jobs";
 
-/// Returns the statement that acknowledges the claims `$1` and `$2` and claims up to `most` jobs. Each row, of which there is at
+/// Returns the statement that acknowledges the claims `$1` and `$2` and claims up to `limit` jobs. Each row, of which there is at
 /// least one, has the number of acknowledged jobs.
-fn next_statement(most: usize) -> String {
+fn next_statement(limit: usize) -> String {
     format!(
         "WITH done AS (
             DELETE FROM jobs WHERE id = ANY($1::bigint[]) AND attempt = ($2::int[])[array_position($1, id)] RETURNING id
         ), claimed AS (
             UPDATE jobs SET free_at = clock_timestamp() + make_interval(secs => $3), attempt = attempt + 1
             WHERE id = ANY(ARRAY(
-                SELECT id FROM jobs WHERE free_at <= clock_timestamp() ORDER BY id LIMIT {most} FOR UPDATE SKIP LOCKED
+                SELECT id FROM jobs WHERE free_at <= clock_timestamp() ORDER BY id LIMIT {limit} FOR UPDATE SKIP LOCKED
             ))
             RETURNING id, attempt, content
         )
@@ -195,9 +195,9 @@ impl Client for Postgres {
     async fn next(
         &mut self,
         done: Vec<Self::Job>,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(String, Self::Job)>> {
-        let statement = if most == 1 {
+        let statement = if limit == 1 {
             &self.next_one
         } else {
             &self.next_batch

@@ -91,12 +91,12 @@ impl Client for Redis {
     async fn next(
         &mut self,
         done: Vec<Self::Job>,
-        most: usize,
+        limit: usize,
     ) -> Result<Vec<(String, Self::Job)>> {
         let timeout = VISIBILITY_TIMEOUT.as_millis().to_string();
         let mut next = cmd("EVALSHA");
         next.arg(&[self.next.as_str(), "2", "jobs", "claimed", &timeout])
-            .arg(most)
+            .arg(limit)
             .arg(done);
         let claims: Vec<Vec<String>> = next.query_async(&mut self.connection).await?;
         let claims = claims

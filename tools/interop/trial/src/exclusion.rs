@@ -68,13 +68,15 @@ pub fn handoffs(mut holds: Vec<Hold>, permits: u32) -> Result<usize, String> {
                 "acquired before a holder with a lower token released: {first}; {second}"
             ));
         }
-        let beside = holds.iter().filter(same);
-        let beside: Vec<_> = beside.filter(|hold| hold.overlaps(second.enter)).collect();
-        if beside.iter().map(|hold| hold.permits).sum::<u32>() > permits {
-            let beside: Vec<_> = beside.iter().map(ToString::to_string).collect();
+        let concurrent = holds.iter().filter(same);
+        let concurrent: Vec<_> = concurrent
+            .filter(|hold| hold.overlaps(second.enter))
+            .collect();
+        if concurrent.iter().map(|hold| hold.permits).sum::<u32>() > permits {
+            let concurrent: Vec<_> = concurrent.iter().map(ToString::to_string).collect();
             return Err(format!(
                 "more than {permits} permits were held at once: {}",
-                beside.join("; ")
+                concurrent.join("; ")
             ));
         }
     }

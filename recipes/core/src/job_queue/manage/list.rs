@@ -63,13 +63,13 @@ pub async fn jobs<R: Reader>(
     };
     let invalid_cursor = || R::error(ManageError::InvalidCursor(request.after.clone()));
     let mut walk = resume(keys, state, &request.after).ok_or_else(invalid_cursor)?;
-    let most = page_size(request.most);
+    let limit = page_size(request.most);
     let mut page = pb::ListJobsResponse::default();
     let (mut bytes, mut largest, mut examined) = (0, 0, 0);
     let wanted = request.error.to_lowercase();
     let matches = |error: &str| wanted.is_empty() || error.to_lowercase().contains(&wanted);
     // The page ends at the first job that does not fit, so the last page has no cursor.
-    while let Some(mut entries) = walk.next(reader, keys, most.max(READ_JOBS) + 1).await? {
+    while let Some(mut entries) = walk.next(reader, keys, limit.max(READ_JOBS) + 1).await? {
         examined += entries.len();
         let last = entries.last().map(|entry| cursor(keys, state, entry));
         // The error of a completed job is known only once its record is read.
@@ -92,7 +92,7 @@ pub async fn jobs<R: Reader>(
                 };
                 bytes += job.encoded_len();
                 largest = largest.max(job.encoded_len());
-                if page.jobs.len() == most || (bytes > PAGE_BYTES && !page.jobs.is_empty()) {
+                if page.jobs.len() == limit || (bytes > PAGE_BYTES && !page.jobs.is_empty()) {
                     return Ok(page);
                 }
                 page.jobs.push(job);

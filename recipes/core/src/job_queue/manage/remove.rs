@@ -14,15 +14,15 @@ use crate::txn::{delete, if_created, if_value, nested, put, when};
 /// Approximate maximum size of the keys and metadata that one transaction handles.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// Takes up to `most` jobs for one transaction from the front of `entries`.
+/// Takes up to `limit` jobs for one transaction from the front of `entries`.
 ///
 /// Removing the head of a group writes its successor, so a head shares a transaction neither with blocked jobs nor with a job
 /// that was the head of the same group at another time. Two jobs with one deduplication key never share a transaction either.
-pub(super) fn take_batch(entries: &mut Vec<Entry>, most: usize) -> Vec<Entry> {
+pub(super) fn take_batch(entries: &mut Vec<Entry>, limit: usize) -> Vec<Entry> {
     let is_blocked = |entry: &Entry| entry.dir == Dir::Group;
     let (mut len, mut bytes, mut groups) = (0, 0, BTreeSet::new());
     let mut dedup_keys = BTreeSet::new();
-    for entry in entries.iter().take(most) {
+    for entry in entries.iter().take(limit) {
         let dedup_key = entry
             .metadata
             .key

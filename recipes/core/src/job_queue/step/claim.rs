@@ -158,9 +158,9 @@ impl Planner<'_> {
         let keys = &self.keys;
         // Each job stores the label and the queue's name twice, which would multiply a long one.
         let fitting = CLAIM_BYTES_MAX / (2 * (keys.root().len() + claim.label.len()));
-        let most = (claim.most as usize).min(fitting.clamp(1, BATCH_MAX));
+        let limit = (claim.most as usize).min(fitting.clamp(1, BATCH_MAX));
         let rate = RateLimit::of(view, keys, self.step.now);
-        let wanted = most.min(slots(view, rate.as_ref()));
+        let wanted = limit.min(slots(view, rate.as_ref()));
         let mut ids = Vec::new();
         if wanted == 0 {
             return ids;

@@ -37,7 +37,7 @@ impl Call {
     pub(super) async fn end(&self) -> RpcError {
         let core = self.coordinator.core().clone();
         // Each read checks permissions, but would not notice a user that was deleted and added again.
-        let exists = |state: &State| state.auth().rights(Some(&self.caller)).map(drop);
+        let exists = |state: &State| state.auth().permissions_of(Some(&self.caller)).map(drop);
         tokio::select! {
             biased;
             error = metadata::stream_end(core, self.requires_leader) => error,

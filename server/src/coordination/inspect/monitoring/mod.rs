@@ -101,11 +101,11 @@ impl Coordinator {
         core.read_barrier().await?;
         core.recheck_credentials(caller)?;
         let state = core.state().read();
-        let rights = state.auth().rights(Some(caller))?;
+        let permissions = state.auth().permissions_of(Some(caller))?;
         let count = |dir| {
             let all = keys.all(dir);
             let range = KeyRange::new(all.key, all.range_end);
-            let permitted = rights.check(Access::Read, &range);
+            let permitted = permissions.check(Access::Read, &range);
             permitted.map(|()| state.count_keys(&range) as u64)
         };
         let dead = count(Dir::Dead)?;

@@ -31,8 +31,8 @@ pub(crate) async fn wait_for_job(
     let caller = coordinator.established(caller)?;
     let all_keys = queue.all_keys();
     let denied = coordinator.until_denied(|state| {
-        let rights = state.auth().rights(Some(&caller))?;
-        rights.check(Access::Read, &all_keys)
+        let permissions = state.auth().permissions_of(Some(&caller))?;
+        permissions.check(Access::Read, &all_keys)
     });
     tokio::pin!(timeout, denied);
 

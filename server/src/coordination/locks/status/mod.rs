@@ -107,13 +107,13 @@ impl Coordinator {
         Ok(self.read_front(caller, of, None).await?.0)
     }
 
-    /// Reads at least the oldest `most` waiters. The cost then does not depend on the length or the history of the queue. Also
+    /// Reads at least the oldest `max` waiters. The cost then does not depend on the length or the history of the queue. Also
     /// returns whether younger waiters were left out.
     async fn read_front(
         &self,
         caller: &Caller,
         of: QueueName,
-        most: Option<u16>,
+        max: Option<u16>,
     ) -> Result<(Status, bool), RpcError> {
         let core = self.core();
         let (name, directory, is_semaphore) = of.resolve()?;
@@ -125,7 +125,7 @@ impl Coordinator {
         let limit = limit.map(|limit| limit_of(&limit.value)).transpose()?;
         let front = RangeRequest {
             // A writer can have two keys, and the last waiter may be cut in half.
-            limit: most.map_or(0, |most| 2 * (i64::from(most) + 1)),
+            limit: max.map_or(0, |max| 2 * (i64::from(max) + 1)),
             ..first_created(&directory)
         };
         let (range, _) = scan::range(core, caller, &front).await?;

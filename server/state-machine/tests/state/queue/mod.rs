@@ -66,9 +66,9 @@ fn worker(lease: i64, most: u32) -> QueueClaim {
     }
 }
 
-fn claim(most: u32) -> QueueStep {
+fn claim(limit: u32) -> QueueStep {
     QueueStep {
-        claims: vec![worker(LEASE, most)],
+        claims: vec![worker(LEASE, limit)],
         ..step()
     }
 }
@@ -136,8 +136,8 @@ impl World {
         self.apply(grant(LEASE, 60));
     }
 
-    fn take(&mut self, most: u32) -> Vec<pb::Job> {
-        self.step(claim(most)).jobs
+    fn take(&mut self, limit: u32) -> Vec<pb::Job> {
+        self.step(claim(limit)).jobs
     }
 
     fn set_policy(&mut self, policy: Policy) {

@@ -204,16 +204,16 @@ fn rows(name: &str, rounds: &[Rebalance]) -> Column {
         median(millis()),
         millis().fold(0.0, f64::max),
     ];
-    let most = |of: fn(&Rebalance) -> usize| rounds.iter().map(of).max().unwrap_or(0).to_string();
+    let max = |of: fn(&Rebalance) -> usize| rounds.iter().map(of).max().unwrap_or(0).to_string();
     vec![
         (
             format!("{name}: min / median / max, ms"),
             spread.map(digits).join(" / "),
         ),
-        (format!("{name}: max shard moves"), most(|it| it.moves)),
+        (format!("{name}: max shard moves"), max(|it| it.moves)),
         (
             format!("{name}: max shard moves above the optimum"),
-            most(Rebalance::excess),
+            max(Rebalance::excess),
         ),
     ]
 }

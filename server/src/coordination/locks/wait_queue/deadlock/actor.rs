@@ -113,11 +113,11 @@ impl Actor {
         Ok(hold.map(|hold| with_stage(core, hold)))
     }
 
-    /// Returns up to `most` of the actor's existing keys.
+    /// Returns up to `limit` of the actor's existing keys.
     ///
     /// # Errors
     /// The hold's record cannot be read.
-    pub(super) async fn keys(self, core: &Core, most: usize) -> Result<Vec<Bytes>, WaitError> {
+    pub(super) async fn keys(self, core: &Core, limit: usize) -> Result<Vec<Bytes>, WaitError> {
         let hold = self.stored_hold(core).await?;
         if hold.is_none() {
             core_thread::leave_if_many_keys(core.state(), self.session).await;
@@ -131,13 +131,13 @@ impl Actor {
                 .0
                 .iter()
                 .filter(is_own)
-                .take(most)
+                .take(limit)
                 .cloned()
                 .collect(),
             // The other calls, such as `Hold`, write no record when they use a session's lease.
             None => keys_of(&state, self.session)
                 .filter(is_own)
-                .take(most)
+                .take(limit)
                 .cloned()
                 .collect(),
         })

@@ -239,15 +239,20 @@ impl Graph {
         })
     }
 
-    /// Returns up to `most` waits of `actors` and their transitive blockers outside the queue `name`, and the actors reached.
-    pub fn waits(&self, actors: &[Actor], name: &str, most: usize) -> (Vec<Wait>, BTreeSet<Actor>) {
+    /// Returns up to `limit` waits of `actors` and their transitive blockers outside the queue `name`, and the actors reached.
+    pub fn waits(
+        &self,
+        actors: &[Actor],
+        name: &str,
+        limit: usize,
+    ) -> (Vec<Wait>, BTreeSet<Actor>) {
         let mut visited = vec![[0; 2]; self.queues.len()];
         let mut seen: BTreeSet<Actor> = actors.iter().copied().collect();
         let mut next: VecDeque<Actor> = seen.iter().copied().collect();
         let mut waits = Vec::new();
         while let Some(actor) = next.pop_front() {
             for waiter in self.blocked(actor) {
-                if waits.len() == most {
+                if waits.len() == limit {
                     return (waits, seen);
                 }
                 if waiter.queue.name != name {
@@ -260,7 +265,7 @@ impl Graph {
                 let blockers = waiter.new_blockers(&mut visited);
                 next.extend(blockers.filter(|blocker| seen.insert(*blocker)));
             }
-            for descendant in self.descendants(actor).take(most - waits.len()) {
+            for descendant in self.descendants(actor).take(limit - waits.len()) {
                 waits.extend(Wait::nested(actor, descendant));
                 next.extend(seen.insert(descendant).then_some(descendant));
             }
