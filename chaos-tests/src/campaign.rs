@@ -750,7 +750,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_of_one_is_not_asked_for_what_takes_two() {
+    fn a_cluster_of_one_is_exempt_from_what_takes_two() {
         let gates = |members| {
             let mut spec = PlanSpec {
                 members: Some(members),
@@ -772,7 +772,7 @@ mod tests {
     }
 
     #[test]
-    fn a_campaign_is_told_what_it_has_not_seen() {
+    fn a_campaign_reports_what_it_has_not_seen() {
         let mut campaign = Campaign::default();
         assert_eq!(
             missing(&campaign, QUICK_COVERAGE).len(),

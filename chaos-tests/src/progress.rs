@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fault_is_told_until_it_is_gone() {
+    fn a_fault_is_reported_until_it_is_gone() {
         let mut tally = Counters::default();
         tally.add(&fault(0, Phase::Installing));
         tally.add(&fault(0, Phase::Proved("as it should".into())));
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn what_could_not_be_made_is_told_with_its_reason() {
+    fn what_could_not_be_made_is_reported_with_its_reason() {
         let Record::Fault(step) = fault(0, Phase::Skipped("no XFS here".into())) else {
             unreachable!()
         };

@@ -56,7 +56,7 @@ fn refusal(refusal: Refusal) -> &'static str {
 
 #[tokio::test]
 #[ignore = "needs etcd"]
-async fn an_installed_etcd_answers_as_the_model_says() {
+async fn an_installed_etcd_responds_as_the_model_says() {
     let etcd = etcd();
     let requests = from_environment("BATON_MODEL_REQUESTS", REQUESTS);
     let seed = from_environment("BATON_MODEL_SEED", 1);

@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn every_fault_of_a_plan_is_about_somebody() {
+    fn every_fault_of_a_plan_has_a_target() {
         for plan in (0..1000).map(plan) {
             let has_no_target =
                 |planned: &&PlannedFault| !planned.fault.has_target_in(plan.members);

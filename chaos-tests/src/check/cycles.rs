@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn every_knot_is_found_and_told_once() {
+    fn every_knot_is_found_and_reported_once() {
         use Dependency::Wrote;
         let edges = [(0, 1), (1, 2), (2, 0), (2, 3), (3, 4), (4, 3), (4, 5)];
         let edges: Vec<_> = edges.iter().map(|(a, b)| (*a, *b, Wrote)).collect();

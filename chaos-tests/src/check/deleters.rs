@@ -140,7 +140,7 @@ mod tests {
     use crate::history::{Error, Record};
 
     #[test]
-    fn a_call_that_nobody_heard_or_that_found_its_key_gone_deleted_nothing() {
+    fn a_call_that_was_never_received_or_found_its_key_gone_deleted_nothing() {
         let given_up = Outcome::Unknown(Error::new(1, "given up by the client"));
         let expired = Outcome::Unknown(Error::new(2, "mutex: session is expired"));
         let not_sent = Outcome::Failed(Error::new(14, "tcp connect error"));

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_took_is_told_from_when_it_was_warm() {
+    fn what_a_member_took_is_reported_from_when_it_was_warm() {
         let grown = of(&watched(600, |second| memory(second / 2)))[0];
         assert_eq!(grown.member, 1);
         assert_eq!(grown.watched_ms, 598_000);

@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn hundreds_of_lost_answers_do_not_make_the_search_give_up() {
+    fn hundreds_of_lost_responses_do_not_make_the_search_give_up() {
         for seed in 0..3 {
             let judgement = judge(&with_lost_responses(seed));
             assert_eq!(judgement.violations, []);

@@ -262,7 +262,7 @@ mod tests {
     const SECOND: Nanos = 1_000_000_000;
 
     #[test]
-    fn who_gives_no_answer_for_long_is_found_unless_a_fault_stands_in_its_way() {
+    fn a_long_unresponsive_member_is_found_unless_a_fault_explains_it() {
         let failed = |member: Member| {
             let calls = (1..40).map(move |second| {
                 let mut put = put_acknowledged(2, (second + 1) * SECOND);

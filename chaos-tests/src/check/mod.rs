@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn checkers_that_agree_or_cannot_say_contradict_nobody() {
+    fn checkers_that_agree_or_are_inconclusive_do_not_contradict_each_other() {
         let lost = Judgement {
             inconclusive: vec!["there was no witness".into()],
             ..fine()

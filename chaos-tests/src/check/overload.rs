@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn others_are_answered_under_load_unless_something_else_explains_it() {
+    fn others_are_served_under_load_unless_something_else_explains_it() {
         let judged = load(10, &[], Vec::new());
         assert_eq!(judged.violations, []);
         assert_eq!(judged.facts["others under load alone"], 200);

@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn an_expiry_despite_timely_unanswered_renewals_is_a_violation() {
+    fn an_expiry_despite_timely_unacknowledged_renewals_is_a_violation() {
         assert_eq!(violations(timely()), 1);
     }
 

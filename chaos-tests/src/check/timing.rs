@@ -236,7 +236,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_calm_until_the_next_fault_and_no_longer_than_anybody_asks() {
+    fn it_is_calm_until_the_next_fault_and_no_longer_than_requests_are_sent() {
         let next = fault("kill", 60, Phase::Installing);
         let history = History::of([put(2, 10, 40), next, put(3, 90, 95)]);
         assert_eq!(Timing::of(&history).calm_until(20), 60);

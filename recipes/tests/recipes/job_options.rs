@@ -39,7 +39,7 @@ async fn extend(server: &Server, job: &Job, time_limit_ms: u32) {
 }
 
 #[test]
-fn wait_tells_an_output_from_a_dead_a_running_and_a_missing_job() {
+fn wait_distinguishes_an_output_from_a_dead_a_running_and_a_missing_job() {
     run_test(baton(), async |server| {
         let queue = retaining(&server).await;
         let (done, dead) = (claimed(&queue, "a").await, claimed(&queue, "b").await);

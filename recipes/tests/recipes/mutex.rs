@@ -401,7 +401,7 @@ on_both! {
         assert_eq!(server.count("m/").await, 0);
     }
 
-    async fn a_holder_can_be_asked_to_release_and_learns_why(server: Server) {
+    async fn a_holder_receives_a_release_request_with_its_reason(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         assert_eq!(b.mutex("m").request_release("deploy").await.unwrap(), None);
         let guard = a.mutex("m").lock().await.unwrap();

@@ -165,7 +165,7 @@ on_both! {
         assert!(!job.is_held());
     }
 
-    async fn a_job_tells_a_revoked_session_from_a_removed_claim(server: Server) {
+    async fn a_job_distinguishes_a_revoked_session_from_a_removed_claim(server: Server) {
         let session = server.long_session().await;
         let queue = session.queue("mail").unwrap();
         queue.push("job").await.unwrap();

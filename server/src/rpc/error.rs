@@ -1087,7 +1087,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_reason_tells_a_rejected_call_from_an_interrupted_one() {
+    fn only_the_reason_distinguishes_a_rejected_call_from_an_interrupted_one() {
         assert_eq!(RpcError::NoLeader.wire(), RpcError::LeaderLost.wire());
         assert_eq!(RpcError::NoLeader.reason(), Reason::Unavailable);
         assert_eq!(RpcError::LeaderLost.reason(), Reason::OutcomeUnknown);

@@ -103,7 +103,7 @@ async fn grpc_errors_of_handlers_and_of_the_transport_have_a_reason() {
 }
 
 #[tokio::test]
-async fn the_reason_tells_whether_a_login_would_help() {
+async fn the_reason_indicates_whether_a_login_would_help() {
     let server = AuthServer::start(&[]).await;
     let member = &server.cluster.members[0];
     let of_user = format!("Authorization: {}\r\n", server.user);

@@ -50,7 +50,7 @@ async fn idle_connections_leave_descriptors_for_the_wal_and_the_state_store() {
 }
 
 #[tokio::test]
-async fn a_member_with_too_many_connections_still_answers_health_checks() {
+async fn a_member_with_too_many_connections_still_responds_to_health_checks() {
     let cluster = start_cluster(&limited("ulimit -n 320"), 1).await;
     let member = &cluster.members[0];
     let _idle = silent_connections(member, TOO_MANY_CONNECTIONS).await;

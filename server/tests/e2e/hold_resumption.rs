@@ -280,7 +280,7 @@ async fn a_resumed_registration_has_the_new_value_and_ends_with_its_call() {
 }
 
 #[tokio::test]
-async fn the_loss_of_a_job_tells_whether_the_job_is_still_in_the_queue() {
+async fn the_loss_of_a_job_reports_whether_the_job_is_still_in_the_queue() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
     let mut baton = BatonClient::new(client.channel());

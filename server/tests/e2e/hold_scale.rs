@@ -51,7 +51,7 @@ async fn concurrent_tries_at_all_members_get_every_free_permit_in_few_log_entrie
 
 #[tokio::test]
 #[ignore = "stress"]
-async fn a_caller_that_names_another_limit_is_told_the_stored_one() {
+async fn a_caller_that_names_another_limit_receives_the_stored_one() {
     let fixture = Fixture::of(1).await;
     let with_limit = |limit| HoldRequest {
         limit,

@@ -416,7 +416,7 @@ async fn a_session_shows_what_it_holds_and_waits_for() {
 }
 
 #[tokio::test]
-async fn services_and_groups_are_told_apart_by_their_values() {
+async fn services_and_groups_are_distinguished_by_their_values() {
     let cluster = start_single().await;
     let api = Api(&cluster.members[0], "");
     api.put("etcd/http://a:1", r#"{"Addr": "http://a:1"}"#, 1)

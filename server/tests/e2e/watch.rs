@@ -87,7 +87,7 @@ async fn a_progress_response_follows_the_events_that_it_covers() {
 }
 
 #[tokio::test]
-async fn a_response_too_large_for_clients_is_sent_in_fragments_if_asked_for() {
+async fn a_response_too_large_for_clients_is_sent_in_fragments_if_requested() {
     let cluster = start_single().await;
     let client = cluster.members[0].client();
     for number in 0..8 {

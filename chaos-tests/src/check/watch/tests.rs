@@ -15,7 +15,7 @@ use crate::workload::witness::{SILENCE, WITNESS};
 const SECOND: Nanos = 1_000_000_000;
 
 #[test]
-fn a_watch_may_be_told_in_fragments_if_it_asked_for_them() {
+fn a_watch_may_receive_fragments_if_it_requested_them() {
     let mut requested = BTreeMap::new();
     let mut history = KEYS.history.clone();
     for mut step in std::mem::take(&mut history.watches) {
@@ -42,7 +42,7 @@ fn a_watch_may_be_told_in_fragments_if_it_asked_for_them() {
 }
 
 #[test]
-fn a_watch_that_was_told_everything_has_kept_up_however_long_it_stays() {
+fn a_watch_that_received_everything_has_kept_up_however_long_it_stays() {
     let mut history = KEYS.history.clone();
     for step in &mut history.watches {
         if step.workload == WITNESS && step.step == WatchEvent::Cancelled {
@@ -120,7 +120,7 @@ fn is_at(revision: i64, at: Nanos) -> Record {
 }
 
 #[test]
-fn a_member_that_has_a_revision_and_falls_silent_has_to_tell_its_watches() {
+fn a_member_that_has_a_revision_and_falls_silent_must_notify_its_watches() {
     let has_it = || [is_at(3, 11 * SECOND), is_at(3, 16 * SECOND - 1)];
     assert_eq!(judged_silence(has_it()), 1);
     let cut_off = fault("isolate", 9 * SECOND, Phase::Installing);

@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_member_that_ends_while_it_is_asked_may_have_come_to_the_point() {
+    async fn a_member_that_exits_during_the_request_may_have_reached_the_failpoint() {
         let home = tempfile::tempdir().unwrap();
         let node = short_lived(home.path(), &Recorder::begin());
         assert!(node.runs());

@@ -129,7 +129,7 @@ scenarios! {
     // The change streams of the other interfaces are tested with them.
     [grpc];
 
-    async fn an_instance_is_told_when_it_is_drained(t: Test) {
+    async fn an_instance_is_notified_when_it_is_drained(t: Test) {
         let request = pb::HoldRequest {
             what: Some(What::Service(t.name.clone())),
             instance: Some(pb::Instance { address: "a:1".into(), ..Default::default() }),

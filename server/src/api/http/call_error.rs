@@ -166,7 +166,7 @@ mod tests {
     use crate::rpc::error::RpcError;
 
     #[test]
-    fn a_shed_request_is_told_to_retry_later() {
+    fn a_shed_request_gets_a_hint_to_retry_later() {
         let response =
             CallError::from(Status::from(RpcError::TooManyRequests)).into_response(false);
         assert_eq!(response.status(), StatusCode::TOO_MANY_REQUESTS);

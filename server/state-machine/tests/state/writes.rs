@@ -50,7 +50,7 @@ fn version_and_create_revision_restart_after_a_delete() {
 }
 
 #[test]
-fn a_put_reports_the_previous_pair_only_if_asked() {
+fn a_put_reports_the_previous_pair_only_if_requested() {
     let mut world = World::new();
     world.apply(put("a", "1"));
     let request = with_previous(put("a", "2"));

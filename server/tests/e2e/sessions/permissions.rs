@@ -65,7 +65,7 @@ async fn a_narrow_role_can_use_every_kind_of_hold_on_its_own_names_only() {
 }
 
 #[tokio::test]
-async fn a_role_without_the_session_permission_is_told_how_to_get_it() {
+async fn the_error_for_a_missing_session_permission_explains_how_to_get_it() {
     let server = AuthServer::start(&[]).await;
     let opened = Session::open_with(&server.client, Some(&server.user), LONG_TTL_MS).await;
     let opened = opened.map(|session| session.id);

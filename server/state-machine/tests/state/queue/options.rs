@@ -60,7 +60,7 @@ fn an_attempt_expires_at_its_deadline_and_not_before() {
 }
 
 #[test]
-fn the_limit_of_the_policy_is_enforced_only_for_a_worker_that_asks() {
+fn the_limit_of_the_policy_is_enforced_only_for_a_worker_that_requests_it() {
     for enforces in [false, true] {
         let mut world = world();
         world.set_policy(Policy {
