@@ -1,4 +1,4 @@
-//! Data directories and backups that releases wrote at cluster feature levels 9 and 13. The fixtures are in
+//! Data directories and backups that releases wrote at cluster feature levels 9, 13 and 16. The fixtures are in
 //! `server/tests/released/`.
 
 use std::path::Path;
@@ -51,7 +51,7 @@ async fn describe(cluster: &mut Cluster, level: u32) -> Vec<String> {
 }
 
 async fn assert_opens_intact(name: &str) {
-    for level in [9, 13] {
+    for level in [9, 13, 16] {
         let mut cluster = unpack(level);
         let data = cluster.members[0].data_directory();
         std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
@@ -96,14 +96,24 @@ async fn a_backup_restores_keys_users_guards_and_recipes() {
     assert_eq!(found, expected);
 }
 
-#[tokio::test]
-#[ignore = "needs curl and jq"]
-async fn a_backup_restores_sessions_policies_schedules_quotas_and_shards() {
-    let mut cluster = unpack(13);
+async fn assert_backup_restores_intact(level: u32) {
+    let mut cluster = unpack(level);
     let backup = cluster.directory().join("backup.db");
     restore(&Tool::batonctl(), &cluster.members[0], &backup, "").await;
     assert_eq!(
-        describe(&mut cluster, 13).await,
+        describe(&mut cluster, level).await,
         expected(&cluster, "stopped")
     );
+}
+
+#[tokio::test]
+#[ignore = "needs curl and jq"]
+async fn a_backup_restores_sessions_policies_schedules_quotas_and_shards() {
+    assert_backup_restores_intact(13).await;
+}
+
+#[tokio::test]
+#[ignore = "needs curl and jq"]
+async fn a_backup_restores_running_jobs_results_and_follow_ups() {
+    assert_backup_restores_intact(16).await;
 }
