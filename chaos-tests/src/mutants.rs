@@ -3,6 +3,10 @@
 //! A `batond` built with the `chaos` feature contains the mutants. Each trial aims workloads and faults at one mutant, and one
 //! of its checkers must report a violation within a given number of runs.
 
+mod conduct;
+
+pub use conduct::TrialResult;
+
 use crate::campaign::{self, autopilot, operational};
 use crate::plan::{
     self, DiskKind, Fault, Load, Plan, PlannedFault, PointAction, Server, Target, Workload,
@@ -19,7 +23,7 @@ pub struct Trial {
     scenario: fn(u64) -> Plan,
     /// Checkers, one of which must report a violation.
     pub checkers: &'static [&'static str],
-    /// Maximum number of runs.
+    /// Maximum number of runs in which the faults hit.
     pub runs: u64,
     /// The run that catches the mutant with seed 1, if a run with reduced load does not. A stale value only costs time.
     pub first_run: Option<u64>,
@@ -217,7 +221,7 @@ trials! {
     "torn-snapshot": Real, 3 members, [Register], caught by ["store", "hashes", "revisions"] in 2 runs
         under sequential(vec![(3000, Fault::Kill { target: FOLLOWER }); 2]);
     "renewal-behind-apply": Real, 3 members, [Neighbour], caught by ["renewals"] in 4 runs;
-    "stalled-member-serves": Real, as in operational::hung_disk, caught by ["liveness"] in 6 runs;
+    "stalled-member-serves": Real, as in operational::hung_disk, caught by ["liveness"] in 2 runs;
     "slow-follower-pins-log": Real, as in operational::slow_follower, caught by ["growth"] in 4 runs;
     "empty-member-votes": Real, as in operational::wiped_disks, caught by ["store"] in 2 runs;
     "stale-address-kept": Real, as in operational::swapped_addresses, caught by ["liveness"] in 2 runs;
@@ -265,8 +269,13 @@ impl Trial {
         plan
     }
 
+    /// Returns the plans of all runs, without end.
+    pub fn plans(&self, seed: u64) -> impl Iterator<Item = Plan> {
+        (1..).map(move |run| self.plan(seed, run))
+    }
+
     /// Returns the control: the same plan without the mutant.
-    pub fn without(mut plan: Plan) -> Plan {
+    fn without(mut plan: Plan) -> Plan {
         plan.name.push_str(" without it");
         plan.server.mutant = None;
         plan

@@ -1,10 +1,11 @@
-//! Every mutant that is assigned to simulation is caught by one of its checkers.
+//! Every mutant that is assigned to simulation is caught by one of its checkers, which report nothing without the mutant.
 #![allow(clippy::print_stderr, reason = "shows which mutants need many runs")]
 
 use baton_chaos_sim::episode;
 use batond::base::chaos::Mutant;
-use chaos_tests::mutants::{Mode, TRIALS, Trial};
+use chaos_tests::mutants::{Mode, TRIALS, Trial, TrialResult};
 use chaos_tests::plan::Plan;
+use chaos_tests::verdict::Outcome;
 
 /// Returns the plan with about a quarter of its requests, which dominate the CPU time of a debug build.
 fn reduced(mut plan: Plan) -> Plan {
@@ -19,33 +20,33 @@ fn reduced(mut plan: Plan) -> Plan {
     plan
 }
 
-/// Whether one of the trial's checkers reports a violation in the cheapest promising run or, failing that, in any full run.
-fn is_caught(trial: &Trial) -> bool {
+/// Conducts a trial, starting with the cheapest promising run.
+fn conduct(trial: &Trial) -> TrialResult {
     let first = match trial.first_run {
         Some(run) => trial.plan(1, run),
         None => reduced(trial.plan(1, 1)),
     };
-    let rest = (1..=trial.runs).filter(|run| Some(*run) != trial.first_run);
-    let mut plans = std::iter::once(first).chain(rest.map(|run| trial.plan(1, run)));
-    plans.any(|plan| {
-        let episode = episode::run(&plan).expect("a run that ends");
-        let judgements = &episode.verdict.judgements;
-        let mut broken = judgements.iter().filter(|j| !j.violations.is_empty());
-        let caught = broken.any(|judged| trial.checkers.contains(&judged.checker.as_str()));
-        eprintln!("{}: caught = {caught}", plan.name);
-        caught
-    })
+    // A reduced run comes on top of the full runs that the trial allows.
+    let runs = trial.runs + u64::from(trial.first_run.is_none());
+    let rest = trial.plans(1).filter(|plan| *plan != first);
+    let plans = std::iter::once(first.clone()).chain(rest);
+    let play = |plan: &Plan| Ok(Some(episode::run(plan)?.verdict));
+    let mut trial = *trial;
+    trial.runs = runs;
+    let result = trial.conduct(plans, true, play).expect("runs that end");
+    eprintln!("{}: {result}", trial.mutant);
+    result
 }
 
 // One test, because the active mutant is global to the process.
 #[test]
 fn every_bug_that_is_tried_in_simulation_is_found() {
     let simulated = TRIALS.iter().filter(|t| t.mode == Mode::Simulation);
-    let missed: Vec<&str> = simulated
-        .filter(|trial| !is_caught(trial))
-        .map(|trial| trial.mutant)
+    let failed: Vec<_> = simulated
+        .map(|trial| (trial.mutant, conduct(trial)))
+        .filter(|(_, result)| result.outcome() != Outcome::Valid)
         .collect();
-    assert_eq!(missed, [""; 0]);
+    assert_eq!(failed, []);
 }
 
 #[test]

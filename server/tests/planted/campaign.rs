@@ -7,7 +7,7 @@ use batond::base::chaos::Mutant;
 
 use crate::SERIAL;
 
-/// Asserts that the campaign's checker catches the mutant. `chaos quick` is the control: it runs the same plan without the mutant.
+/// Asserts that the campaign's checker catches the mutant. The same plan must pass without the mutant.
 fn is_caught(mutant: Mutant) {
     let _serial = SERIAL.lock();
     let server = Path::new(env!("CARGO_BIN_EXE_batond"));
@@ -15,7 +15,7 @@ fn is_caught(mutant: Mutant) {
         .unwrap()
         .unwrap();
     let status = Command::new(server.with_file_name("chaos"))
-        .args(["mutants", mutant.name(), "--no-control", "--bin"])
+        .args(["mutants", mutant.name(), "--bin"])
         .arg(server)
         .arg("--out")
         .arg(&logs)

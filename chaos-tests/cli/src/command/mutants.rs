@@ -1,14 +1,11 @@
 //! `chaos mutants`: builds the server with mutants and verifies that the checkers catch each one.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Display, Formatter};
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use chaos_tests::mutants::{Mode, TRIALS, Trial};
-use chaos_tests::plan::Plan;
+use chaos_tests::mutants::{Mode, TRIALS, Trial, TrialResult};
 use chaos_tests::real::interrupt;
 use chaos_tests::verdict::Outcome;
 use serde::Deserialize;
@@ -62,60 +59,10 @@ impl Mutants {
         for (mutant, result) in &results {
             println!("{mutant:26} {result}");
         }
-        let outcomes = || results.values().map(MutantResult::outcome);
+        let outcomes = || results.values().map(TrialResult::outcome);
         let failed = outcomes().filter(|outcome| *outcome != Outcome::Valid);
         println!("{} mutants, {} not caught", results.len(), failed.count());
         Ok(outcomes().max().unwrap_or(Outcome::Valid))
-    }
-}
-
-/// The result of testing one mutant.
-pub enum MutantResult {
-    /// An expected checker caught the mutant.
-    Caught {
-        /// Number of the run that caught it.
-        run: u64,
-        /// Time since the start of the first run.
-        after: Duration,
-        /// Name of the checker.
-        checker: String,
-    },
-    /// No expected checker caught the mutant in any run.
-    Missed,
-    /// The test was interrupted.
-    Interrupted,
-    /// A checker reported a violation, but the control run without the mutant had this outcome, so the mutant may not be the
-    /// cause.
-    Doubtful(Outcome),
-}
-
-impl MutantResult {
-    /// Maps the result to an outcome.
-    pub fn outcome(&self) -> Outcome {
-        match self {
-            Self::Caught { .. } => Outcome::Valid,
-            Self::Missed => Outcome::HarnessError,
-            Self::Interrupted => Outcome::Inconclusive,
-            Self::Doubtful(without) => *without,
-        }
-    }
-}
-
-impl Display for MutantResult {
-    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Caught {
-                run,
-                after,
-                checker,
-            } => {
-                let seconds = after.as_secs();
-                write!(f, "caught in run {run}, after {seconds} s, by {checker}")
-            }
-            Self::Missed => write!(f, "NOT CAUGHT"),
-            Self::Interrupted => write!(f, "interrupted"),
-            Self::Doubtful(without) => write!(f, "{without} EVEN WITHOUT THE MUTANT"),
-        }
     }
 }
 
@@ -139,51 +86,18 @@ impl MutantRunner {
         })
     }
 
-    /// Runs until an expected checker catches the mutant, then repeats that run without the mutant as a control. The control must
-    /// have no violation but may be inconclusive, because some mutants show in runs with little coverage.
-    pub fn run_trial(&mut self, trial: &Trial) -> Result<MutantResult> {
-        let began = Instant::now();
-        for run in 1..=trial.runs {
-            if interrupt::is_requested() {
-                break;
-            }
-            let plan = trial.plan(self.seed, run);
-            if self.play(trial.mode, &plan)? != Outcome::Invalid {
-                continue;
-            }
-            let broken = self.series.last_broken();
-            let found = broken
-                .into_iter()
-                .find(|checker| trial.checkers.contains(checker));
-            if let Some(checker) = found.map(str::to_owned)
-                && !interrupt::is_requested()
-            {
-                let after = began.elapsed();
-                let without = match self.runs_control {
-                    true => self.play(trial.mode, &Trial::without(plan))?,
-                    false => Outcome::Valid,
+    /// Conducts a trial, with each run in a child process.
+    pub fn run_trial(&mut self, trial: &Trial) -> Result<TrialResult> {
+        trial.conduct(trial.plans(self.seed), self.runs_control, |plan| {
+            if !interrupt::is_requested() {
+                match trial.mode {
+                    Mode::Real => self.series.play(plan)?,
+                    Mode::Simulation => self.series.simulate(plan, &self.chaos)?,
                 };
-                return Ok(match without {
-                    Outcome::Valid | Outcome::Inconclusive => MutantResult::Caught {
-                        run,
-                        after,
-                        checker,
-                    },
-                    Outcome::Invalid | Outcome::HarnessError => MutantResult::Doubtful(without),
-                });
             }
-        }
-        Ok(match interrupt::is_requested() {
-            true => MutantResult::Interrupted,
-            false => MutantResult::Missed,
+            let verdict = self.series.last_verdict().cloned();
+            Ok(verdict.filter(|_| !interrupt::is_requested()))
         })
-    }
-
-    fn play(&mut self, mode: Mode, plan: &Plan) -> Result<Outcome> {
-        match mode {
-            Mode::Real => self.series.play(plan),
-            Mode::Simulation => self.series.simulate(plan, &self.chaos),
-        }
     }
 }
 
