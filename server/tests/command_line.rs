@@ -27,13 +27,8 @@ fn version_prints_the_commit_and_the_build() {
     let output = batond(&["--version"]);
     let lines = text(&output.stdout).lines();
     let lines: BTreeMap<_, _> = lines.filter_map(|line| line.split_once(": ")).collect();
-    // The record of commits as it was at compile time, because HEAD may have moved since.
-    let commits = String::from_utf8_lossy(include_bytes!(env!("BATON_COMMITS")));
-    let last = commits.lines().last().unwrap_or_default();
-    assert_eq!(
-        lines["Git SHA"],
-        last.split_whitespace().nth(1).unwrap_or("unknown")
-    );
+    let commit = option_env!("BATON_GIT_SHA").filter(|commit| !commit.is_empty());
+    assert_eq!(lines["Git SHA"], commit.unwrap_or("unknown"));
     assert!(lines["Build"].contains("rustc 1."), "{}", lines["Build"]);
 }
 
