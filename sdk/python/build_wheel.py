@@ -62,7 +62,7 @@ def main() -> None:
     arguments = parser.parse_args()
     for program in PROGRAMS:
         if not (arguments.binaries / program).is_file():
-            parser.error(f"{arguments.binaries} does not contain {program}: build it with `cargo build --release`")
+            parser.error(f"{arguments.binaries} does not contain {program}: build it with `packaging/build`")
     if not (arguments.binaries / OPTIONAL_PROGRAM).is_file():
         sys.stderr.write(f"warning: the wheel lacks {OPTIONAL_PROGRAM}, which is not in {arguments.binaries}\n")
     if not re.fullmatch(r"\w+", arguments.platform):

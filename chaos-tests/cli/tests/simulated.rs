@@ -59,6 +59,10 @@ fn make_invalid(run: &Path) {
 }
 
 #[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "needs --cfg tokio_unstable in RUSTFLAGS"
+)]
 fn simulated_run_replays_identically_and_shrinks() {
     let home = tempfile::tempdir().unwrap();
     let run = home.path().join("run");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use chaos_tests::real::interrupt;
 use chaos_tests::report::campaign::text;
 use chaos_tests::report::describe;
@@ -57,6 +57,10 @@ pub struct Sim {
 impl Sim {
     /// Runs the seeds or the plan, and prints the results.
     pub fn run(self) -> Result<Outcome> {
+        ensure!(
+            batond::node::sim::IS_DETERMINISTIC,
+            "this build cannot reproduce a seed: add `--cfg tokio_unstable` to RUSTFLAGS, or unset RUSTFLAGS, and rebuild"
+        );
         if self.worker {
             self.seeds()
                 .work(&self.options(), |line| campaign::print(line, &mut stdout()))?;

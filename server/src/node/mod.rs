@@ -12,7 +12,7 @@ pub(crate) mod peer_handler;
 pub mod process;
 mod publish;
 pub(crate) mod recovery;
-#[cfg(tokio_unstable)]
+#[cfg(feature = "sim")]
 pub mod sim;
 
 use std::collections::BTreeMap;

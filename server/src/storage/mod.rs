@@ -15,11 +15,13 @@ pub mod flusher;
 mod fs_util;
 mod identity;
 mod inspect;
+#[cfg(feature = "sim")]
 mod mem_store;
 mod meta;
 mod real_disk;
 pub(crate) mod restore;
 pub(crate) mod salvage;
+#[cfg(feature = "sim")]
 mod sim_disk;
 pub(crate) mod state_digest;
 pub mod state_hash;
@@ -33,9 +35,11 @@ pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
 pub use identity::Identity;
 pub use inspect::inspect;
+#[cfg(feature = "sim")]
 pub use mem_store::MemStore;
 pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, read_position};
 pub use real_disk::{RealDisk, RealFile};
+#[cfg(feature = "sim")]
 pub use sim_disk::{SimDisk, SimFile};
 pub use state_store::{
     AllRows, EachRow, LiveRows, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore,

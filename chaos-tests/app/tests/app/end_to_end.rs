@@ -24,11 +24,7 @@ struct Run {
 impl Run {
     fn start(options: &[&str], script: &str) -> Self {
         let (directory, server) = (tempfile::tempdir().unwrap(), programs::baton());
-        // The shell that wraps rustc drops `CARGO_BIN_EXE_baton-chaos`, because the name has a hyphen.
-        let program = std::env::current_exe()
-            .unwrap()
-            .with_file_name("../baton-chaos");
-        let process = Command::new(program)
+        let process = Command::new(env!("CARGO_BIN_EXE_baton-chaos"))
             .args(["app", "--seed=1", "--replicas=2", "--seconds=150", "--bin"])
             .arg(server.path())
             .args(options)

@@ -31,6 +31,10 @@ fn run(plan: &Plan) -> Episode {
 }
 
 #[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "needs --cfg tokio_unstable in RUSTFLAGS"
+)]
 fn a_seed_does_the_same_twice_and_breaks_no_promise() {
     let target = Target::Leader;
     let faults = [

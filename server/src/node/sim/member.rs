@@ -11,7 +11,7 @@ use baton_state_machine::ValueCacheLimits;
 use futures_util::FutureExt;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
-use tokio::runtime::{Builder, Handle, RngSeed, Runtime};
+use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
 use super::SimNet;
@@ -29,17 +29,21 @@ const SEGMENT_BYTES: u64 = 64 << 10;
 /// How long a sync takes, in microseconds.
 const SYNC_US: Range<u64> = 50..4000;
 
+/// Whether a seed reproduces a run. tokio can be seeded only under `--cfg tokio_unstable`, which `RUSTFLAGS` may lack.
+pub const IS_DETERMINISTIC: bool = cfg!(tokio_unstable);
+
 /// Creates a runtime whose clock advances only when all tasks are idle.
 ///
 /// # Panics
 /// If the runtime cannot be built.
 pub fn runtime(seed: u64) -> Runtime {
-    Builder::new_current_thread()
-        .enable_time()
-        .start_paused(true)
-        .rng_seed(RngSeed::from_bytes(&seed.to_le_bytes()))
-        .build()
-        .expect("building a runtime without an I/O driver cannot fail")
+    let mut builder = Builder::new_current_thread();
+    #[cfg(tokio_unstable)]
+    builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
+    #[cfg(not(tokio_unstable))]
+    let _ = seed;
+    let runtime = builder.enable_time().start_paused(true).build();
+    runtime.expect("building a runtime without an I/O driver cannot fail")
 }
 
 /// A member's disks, which survive restarts. Clones share the same disks.

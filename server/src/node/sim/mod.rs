@@ -30,7 +30,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::peer::{self, Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 
-pub use member::{CLUSTER_ID, Disks, options, runtime, start};
+pub use member::{CLUSTER_ID, Disks, IS_DETERMINISTIC, options, runtime, start};
 
 /// A stream breaks after its link has been cut for this long.
 const STALL_MAX: Duration = Duration::from_secs(3);
