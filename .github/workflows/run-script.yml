@@ -44,6 +44,11 @@ jobs:
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/baton-ci
+          key: ${{ inputs.script }}-${{ github.run_id }}
+          restore-keys: ${{ inputs.script }}-
       - run: ${{ inputs.script }}
         # A timeout of the job would skip the upload.
         timeout-minutes: ${{ inputs.timeout-minutes }}

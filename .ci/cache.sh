@@ -1,0 +1,96 @@
+# What the gate reuses from earlier runs on this machine: passed checks and compiled dependencies. Source it after common.sh.
+# shellcheck shell=bash disable=SC2154 # common.sh sets $tools.
+
+# inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
+inputs() {
+    local libraries=(client proto recipes snapshot trust shims Cargo.lock 'LICENSE-*')
+    case $1 in
+    simulation | campaign) set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':(exclude,glob)*.md' ;;
+    .ci/check-api) set -- "${libraries[@]}" ;;
+    packaging/check-crates) set -- "${libraries[@]}" packaging/check-crates ;;
+    generated_code) set -- proto ;;
+    .ci/check-sdk-api) set -- sdk 'LICENSE-*' ;;
+    .ci/check-workflows) set -- .github ;;
+    # The trials test the checkers, not the product, so only the harness and the mutants count. See also mutant_sites.
+    mutant_trials) set -- chaos-tests server/dev-cluster server/tests/planted server/src/base/chaos server/state-machine/src/mutants.rs ;;
+    *) set -- . ;;
+    esac
+    printf '%s\n' "$@"
+}
+
+# Prints the code around each use of a mutant.
+mutant_sites() { git grep --untracked -h -C 3 'Mutant::' -- server/src server/state-machine/src; }
+
+# Prints what any check can depend on besides the repository: the toolchains, the system and the environment.
+describe_machine() {
+    rustc -vV && go version && node --version && java -version 2>&1 && python3 --version && uname -srm
+    ! command -v dpkg-query >/dev/null || dpkg-query --show
+    # The wrapper's path differs between clones.
+    env -u RUSTC_WORKSPACE_WRAPPER | grep -E '^(BATON|CARGO|RUST|GO|HELM_|PYTHON)' | sort
+}
+
+# hash_inputs CHECK: prints a hash of the check's inputs in the working tree, including uncommitted changes.
+hash_inputs() (
+    set -e
+    GIT_INDEX_FILE=$(mktemp -u)
+    export GIT_INDEX_FILE
+    trap 'rm -f "$GIT_INDEX_FILE"' EXIT
+    git read-tree HEAD
+    git add --all
+    mapfile -t pathspecs < <(inputs "$1")
+    {
+        echo "$1"
+        describe_machine
+        git ls-files --stage -- .ci .cargo .config '*Cargo.toml'
+        git ls-files --stage -- "${pathspecs[@]}"
+        [ "$1" != mutant_trials ] || mutant_sites
+    } | sha256sum | cut -c -32
+)
+
+declare -A input_hashes=()
+
+# remember_inputs CHECK...: allows these checks to be skipped. Call it before building, so that the hashes describe what was built.
+remember_inputs() {
+    local check
+    for check; do input_hashes[$check]=$(hash_inputs "$check"); done
+}
+
+# unless_passed CHECK: runs a function or script, unless it has passed with the same inputs.
+unless_passed() {
+    local hash=${input_hashes[$1]-}
+    local record=$tools/passed/$hash
+    if [ -n "$hash" ] && [ -s "$record" ]; then
+        echo "== skipped $1: its inputs (hash $hash) passed on $(cat "$record")"
+        return
+    fi
+    timed "$1"
+    # If a file was edited meanwhile, it is unknown which version passed.
+    if [ -n "$hash" ] && [ "$hash" = "$(hash_inputs "$1")" ]; then
+        mkdir -p "$tools/passed"
+        echo "$(date -u '+%F %R UTC') at $(git describe --always --dirty)" >"$record"
+    fi
+}
+
+dependencies=$tools/dependencies
+
+# Gives a fresh clone the third-party crates that an earlier run compiled. Cargo rebuilds those that no longer match.
+restore_dependencies() {
+    [ ! -e target/debug ] && [ -d "$dependencies/debug" ] || return 0
+    mkdir -p target
+    cp -a "$dependencies/debug" "target/debug.$$"
+    mv -T "target/debug.$$" target/debug
+}
+
+# The workspace's own crates are not saved: Cargo judges them by modification time, which means nothing in another clone.
+save_dependencies() {
+    local version copy=target/dependencies.$$
+    version=$({ rustc -vV && cat Cargo.lock Cargo.toml .cargo/config.toml; } | sha256sum)
+    [ "$version" != "$(cat "$dependencies/version" 2>/dev/null)" ] || return 0
+    mkdir -p "$copy/debug"
+    cp -al target/debug/{.fingerprint,build,deps} "$copy/debug"
+    cargo clean --quiet --workspace --target-dir "$copy"
+    echo "$version" >"$copy/version"
+    cp -a "$copy" "$dependencies.$$"
+    rm -rf "$copy" "$dependencies"
+    mv -T "$dependencies.$$" "$dependencies"
+}
