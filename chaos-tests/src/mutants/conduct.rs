@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::Trial;
 use crate::check::faults;
-use crate::plan::Plan;
+use crate::plan::{Fault, Plan, Target};
 use crate::verdict::{Outcome, Verdict};
 
 /// Number of runs whose faults may miss before a trial gives up.
@@ -61,6 +61,15 @@ fn faults_missed(plan: &Plan, verdict: &Verdict) -> bool {
     !plan.faults.is_empty() && verdict.counted(&format!("{}/proved", faults::CHECKER)) == 0
 }
 
+/// Returns whether an election took the leadership from the member whose disk was meant to hang under the leader. Only for runs
+/// with the mutant, which keeps that leader from handing over.
+fn leader_escaped(plan: &Plan, verdict: &Verdict) -> bool {
+    let mut faults = plan.faults.iter().map(|planned| &planned.fault);
+    faults.any(
+        |fault| matches!(fault, Fault::LongDiskHang { target, .. } if *target == Target::Leader),
+    ) && verdict.counted("leaders/changes") > 0
+}
+
 impl Trial {
     /// Plays `plans` until an expected checker reports a violation, and then, if `has_control`, the same plan without the mutant.
     /// `play` returns `None` if it was interrupted.
@@ -99,15 +108,21 @@ impl Trial {
         let Some(verdict) = play(plan)? else {
             return Ok(TrialResult::Interrupted);
         };
+        // The violations of a run with a harness error cannot be trusted.
+        if verdict.outcome == Outcome::HarnessError {
+            return Ok(TrialResult::NotCaught);
+        }
         if faults_missed(plan, &verdict) {
             return Ok(TrialResult::FaultsMissed);
         }
         let violated = verdict.judgements.iter();
         let mut violated = violated.filter(|judgement| !judgement.violations.is_empty());
         let found = violated.find(|judgement| self.checkers.contains(&judgement.checker.as_str()));
-        // The violations of a run with a harness error cannot be trusted.
-        let (Some(found), Outcome::Invalid) = (found, verdict.outcome) else {
-            return Ok(TrialResult::NotCaught);
+        let Some(found) = found else {
+            return Ok(match leader_escaped(plan, &verdict) {
+                true => TrialResult::FaultsMissed,
+                false => TrialResult::NotCaught,
+            });
         };
         if has_control {
             let Some(control) = play(&Self::without(plan.clone()))? else {
@@ -199,6 +214,35 @@ mod tests {
     #[test]
     fn a_control_whose_faults_missed_confirms_nothing() {
         assert_eq!(conduct(&[VIOLATED; 2], &[MISSED, CLEAN]), caught_in(2));
+    }
+
+    /// Conducts the hung-disk trial on runs that all end with `judgement` beside a proved fault.
+    fn conduct_hung_disk(judgement: &Judgement) -> TrialResult {
+        let trial = TRIALS
+            .iter()
+            .find(|it| it.mutant == "stalled-member-serves");
+        let trial = trial.unwrap();
+        let mut judgements = verdict(CLEAN).judgements;
+        judgements.push(judgement.clone());
+        let verdict = Verdict::of(judgements, &[]);
+        let result = trial.conduct(trial.plans(1), true, |_| Ok(Some(verdict.clone())));
+        result.unwrap()
+    }
+
+    #[test]
+    fn a_hung_disk_counts_only_while_its_member_leads() {
+        let mut leaders = Judgement::new("leaders", "");
+        assert_eq!(conduct_hung_disk(&leaders), TrialResult::NotCaught);
+        leaders.count("changes", 1);
+        assert_eq!(conduct_hung_disk(&leaders), TrialResult::FaultsMissed);
+    }
+
+    #[test]
+    fn a_violation_beside_a_harness_error_is_not_a_catch() {
+        let mut liveness = Judgement::new("liveness", "");
+        liveness.violated(Violation::new(""));
+        liveness.harness_errors.push(String::new());
+        assert_eq!(conduct_hung_disk(&liveness), TrialResult::NotCaught);
     }
 
     #[test]
