@@ -12,7 +12,10 @@ inputs() {
     .ci/check-sdk-api) set -- sdk 'LICENSE-*' ;;
     .ci/check-workflows) set -- .github ;;
     # The trials test the checkers, not the product, so only the harness and the mutants count. See also mutant_sites.
-    mutant_trials) set -- chaos-tests server/dev-cluster server/tests/planted server/src/base/chaos server/state-machine/src/mutants.rs ;;
+    mutant_trials)
+        set -- chaos-tests server/dev-cluster server/tests/planted server/src/node/sim server/src/storage/{sim_disk,mem_store}.rs \
+            server/src/base/chaos server/state-machine/src/mutants.rs
+        ;;
     *) set -- . ;;
     esac
     printf '%s\n' "$@"
@@ -77,7 +80,7 @@ dependencies=$tools/dependencies
 restore_dependencies() {
     [ ! -e target/debug ] && [ -d "$dependencies/debug" ] || return 0
     mkdir -p target
-    cp -a "$dependencies/debug" "target/debug.$$"
+    flock "$dependencies.lock" cp -a "$dependencies/debug" "target/debug.$$"
     mv -T "target/debug.$$" target/debug
 }
 
@@ -91,6 +94,7 @@ save_dependencies() {
     cargo clean --quiet --workspace --target-dir "$copy"
     echo "$version" >"$copy/version"
     cp -a "$copy" "$dependencies.$$"
-    rm -rf "$copy" "$dependencies"
-    mv -T "$dependencies.$$" "$dependencies"
+    rm -rf "$copy"
+    # Another clone's gate may be restoring or saving.
+    { flock 9 && rm -rf "$dependencies" && mv -T "$dependencies.$$" "$dependencies"; } 9>"$dependencies.lock"
 }
