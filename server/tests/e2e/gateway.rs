@@ -139,25 +139,42 @@ async fn errors_have_the_fields_that_old_and_new_clients_read() {
     assert!(page.body.contains("exceeds the limit of"), "{page:?}");
 }
 
-#[tokio::test]
-async fn a_watch_streams_one_json_line_per_change() {
-    let cluster = start_single().await;
-    let member = &cluster.members[0];
-    let channel = Endpoint::from_shared(member.url()).expect("a URL");
+/// Opens a watch, and returns a function that reads the next line's result.
+async fn watch(url: String, create_request: Value) -> impl AsyncFnMut() -> Value {
+    let channel = Endpoint::from_shared(url).expect("a URL");
     let channel = channel.connect().await.expect("a connection");
-    let request = http::Request::post("/v3/watch")
-        .body(Body::new(r#"{"create_request":{"key":"Zm9v"}}"#.to_owned()))
-        .expect("a request");
-    let response = channel.oneshot(request).await.expect("a response");
+    let body = json!({"create_request": create_request}).to_string();
+    let request = http::Request::post("/v3/watch").body(Body::new(body));
+    let response = channel.oneshot(request.expect("a request")).await;
+    let response = response.expect("a response");
     assert_eq!(response.status(), 200);
     let mut lines = response.into_body();
-    let mut next = async || {
+    let mut next = async move || {
         let line = lines.frame().await.expect("a line").expect("a line");
         let line = line.into_data().expect("data");
         assert!(line.ends_with(b"}\n"), "{line:?}");
         serde_json::from_slice::<Value>(&line).expect("JSON")["result"].take()
     };
     assert_eq!(next().await["created"], true);
+    next
+}
+
+#[tokio::test]
+async fn a_watch_from_the_next_revision_gets_progress_notifications_from_an_idle_store() {
+    let cluster = start_single().await;
+    let request = json!({"key": "Zm9v", "start_revision": 2, "progress_notify": true});
+    let mut next = watch(cluster.members[0].url(), request).await;
+    // The default interval of a gRPC stream is ten minutes.
+    let notification = tokio::time::timeout(std::time::Duration::from_secs(60), next()).await;
+    let notification = notification.expect("a progress notification");
+    assert_eq!(notification["header"]["revision"], "1");
+}
+
+#[tokio::test]
+async fn a_watch_streams_one_json_line_per_change() {
+    let cluster = start_single().await;
+    let member = &cluster.members[0];
+    let mut next = watch(member.url(), json!({"key": "Zm9v"})).await;
     for value in ["YmFy", "Zm9v"] {
         post(
             member,

@@ -190,7 +190,9 @@ impl Gateway {
         *call.version_mut() = Version::HTTP_2;
         *call.uri_mut() = path_of(method);
         *call.headers_mut() = metadata;
-        if table::method_at(call.uri().path()).audit != Audit::Never {
+        // The audit log records the origin, and a watch chooses its progress interval by it.
+        if method.is_client_streaming() || table::method_at(call.uri().path()).audit != Audit::Never
+        {
             call.extensions_mut().insert(origin);
         }
         let Ok(response) = self.calls.clone().oneshot(call).await;

@@ -30,8 +30,11 @@ use super::read_ahead::ReadAhead;
 use crate::api::http::BodyRead;
 use crate::base::client_capacity::{Charge, HTTP1_REQUEST_BYTES};
 
-/// Time after which a connection without a request is closed. Equals hyper's timeout for the head of a request.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time after which a connection is closed between requests. nginx and AWS ALB reuse a connection for 60 s, and fail a request that
+/// crosses the close.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+/// Timeout for closing a connection. A TLS shutdown writes, so it blocks if the client does not read.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The ready chunks of a stream are combined into writes of about this size.
 const WRITE_BYTES: usize = 64 << 10;
 
@@ -89,8 +92,7 @@ where
             }
         });
         if !has_request.await? {
-            // A TLS shutdown writes, so it blocks if the client does not read.
-            let shutdown = tokio::time::timeout(IDLE_TIMEOUT, socket.shutdown());
+            let shutdown = tokio::time::timeout(SHUTDOWN_TIMEOUT, socket.shutdown());
             return Ok(Box::pin(shutdown).await??);
         }
     }

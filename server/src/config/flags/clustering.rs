@@ -103,7 +103,7 @@ pub(in crate::config) const CLUSTERING: &[Flag] = &[
         "10m",
         Duration,
         Honored,
-        "Interval between progress notifications on an idle watch.",
+        "Interval between progress notifications on an idle watch. Over HTTP, at most 2s.",
     ),
     flag(
         "v2-deprecation",

@@ -8,6 +8,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use baton_proto::etcdserverpb::WatchRequest;
 use futures_util::{Stream, stream};
@@ -16,11 +17,14 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::rpc::table::watch as rpcs;
 use crate::rpc::{self, metadata};
+use crate::telemetry::audit::Origin;
 use codec::{Frame, WatchCodec};
-use session::Session;
+use session::{Progress, Session};
 
 /// Number of distinct jitter offsets for progress notifications.
 const JITTER_STEPS: u32 = 16;
+/// Longest interval between progress notifications over HTTP. Behind a proxy, a client has no other way to detect a dead connection.
+const HTTP_PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The watch service.
 #[derive(Clone)]
@@ -43,18 +47,29 @@ impl WatchServer {
         let core = &self.rpc.core;
         let caller = self.rpc.admit::<rpcs::Watch>(&request)?;
         let requires_leader = metadata::requires_leader(request.metadata());
-        // Jitter keeps streams that opened together from reporting progress at the same time.
-        let interval = self.rpc.limits.watch_progress_interval;
-        let step = self.opened.fetch_add(1, Ordering::Relaxed) % JITTER_STEPS;
-        let interval = interval + interval / 10 / JITTER_STEPS * step;
+        let progress = self.progress_for(request.extensions().get());
         let end = metadata::stream_end(core.clone(), requires_leader);
-        let session = Session::new(&self.rpc, caller, request.into_inner(), end, interval);
+        let session = Session::new(&self.rpc, caller, request.into_inner(), end, progress);
         // Boxed, because `unfold` moves its state for every message.
         let frames = stream::unfold(Box::new(session), |mut session| async move {
             let frame = session.next().await?;
             Some((frame, session))
         });
         Ok(Response::new(Box::pin(frames)))
+    }
+
+    fn progress_for(&self, origin: Option<&Origin>) -> Progress {
+        let is_keepalive = origin.is_some_and(|origin| origin.is_http);
+        let mut interval = self.rpc.limits.watch_progress_interval;
+        if is_keepalive {
+            interval = interval.min(HTTP_PROGRESS_INTERVAL);
+        }
+        // Jitter keeps streams that opened together from reporting progress at the same time.
+        let step = self.opened.fetch_add(1, Ordering::Relaxed) % JITTER_STEPS;
+        Progress {
+            interval: interval + interval / 10 / JITTER_STEPS * step,
+            is_keepalive,
+        }
     }
 }
 

@@ -42,6 +42,13 @@ const BATCHES_PER_INPUT_MAX: usize = 16;
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
 
+/// The periodic progress notifications of a stream.
+pub(super) struct Progress {
+    pub interval: Duration,
+    /// Also notifies a watcher that starts at the next revision, which would otherwise hear nothing from an idle store.
+    pub is_keepalive: bool,
+}
+
 /// A watcher of the stream.
 struct Watch {
     watcher: Watcher,
@@ -91,7 +98,7 @@ pub(super) struct Session {
     batches_since_input: usize,
     /// The minimum revision for the response to a pending progress request.
     progress_wanted: Option<i64>,
-    progress_interval: Duration,
+    progress: Progress,
     /// When periodic progress is due; `None` while no watcher wants it.
     progress_at: Option<Instant>,
     is_closed: bool,
@@ -123,7 +130,7 @@ impl Session {
         caller: Caller,
         requests: Streaming<WatchRequest>,
         end: impl Future<Output = RpcError> + Send + 'static,
-        progress_interval: Duration,
+        progress: Progress,
     ) -> Self {
         gauge!("etcd_debugging_mvcc_watch_stream_total").increment(1);
         Self {
@@ -142,7 +149,7 @@ impl Session {
             batches_since_input: 0,
             events: counter!("etcd_debugging_mvcc_events_total"),
             progress_wanted: None,
-            progress_interval,
+            progress,
             progress_at: None,
             is_closed: false,
         }
@@ -339,7 +346,7 @@ impl Session {
             self.behind.push_back(watch_id);
         }
         if request.progress_notify && self.progress_at.is_none() {
-            self.progress_at = Some(Instant::now() + self.progress_interval);
+            self.progress_at = Some(Instant::now() + self.progress.interval);
         }
     }
 
@@ -537,6 +544,7 @@ impl Session {
     /// Sends periodic progress to idle watchers that are caught up.
     fn notify_progress(&mut self) {
         let revision = self.take_announcements();
+        let latest_start = revision + i64::from(self.progress.is_keepalive);
         let mut wants_more = false;
         let mut due = Vec::new();
         for (id, watch) in &mut self.watches {
@@ -547,7 +555,7 @@ impl Session {
             if std::mem::take(&mut watch.was_sent) {
                 continue;
             }
-            if watch.cursor.is_caught_up() && watch.start_revision <= revision {
+            if watch.cursor.is_caught_up() && watch.start_revision <= latest_start {
                 due.push(*id);
             }
         }
@@ -555,7 +563,7 @@ impl Session {
             let frame = self.progress(id, revision);
             self.outbox.push_back(frame);
         }
-        self.progress_at = wants_more.then(|| Instant::now() + self.progress_interval);
+        self.progress_at = wants_more.then(|| Instant::now() + self.progress.interval);
     }
 
     fn progress(&self, watch_id: i64, revision: i64) -> Frame {

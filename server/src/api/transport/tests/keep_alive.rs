@@ -81,8 +81,8 @@ async fn an_unread_body_is_not_mistaken_for_a_request() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_idle_connection_is_closed() {
+async fn an_idle_connection_is_closed_later_than_by_a_proxy() {
     let began = Instant::now();
     exchange(connect(echo()).await, &[GET]).await;
-    assert_eq!(began.elapsed().as_secs(), 30);
+    assert_eq!(began.elapsed().as_secs(), 75);
 }
