@@ -36,7 +36,8 @@ impl Queue {
     /// job's id instead and adds nothing.
     ///
     /// A push whose response is lost is retried, and still creates one job, even if that job has already been acknowledged.
-    /// Once polled, the push runs in a task: if you drop the future, the job may or may not be pushed.
+    /// Once polled, the push runs in a task: if you drop the future, the job may or may not be pushed. A session's pushes that share
+    /// a group or a key take effect in the order in which they are first polled.
     ///
     /// # Errors
     /// [`Error::Full`] if the queue is at its [capacity](Queue::capacity). [`Error::Lost`] if the session had already ended.
@@ -73,11 +74,14 @@ impl Queue {
         let intercept = |job: J| self.intercept(self.name(), job.into());
         let jobs: Vec<NewJob> = jobs.into_iter().map(intercept).collect();
         jobs.iter().try_for_each(NewJob::validate)?;
-        if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
-            Box::pin(self.require_job_options(option)).await?;
-        }
+        let names = jobs.iter().flat_map(|job| order_names(self.name(), job));
+        let mut turn = self.inner.session.shared().push_order.join(names);
         let queue = self.clone();
         run_detached(async move {
+            turn.wait().await;
+            if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
+                Box::pin(queue.require_job_options(option)).await?;
+            }
             let mut pushed = Vec::with_capacity(jobs.len());
             while pushed.len() < jobs.len() {
                 match queue
@@ -201,6 +205,14 @@ impl Queue {
             capacity,
         }
     }
+}
+
+/// Returns the names under which a job's push is ordered. A queue's name contains no `/`.
+fn order_names(queue: &str, NewJob(job): &NewJob) -> impl Iterator<Item = String> {
+    let fields = [("group", &job.metadata.group), ("key", &job.metadata.key)];
+    fields
+        .into_iter()
+        .filter_map(move |(field, value)| Some(format!("{queue}/{field}/{}", value.as_ref()?)))
 }
 
 /// Returns how many of the first jobs, up to `limit`, fit the size of a request.

@@ -1,5 +1,6 @@
 //! Sessions: a lease that is kept alive in the background, with a local deadline that passes before the lease can expire.
 
+mod call_order;
 mod id;
 mod keeper;
 mod manager;
@@ -178,6 +179,7 @@ impl SessionBuilder {
             marker_lock: tokio::sync::Mutex::default(),
             runtime: tokio::runtime::Handle::current(),
             turns: Lock::default(),
+            push_order: call_order::CallOrder::default(),
             shutdown: Shutdown::new(self.close_timeout),
         });
         let (commands, receiver) = mpsc::unbounded_channel();

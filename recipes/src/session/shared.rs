@@ -10,6 +10,7 @@ use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
 use tokio::sync::{Semaphore, watch};
 
+use super::call_order::CallOrder;
 use super::id::SessionId;
 use super::nesting::Enclosing;
 use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
@@ -41,6 +42,8 @@ pub(crate) struct Shared {
     pub(super) runtime: tokio::runtime::Handle,
     /// An in-process mutex per name, because a session has only one exclusive key per name.
     pub(super) turns: Lock<BTreeMap<Name, Weak<Semaphore>>>,
+    /// Orders the pushes that share a group or a deduplication key.
+    pub(crate) push_order: CallOrder,
     pub(crate) shutdown: Shutdown,
 }
 
