@@ -31,7 +31,7 @@ class Driver:
         self.tasks: dict[int, asyncio.Task[None]] = {}
 
     async def serve(self) -> None:
-        reader = asyncio.StreamReader()
+        reader = asyncio.StreamReader(limit=1 << 20)
         await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
         async for line in reader:
             command = json.loads(line)
@@ -65,10 +65,10 @@ class Driver:
                     emit(command, "signal", work=number)
                 signalled = True
 
-    async def await_finish(self, number: int) -> str:
+    async def await_finish(self, number: int) -> Command:
         while (order := await self.inboxes[number].get())["op"] == "nest":
             await self.execute({**order, "op": order.get("run", "nest")})
-        return str(order["outcome"])
+        return order
 
     async def own(self, command: Command, shard: baton.aio.Shard) -> None:
         number = self.begin(command, shard)
@@ -129,13 +129,18 @@ class Driver:
         async for values in self.client.config(command["prefix"]):
             emit(command, "config", values=values)
 
-    async def op_push(self, command: Command) -> None:
-        await self.client.queue(command["queue"]).push(command["payload"])
+    async def op_watch(self, command: Command) -> None:
+        async for event in self.client.kv.watch(command["prefix"], prefix=True, from_revision=command["revision"]):
+            protocol.emit_change(command, event)
+
+    async def op_push(self, command: Command) -> dict[str, object]:
+        pushed = await self.client.queue(command["queue"]).push(**protocol.push_arguments(command))
+        return protocol.describe_push(pushed)
 
     async def op_work(self, command: Command) -> None:
         with graceful_stop(command):
-            await self.client.queue(command["queue"]).work(
-                lambda job: self.work(command, job),
+            await self.client.work_queues(
+                dict.fromkeys(command["queue"].split(","), lambda job: self.work(command, job)),
                 concurrency=command["concurrency"],
                 grace=command["grace_ms"] / 1000,
                 on_error=lambda error: emit(command, "error", **protocol.describe(error)),
@@ -159,6 +164,9 @@ class Driver:
 
     async def op_close(self, command: Command) -> None:
         await self.client.close()
+
+    async def op_health(self, command: Command) -> None:
+        protocol.raise_unless_healthy(await self.client.health())
 
     async def op_stats(self, command: Command) -> dict[str, int]:
         return {"tasks": len(asyncio.all_tasks()) + threading.active_count()}

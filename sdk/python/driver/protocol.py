@@ -9,6 +9,7 @@ import json
 import logging
 import os
 import sys
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -19,6 +20,7 @@ Command = dict[str, Any]
 work_numbers = itertools.count(1)
 # The error of each hold's last failed `put`.
 _put_errors: dict[object, baton.BatonError] = {}
+_output = threading.Lock()
 logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
 
 
@@ -26,14 +28,28 @@ class Failed(Exception):
     """The failure that `finish` asks for."""
 
 
+class Unprintable(Exception):
+    """A failure whose own methods have bugs."""
+
+    def __str__(self) -> str:
+        raise AttributeError("no message")
+
+    def __len__(self) -> int:
+        return 0
+
+
 def emit(command: Command, event: str, **fields: object) -> None:
     identity = {"id": command["id"]} if command else {}
-    os.write(sys.stdout.fileno(), json.dumps({**identity, "event": event, **fields}).encode() + b"\n")
+    line = json.dumps({**identity, "event": event, **fields}).encode() + b"\n"
+    with _output:
+        while line:
+            line = line[os.write(sys.stdout.fileno(), line) :]
 
 
 def describe(error: BaseException) -> dict[str, str]:
     cancelled = isinstance(error, (KeyboardInterrupt, asyncio.CancelledError))
-    return {"error": "Cancelled" if cancelled else type(error).__name__, "message": str(error)}
+    message = "" if isinstance(error, Unprintable) else str(error)
+    return {"error": "Cancelled" if cancelled else type(error).__name__, "message": message}
 
 
 @contextlib.contextmanager
@@ -50,7 +66,8 @@ def reporting(command: Command) -> Iterator[dict[str, object]]:
 def started(command: Command, number: int, held: Any) -> None:
     fields: dict[str, object] = {}
     if isinstance(held, (baton.Job, baton.aio.Job)):
-        fields = {"payload": held.text, "attempt": held.attempt}
+        payload = held.data.decode("latin-1")
+        fields = {"job": held.id, "payload": payload, "attempt": held.attempt, "last_error": held.last_error}
     elif isinstance(held, (baton.Shard, baton.aio.Shard)):
         fields = {"shard": held.id}
     emit(command, "started", work=number, token=str(held.token), **fields)
@@ -66,6 +83,25 @@ def emit_leader(command: Command, leader: baton.Leader | None) -> None:
     emit(command, "leader", **({"token": str(leader.token), "value": leader.value} if leader else {}))
 
 
+def emit_change(command: Command, event: baton.KeyEvent) -> None:
+    emit(command, "change", key=event.key.decode(), value=event.value.decode(), revision=str(event.revision))
+
+
+def push_arguments(command: Command) -> dict[str, Any]:
+    options = {name: command[name] for name in ("group", "key", "attempts") if name in command}
+    mode = "REPLACE" if command.get("replace") else "SKIP"
+    return {"payload": command["payload"].encode("latin-1"), "on_duplicate": mode, **options}
+
+
+def describe_push(pushed: baton.Pushed) -> dict[str, object]:
+    return {"job": pushed.id, "existed": pushed.existed}
+
+
+def raise_unless_healthy(health: baton.Health) -> None:
+    if health.error:
+        raise health.error
+
+
 def timeout_of(command: Command) -> float | None:
     return 0 if command.get("try") else command["timeout_ms"] / 1000 if "timeout_ms" in command else None
 
@@ -79,10 +115,23 @@ def remembering_error(held: Any) -> Iterator[None]:
         raise
 
 
-def conclude(outcome: str, held: Any) -> None:
+def conclude(finish: Command, held: Any) -> None:
     """Ends a work as `finish` asked."""
+    outcome, message = finish["outcome"], finish.get("message", "boom")
+    if finish.get("echo"):
+        held.set_output(held.json())
+    if "key" in finish:
+        held.set_result(finish["key"], finish["value"])
+    if "queue" in finish:
+        held.then_push(finish["queue"], finish["payload"].encode("latin-1"))
     if outcome == "fail":
-        raise Failed("boom")
+        raise Failed(message)
+    if outcome == "permanent":
+        raise baton.JobFailed(message, permanent=True)
+    if outcome == "postpone":
+        raise baton.Postpone(0.05)
+    if outcome == "unprintable":
+        raise Unprintable
     if outcome == "rethrow":
         raise _put_errors[held]
     if outcome == "stop":

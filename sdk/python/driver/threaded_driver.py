@@ -69,14 +69,14 @@ class Driver:
         running = True
         if not command.get("blind"):
             held.on_lost(lambda: emit(command, "signal", work=number) if running else None)
-        outcome = self.await_finish(number)
+        finish = self.await_finish(number)
         running = False
-        protocol.conclude(outcome, held)
+        protocol.conclude(finish, held)
 
-    def await_finish(self, number: int) -> str:
+    def await_finish(self, number: int) -> Command:
         while (order := self.inboxes[number].get())["op"] == "nest":
             self.execute({**order, "op": order.get("run", "nest")})
-        return str(order["outcome"])
+        return order
 
     def own(self, command: Command, shard: baton.Shard) -> None:
         number = self.begin(command, shard)
@@ -90,9 +90,9 @@ class Driver:
                     emit(command, event, work=number)
 
         threading.Thread(target=report, daemon=True).start()
-        outcome = self.await_finish(number)
+        finish = self.await_finish(number)
         running = False
-        protocol.conclude(outcome, shard)
+        protocol.conclude(finish, shard)
 
     def op_nest(self, command: Command) -> None:
         with self.client.lock(command["name"]):
@@ -142,12 +142,16 @@ class Driver:
         for values in self.client.config(command["prefix"]):
             emit(command, "config", values=values)
 
-    def op_push(self, command: Command) -> None:
-        self.client.queue(command["queue"]).push(command["payload"])
+    def op_watch(self, command: Command) -> None:
+        for event in self.client.kv.watch(command["prefix"], prefix=True, from_revision=command["revision"]):
+            protocol.emit_change(command, event)
+
+    def op_push(self, command: Command) -> dict[str, object]:
+        return protocol.describe_push(self.client.queue(command["queue"]).push(**protocol.push_arguments(command)))
 
     def op_work(self, command: Command) -> None:
-        with self.client.queue(command["queue"]).worker(
-            lambda job: self.work(command, job),
+        with self.client.worker(
+            dict.fromkeys(command["queue"].split(","), lambda job: self.work(command, job)),
             concurrency=command["concurrency"],
             grace=command["grace_ms"] / 1000,
             on_error=lambda error: emit(command, "error", **protocol.describe(error)),
@@ -177,6 +181,9 @@ class Driver:
 
     def op_close(self, command: Command) -> None:
         self.client.close()
+
+    def op_health(self, command: Command) -> None:
+        protocol.raise_unless_healthy(self.client.health())
 
     def op_stats(self, command: Command) -> dict[str, int]:
         return {"tasks": threading.active_count()}

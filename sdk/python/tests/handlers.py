@@ -26,6 +26,11 @@ def obey(job):
         job.set_result(key, str(os.getpid()))
 
 
+def announce_and_obey(job):
+    job.report_progress(1)
+    obey(job)
+
+
 def stamp(queue, headers):
     headers["stamped-for"] = queue
 

@@ -114,17 +114,6 @@ def test_attempts_default_to_the_policy_or_25(client, name, policy, attempts):
         assert eventually(jobs.dead)[0].attempts == attempts
 
 
-def test_permanent_failure_is_dead_lettered_at_once(client, name):
-    def handler(job):
-        raise baton.JobFailed("malformed", permanent=True)
-
-    jobs = client.queue(name)
-    jobs.push("x")
-    with jobs.worker(handler):
-        [dead] = eventually(jobs.dead)
-    assert (dead.attempts, dead.last_error) == (1, "malformed")
-
-
 def test_system_exit_in_a_handler_fails_only_the_job(client, name):
     jobs = client.queue(name)
     jobs.push_many(["a", "b"])

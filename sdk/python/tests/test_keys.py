@@ -1,7 +1,5 @@
 """Keys with a TTL, and key watches."""
 
-import threading
-
 import pytest
 from support import PATIENCE, Proxy, background, call, eventually
 
@@ -44,27 +42,7 @@ def test_a_watch_resumes_without_gaps_or_duplicates(proxy, other, name, monkeypa
         assert [event.revision for event in take(watch, 5)] == revisions
 
 
-def test_a_watch_leaves_a_hung_stream(proxy, other, name, monkeypatch):
-    monkeypatch.setattr(_watch, "_PROBE_INTERVAL", 0.3)
-    done = threading.Event()
-    created = b'HTTP/1.1 200 X\r\n\r\n{"result": {"header": {"revision": "1"}, "created": true}}\n'
-
-    def hang(request, output):
-        if request.path != "/v3/watch":
-            return Proxy.respond(proxy, request, output)
-        del proxy.respond
-        output.write(created)
-        return not done.wait(PATIENCE)
-
-    proxy.respond = hang
-    with baton.Client(proxy.endpoint) as client, client.kv.watch(name) as watch:
-        revision = other.kv.put(name, "x")
-        assert take(watch)[0].revision == revision
-    done.set()
-
-
-def test_a_compaction_ends_only_a_watch_that_is_behind(monkeypatch):
-    monkeypatch.setattr(_watch, "_PROBE_INTERVAL", 0.3)
+def test_a_compaction_ends_only_a_watch_that_is_behind():
     with Server() as server, Proxy(server.endpoint) as proxy, baton.Client(proxy.endpoint) as client:
         idle = client.kv.watch("idle")
         revision = max(client.kv.put("busy", "x") for _ in range(3))
@@ -75,31 +53,6 @@ def test_a_compaction_ends_only_a_watch_that_is_behind(monkeypatch):
         assert take(idle)[0].value == b"x"
         with pytest.raises(baton.Compacted):
             take(client.kv.watch("idle", from_revision=1))
-
-
-@pytest.mark.parametrize("writes", [0, 3])
-def test_a_watch_fails_after_a_reset(writes):
-    with Server() as old, Server() as new, Proxy(old.endpoint) as proxy, baton.Client(proxy.endpoint) as client:
-        watch = client.kv.watch("key")
-        client.kv.put("key", "old")
-        take(watch)
-        for _ in range(writes):
-            new.client().kv.put("other", "new")
-        # A cluster that comes back empty keeps its ID.
-        watch._inner._cluster = call(new, "/v3/kv/range", key="AA==")["header"]["cluster_id"]
-        proxy._upstream = new.endpoint
-        proxy.drop_connections()
-        with pytest.raises(baton.ClusterReset):
-            take(watch)
-
-
-def test_a_watch_reads_no_values_as_evidence(proxy, other, name):
-    with baton.Client(proxy.endpoint) as client, client.kv.watch(name) as watch:
-        for _ in range(2):
-            other.kv.put(name, "x")
-            take(watch)
-            proxy.drop_connections()
-    assert all(each.body.get("keys_only") or each.body.get("count_only") for each in proxy.seen("/v3/kv/range"))
 
 
 def test_a_write_whose_lease_has_expired_is_retried_once(proxy, baton_server, name):

@@ -1,6 +1,8 @@
 """The loss of an enclosing hold."""
 
 import contextlib
+import contextvars
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from support import KINDS, PATIENCE, await_line, background, expire_session, refusal, run_under
@@ -49,3 +51,13 @@ def test_nested_write_survives_a_concurrent_release_of_the_enclosing_hold(proxy,
         proxy.once("/v3/kv/txn", lambda request: outer.release() or proxy.forward(request))
         inner.put(name, "written")
         assert client.kv.get(name).value == b"written"
+
+
+def test_a_pool_thread_that_starts_inside_a_block_is_nested_only_with_its_context(client, name):
+    def enclosing_holds():
+        with client.lock(f"{name}-inner") as held:
+            return len(held._inner._entry._enclosure.tenures)
+
+    with ThreadPoolExecutor(1) as pool, client.lock(name):
+        assert pool.submit(contextvars.copy_context().run, enclosing_holds).result(PATIENCE) == 1
+        assert pool.submit(enclosing_holds).result(PATIENCE) == 0

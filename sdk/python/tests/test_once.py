@@ -42,3 +42,13 @@ def test_a_waiter_gets_a_result_that_is_forgotten_at_once(baton_server, proxy, c
     with baton.Client(proxy.endpoint) as slow:
         client.once(name).run(task)
         assert waiters[0].result(PATIENCE) == b"first"
+
+
+def test_a_result_is_encoded_like_an_output(client, name):
+    assert client.once(name).run(lambda _: {"rows": 42}) == b'{"rows": 42}'
+
+
+def test_a_task_whose_result_cannot_be_encoded_does_not_run_again(client, name):
+    with pytest.raises(baton.Invalid, match="has completed with an empty result"):
+        client.once(name).run(lambda _: object())
+    assert client.once(name).run(lambda _: "again") == b""

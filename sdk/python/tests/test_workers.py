@@ -242,3 +242,35 @@ def test_children_die_with_their_parent(start_script):
     process.kill()
     # The output ends when the child, which shares the pipe, has gone.
     process.communicate(timeout=PATIENCE)
+
+
+def test_cancelling_a_job_kills_its_child(baton_server, name):
+    with baton_server.client(ttl=3) as client:
+        jobs = client.queue(name)
+        stuck = jobs.push("hang")
+        with jobs.worker(handlers.announce_and_obey, processes=True):
+            eventually(lambda: jobs.job(stuck.id).progress)
+            jobs.push(f"write {name}")
+            jobs.cancel(stuck.id)
+            eventually(lambda: client.kv.get(name))
+
+
+class Uninitialized(baton.JobFailed):
+    def __init__(self):
+        pass
+
+
+@pytest.mark.parametrize("error", [Uninitialized(), GeneratorExit(), baton.JobFailed("late", retry_in=1e300)])
+def test_any_exception_of_a_coroutine_counts_as_an_attempt(baton_server, name, error):
+    async def handler(job):
+        raise error
+
+    async def main():
+        async with baton.aio.Client(baton_server.endpoint) as client:
+            jobs = client.queue(name)
+            pushed = await jobs.push("x", attempts=1)
+            async with jobs.worker(handler):
+                with pytest.raises(baton.JobDead):
+                    await jobs.wait(pushed.id, PATIENCE)
+
+    asyncio.run(main())

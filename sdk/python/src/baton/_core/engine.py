@@ -6,12 +6,13 @@ import asyncio
 import contextlib
 import math
 import os
-from collections.abc import Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterator
 from typing import Any
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from ..records import Health, SessionState
 from . import wire
+from .call_order import CallOrder
 from .config import Config, default_label
 from .log import log
 from .observers import Observers
@@ -36,12 +37,15 @@ class Engine:
         self.observers = observers
         self.transport = Transport(config)
         self.pacer = Pacer(self.transport)
+        self.push_order = CallOrder(config.command_timeout)
         # close() first stops workers, candidates and waiters, and after the running work everything else.
         self.stopping = Signal()
         self.closed = Signal()
         self.shut_down = Signal()
         # The running workers, each with the time that it may need to stop, even beyond the close timeout.
         self.workers: dict[object, float] = {}
+        # Each returns an error while a worker is unhealthy.
+        self.health_checks: set[Callable[[], BatonError | None]] = set()
         # The work that has begun and not ended, by owner.
         self._work: dict[object, set[Work]] = {}
         # Fires when close() gives up on running work. A handler among that work still delays `shut_down`.
@@ -122,7 +126,7 @@ class Engine:
         state = self.state()
         time_left = self._session.time_left() if self._session else 0.0
         if state == "connected":
-            error = None
+            error = next(filter(None, (check() for check in self.health_checks.copy())), None)
         elif state != "at_risk" and self.stopping.is_set():
             error = Closed("the client is closed")
         elif error is None:

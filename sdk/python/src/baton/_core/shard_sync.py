@@ -12,7 +12,7 @@ from .log import log
 from .session import _CLOCK_INTERVAL, _MAX_RESTARTS, Entry, Session
 from .supervisor import supervise
 from .timing import Interrupted, Signal, Slots, backoff, now, wait_any
-from .transport import ATTEMPT_TIMEOUT, Request
+from .transport import ATTEMPT_TIMEOUT, LONG_POLL, Request
 from .wire import Json
 
 _RELEASE_BATCH = 1000
@@ -132,7 +132,7 @@ class ShardSync:
 
     async def _sync(self) -> None:
         session, version, failures, sent = self._session, "0", 0, 0.0
-        wait = session._ttl / 3
+        wait = min(session._ttl / 3, LONG_POLL)
 
         def on_send() -> None:
             nonlocal sent

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, Unavailable, Unsupported
+from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, QuotaExceeded, Unavailable, Unsupported
 from . import batch, wire
 from .batch import Batch, Batcher
 from .config import Config, Endpoint
@@ -25,6 +25,8 @@ from .wire import Json
 
 ATTEMPT_TIMEOUT = 1.5
 KEEPALIVE = 10.0
+# The longest wait of one request. By default, Envoy ends a response after 15 s.
+LONG_POLL = 10
 _POOL_SIZE = 8
 # A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait this many times
 # as long.
@@ -43,6 +45,8 @@ _LOGIN = "/v3/auth/authenticate"
 _RENEWALS = ("/v1/session/renew", "/v1/shards/sync")
 _RETRYABLE = ("UNAVAILABLE", "OUTCOME_UNKNOWN", "OVERLOADED", "SUPERSEDED")
 _WITHOUT_EFFECT = ("UNAVAILABLE", "OVERLOADED")
+# The errors that can end a retry before a member looks up its request ID, and so say nothing about earlier attempts.
+_BEFORE_DEDUPLICATION = (Closed, Denied, Invalid, QuotaExceeded, Unsupported)
 # Servers that predate `Error.Reason` send only a gRPC status code.
 _REASON_OF_CODE = {
     3: "INVALID_ARGUMENT",
@@ -261,6 +265,11 @@ class Transport:
             if request.write and request.in_doubt:
                 raise OutcomeUnknown(f"the client was closed during {request.path}") from None
             raise Closed("the client is closed") from None
+        except _BEFORE_DEDUPLICATION as error:
+            if request.write and request.in_doubt:
+                message = f"{request.path} may have taken effect, and its retry has failed: {error}"
+                raise OutcomeUnknown(message, error.reason) from None
+            raise
         finally:
             pool.calls -= 1
 

@@ -125,7 +125,7 @@ class _Child:
                     stream.flush()
             if os.getpid() != self.pid:
                 # A fork of the handler has no say in the outcome.
-                os._exit(1 if raised else 0)
+                os._exit(0 if raised is None else 1)
             self._is_busy = False
             self._send({"type": "done", "effects": job._effects, **_describe(raised)})
 

@@ -16,6 +16,7 @@ from .._core.engine import EngineRef
 from .._core.wire import Json
 from ..aio._job import BaseJob
 from ..aio._middleware import wrap
+from ..aio._outcome import reason
 from ..errors import Invalid, JobFailed
 from . import green
 from .runner import Runner, Signal, Threads
@@ -70,7 +71,7 @@ def call_handler(handler: Callable[[Job], object], job: Job) -> Exception | None
     except Exception as raised:
         return raised
     except BaseException as raised:
-        failure = JobFailed(f"the handler raised {raised!r}")
+        failure = JobFailed(f"the handler raised {reason(raised)}")
         failure.__cause__ = raised
         return failure
     return None
@@ -108,7 +109,7 @@ class HandlerThreads(Threads):
         while not ended.is_set() and not inner._abandoned.is_set():
             with contextlib.suppress(asyncio.CancelledError):
                 await timing.wait_any(math.inf, ended, inner._abandoned)
-        if ended.is_set() and raised:
+        if ended.is_set() and raised is not None:
             raise raised
 
     def join(self) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core import stop_signals, wire
-from ..aio._push import PushOptions
+from ..aio._push import PushOptions, order_names
 from ..aio._worker import WorkerOptions
 from ..records import (
     Content,
@@ -113,8 +113,9 @@ class Queue:
 
     def push(self, payload: Content, **options: Unpack[PushOptions]) -> Pushed:
         """Enqueues a job. See `PushOptions` for the options."""
-        job = self._inner._encode(NewJob(payload, **options))
-        return self._run(lambda: self._inner._push(job))
+        job = NewJob(payload, **options)
+        encoded, names = self._inner._encode(job), order_names(self._inner._name, [job])
+        return self._run(lambda: self._inner._push(encoded, names))
 
     def push_many(self, jobs: Iterable[NewJob | Content]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
@@ -122,8 +123,9 @@ class Queue:
         A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
         """
         # Generators and middleware are application code, so they must not run on the thread that renews the session.
-        encoded = [self._inner._encode(job) for job in wire.many("jobs", jobs)]
-        return self._run(lambda: self._inner._push_many(encoded))
+        listed = wire.many("jobs", jobs)
+        encoded, names = [self._inner._encode(job) for job in listed], order_names(self._inner._name, listed)
+        return self._run(lambda: self._inner._push_many(encoded, names))
 
     def job(self, job_id: str) -> JobInfo:
         """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
@@ -233,8 +235,9 @@ class Queue:
     ) -> Worker:
         """Starts a worker in the background. `middleware` wraps the handler, and the first one is the outermost.
 
-        With `processes`, handlers run in child processes, which are killed at the time limit. The handler and all
-        middleware must then be picklable, such as functions at the top level of a module.
+        With `processes`, handlers run in child processes, which are killed at the time limit, and 5 s after their job's
+        cancellation. The handler and all middleware must then be picklable, such as functions at the top level of a
+        module.
         """
         check_handler(handler)
         return Worker(self._run, self._inner, compose(handler, middleware), options, processes)

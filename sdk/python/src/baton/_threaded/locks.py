@@ -16,7 +16,7 @@ from .._core.effect import Effect
 from ..aio._election import recover, win
 from ..aio._locks import hold_of
 from ..errors import BatonError, Busy, Invalid, Lost
-from ..records import Data, Leader, LockStatus, Participant
+from ..records import Content, Data, Leader, LockStatus, Participant
 from .recipes import View
 from .runner import Runner, Signal
 
@@ -350,10 +350,11 @@ class Once:
         self._run = run
         self._inner = inner
 
-    def run(self, task: Callable[[Hold], Data | None], timeout: float | None = None) -> bytes:
+    def run(self, task: Callable[[Hold], Content | None], timeout: float | None = None) -> bytes:
         """Returns the task's result, and calls `task` under the task's lock unless a result is stored.
 
-        If `task` raises or loses its hold, the next waiter starts over. Raises `Busy` if the wait exceeds the timeout.
+        The result is encoded like a job's output, and is empty for None. If `task` raises or loses its hold, the next
+        waiter starts over. Raises `Busy` if the wait exceeds the timeout.
         """
         if inspect.iscoroutinefunction(task):
             raise Invalid(f"task {task!r} is a coroutine function: use baton.aio")

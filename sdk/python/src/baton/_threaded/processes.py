@@ -29,6 +29,8 @@ _BOOTSTRAP = f"import sys; sys.path[:] = sys.argv[3:]; from {child.__name__} imp
 # Time for an idle child to run its exit handlers.
 _EXIT_TIMEOUT = 1.0
 _EXIT_POLL = 0.01
+# Time for the handler of a cancelled job to stop by itself, before its process is killed.
+_CANCEL_TIMEOUT = 5.0
 # How often a child is checked for an exit that its own children hide by keeping the channel open.
 _CHECK_INTERVAL = 1.0
 
@@ -148,14 +150,17 @@ class _Child:
             pass
 
     async def run(self, job: aio.Job) -> None:
-        """Runs one job. A cancellation only signals the handler, which may still succeed."""
+        """Runs one job. Cancelling the task only signals the handler, which may still succeed."""
         claim, state = job._claim, _claim_state(job._claim)
         self.job = job
         self._reply = reply = asyncio.get_running_loop().create_future()
         origin = [job.queue, job._origin.has_job_options]
         self._send({"type": "run", "job": job._message, "claim": state, "origin": origin})
         endings = (self.ended, job._overdue, job._abandoned)
-        while not reply.done() and not any(ending.is_set() for ending in endings):
+        deadline = math.inf
+        while not reply.done() and not any(ending.is_set() for ending in endings) and now() < deadline:
+            if job._is_removed():
+                deadline = min(deadline, now() + _CANCEL_TIMEOUT)
             if state != (state := _claim_state(claim)):
                 self._send({"type": "claim", "claim": state})
             with contextlib.suppress(asyncio.CancelledError):

@@ -20,6 +20,7 @@ from typing import Generic, TypeVar
 
 from .._core import timing, wire
 from .._core.log import log
+from .._core.work import drop_inherited_blocks, start_thread
 from ..errors import Closed
 from . import gil, green
 
@@ -77,7 +78,7 @@ class Threads:
             self._idle.pop()
         elif len(self._threads) < self.limit:
             thread = threading.Thread(target=self._serve, name=self._name, daemon=True)
-            thread.start()
+            start_thread(thread)
             self._threads.append(thread)
 
     def is_current(self) -> bool:
@@ -165,6 +166,7 @@ class _Loop:
 
     def post(self, callback: Callable[[], object]) -> bool:
         """Schedules a callback, or returns False if the loop has stopped."""
+        drop_inherited_blocks()
         with self._mutex:
             if self.stopped:
                 return False
@@ -175,7 +177,7 @@ class _Loop:
                     self._loop = gil.new_loop()
             if not self._started:
                 # An interrupt here can cause a second start. Only the first thread to run serves the loop.
-                threading.Thread(target=self._serve, args=(self._loop,), name="baton", daemon=True).start()
+                start_thread(threading.Thread(target=self._serve, args=(self._loop,), name="baton", daemon=True))
                 self._started = True
             self._posted.append((copy_context(), callback))
             loop = self._loop

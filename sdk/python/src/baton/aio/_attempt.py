@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 _START_TIMEOUT = 1.0
 # Timeout of the check for an extended time limit, and the least time left that counts as an extension.
 _EXTENSION_TIMEOUT = 1.0
+# A handler counts as hung this long after its time limit or the cancellation of its job.
+_HUNG_AFTER = 2.0
 # Time for the task that waits for an abandoned thread or process to end.
 _DETACH_TIMEOUT = 0.1
 
@@ -63,6 +65,8 @@ class Attempt:
         self._handler: asyncio.Task[Verdict] | None = None
         self._handler_ended = math.inf
         self._is_signalled = False
+        # When the handler was told that its attempt is over.
+        self._revoked = math.inf
 
     async def run(self) -> None:
         job, queue, observers = self.job, self._terms.queue, self._engine.observers
@@ -81,6 +85,10 @@ class Attempt:
             await self._join_handler()
             # A session that is presumed lost is revoked once it has no claims.
             self._claim.session.remove_claim(queue, job.id, job.token)
+
+    def is_hung(self) -> bool:
+        """May be called from any thread."""
+        return self._handler_ended == math.inf and now() >= self._revoked + _HUNG_AFTER
 
     def _may_start(self) -> bool:
         return not self._worker._stopping.is_set() and not self._claim.error()
@@ -124,7 +132,8 @@ class Attempt:
             log.warning("returning %s: its handler has not stopped after the grace period", self._name)
             self.job._abandoned._set()
             return Verdict("return", claim.error())
-        verdict = Verdict("fail", asyncio.CancelledError()) if handler.cancelled() else handler.result()
+        raised = asyncio.CancelledError() if handler.cancelled() else handler.exception()
+        verdict = handler.result() if raised is None else Verdict("fail", raised)
         # The server fences an acknowledgement against the claim, but not against the holds that enclose the worker.
         if worker._enclosure.loss():
             return Verdict("return", claim.error())
@@ -180,6 +189,8 @@ class Attempt:
         """Tells the handler to stop, once: a second cancellation would interrupt its cleanup."""
         if self._handler and not self._handler.done() and not self._is_signalled:
             self._is_signalled = True
+            if self.job._is_removed():
+                self._revoked = now()
             self._claim.dismiss(self._claim.error() or Lost("the worker is stopping", "CLAIM_ENDED"))
             self._handler.cancel()
 
@@ -202,6 +213,7 @@ class Attempt:
         log.warning("%s: %s", self._name, self._overdue)
         self._claim.lose(self._overdue)
         self.job._overdue._set()
+        self._revoked = min(self._revoked, now())
         self._signal()
         return Verdict("fail", self._overdue)
 
@@ -221,7 +233,7 @@ class Attempt:
         fields: Json = {}
         if verdict.verb == "acknowledge":
             fields = _outcome.acknowledgement(self.job._effects)
-        elif verdict.verb == "fail" and verdict.cause:
+        elif verdict.verb == "fail" and verdict.cause is not None:
             fields = _outcome.failure(verdict.cause, self._max_attempts, with_stack_trace=self._terms.has_job_options)
             worker._report(verdict.cause, logged=self.job._overdue.is_set(), queue=self._terms.queue)
         elif loss and not worker._enclosure.loss():
@@ -238,9 +250,9 @@ class Attempt:
                 worker._report(error, queue=self._terms.queue)
             elif verdict.verb == "acknowledge" or not loss:
                 self._report_loss(loss or error)
-            # A quota, a write guard or a full queue can refuse results and follow-ups. The job must not stay claimed.
-            is_gone = isinstance(error, Lost) and not self.job._effects
-            if verdict.is_success and wire.is_refusal(error) and not is_gone:
+            # The server can refuse results, follow-ups or a delay. The job must not stay claimed.
+            is_gone = isinstance(error, Lost) and not (verdict.is_success and self.job._effects)
+            if (verdict.is_success or verdict.verb == "fail") and wire.is_refusal(error) and not is_gone:
                 await self._fail_refused(error)
             return error
         return None

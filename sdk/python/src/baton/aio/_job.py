@@ -182,6 +182,11 @@ class Job(BaseJob):
         """Fires when the handler should stop."""
         return self._claim.lost
 
+    def _is_removed(self) -> bool:
+        """Returns whether the server has reported the end of the claim, as after a cancellation."""
+        loss = self._claim.loss()
+        return loss is not None and loss.code == "JOB_REMOVED"
+
     def _identity(self) -> Json:
         return {"queue": self._origin.queue, "id": self.id, "fencing_token": str(self.token)}
 

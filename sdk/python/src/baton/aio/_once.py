@@ -12,7 +12,8 @@ from .._core.claimant import Claimant
 from .._core.engine import EngineRef
 from .._core.timing import Interrupted, race
 from ..errors import Compacted, Invalid
-from ..records import Data
+from ..records import Content
+from . import _push
 from ._locks import Hold, Lock
 from ._watch import Watch
 
@@ -28,10 +29,11 @@ class Once:
         self._prefix = f"baton.recipes/once/{name}/"
         self._result_key = wire.to_bytes("name", f"{self._prefix}result")
 
-    async def run(self, task: Callable[[Hold], Awaitable[Data | None]], timeout: float | None = None) -> bytes:
+    async def run(self, task: Callable[[Hold], Awaitable[Content | None]], timeout: float | None = None) -> bytes:
         """Returns the task's result, and calls `task` under the task's lock unless a result is stored.
 
-        If `task` raises or loses its hold, the next waiter starts over. Raises `Busy` if the wait exceeds the timeout.
+        The result is encoded like a job's output, and is empty for None. If `task` raises or loses its hold, the next
+        waiter starts over. Raises `Busy` if the wait exceeds the timeout.
         """
         lock = self._lock(timeout)
         result, began = await self._read()
@@ -79,7 +81,12 @@ class Once:
                     break
         return None
 
-    async def _complete(self, hold: Hold, returned: Data | None) -> bytes:
-        result = b"" if returned is None else wire.to_bytes("result", returned)
+    async def _complete(self, hold: Hold, returned: Content | None) -> bytes:
+        try:
+            result = b"" if returned is None else _push.serialize("result", returned)
+        except Invalid as error:
+            # The task has succeeded, so it must not run again.
+            await self._complete(hold, None)
+            raise Invalid(f"task {self._name!r} has completed with an empty result: {error}") from None
         await hold._surrender("/v1/once/complete", {"once": self._name, "data": wire.encode("result", result)})
         return result

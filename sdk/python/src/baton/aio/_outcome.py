@@ -48,7 +48,11 @@ def postponement(delay: float, has_job_options: bool) -> Verdict:
 
 
 def reason(raised: BaseException) -> str:
-    text = str(raised) if isinstance(raised, JobFailed) else f"{type(raised).__name__}: {raised}"
+    """Never raises, although it calls the application's `__str__`."""
+    try:
+        text = str(raised) if isinstance(raised, JobFailed) else f"{type(raised).__name__}: {raised}"
+    except Exception:
+        text = f"{type(raised).__name__}, whose message cannot be printed"
     return wire.display_text(text)
 
 
@@ -57,7 +61,10 @@ def stack_trace(raised: BaseException) -> str:
         return raised.stack_trace
     if raised.__traceback__ is None:
         return ""
-    text = "".join(traceback.format_exception(type(raised), raised, raised.__traceback__))
+    try:
+        text = "".join(traceback.format_exception(type(raised), raised, raised.__traceback__))
+    except Exception:
+        text = "".join(traceback.format_tb(raised.__traceback__))
     if len(text) > _STACK_TRACE_MAX:
         text = f"{text[: _STACK_TRACE_MAX // 2]}\n...\n{text[-_STACK_TRACE_MAX // 2 :]}"
     return wire.display_text(text, len(text))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 import dataclasses
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -103,6 +103,12 @@ def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) ->
     if (job.headers or middleware) and (headers := _headers(queue, job.headers or {}, middleware)):
         body["headers"] = headers
     return body
+
+
+def order_names(queue: str, jobs: Iterable[NewJob | Content]) -> set[str]:
+    """Returns the names under which a push is ordered among others. A queue's name contains no slash."""
+    fields = ((field, getattr(job, field)) for job in jobs if isinstance(job, NewJob) for field in ("group", "key"))
+    return {f"{queue}/{field}/{value}" for field, value in fields if value}
 
 
 def _start_millis(start: datetime) -> int:

@@ -5,13 +5,13 @@ from __future__ import annotations
 import asyncio
 import json
 import math
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, get_args
 
 from .._core import wire
 from .._core.engine import EngineRef
 from .._core.timing import now
-from .._core.transport import ATTEMPT_TIMEOUT, Request, request_id
+from .._core.transport import ATTEMPT_TIMEOUT, LONG_POLL, Request, request_id
 from .._core.wire import Json
 from ..errors import BatonError, Busy, Invalid, JobDead, NotFound, Unavailable
 from ..records import (
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
 
 _POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention", "completed_retention", "rate_period")
 _GATED_SETTINGS = ("completed_retention", "rate_limit", "rate_period")
-_LONG_WAIT = 25
+_PURGE_WAIT = 25
 # A batch of up to this many bytes of JSON fits the server's default request limit, and is not split.
 _BATCH_BYTES = 2 << 20
 # The parts of a larger batch stay well below the limits of the server and of common proxies.
@@ -61,25 +61,33 @@ class Queue:
 
     async def push(self, payload: Content, **options: Unpack[PushOptions]) -> Pushed:
         """Enqueues a job. See `PushOptions` for the options."""
-        return await self._push(self._encode(NewJob(payload, **options)))
+        job = NewJob(payload, **options)
+        return await self._push(self._encode(job), _push.order_names(self._name, [job]))
 
     async def push_many(self, jobs: Iterable[NewJob | Content]) -> list[Pushed]:
         """Enqueues any number of jobs in order.
 
         A large batch is committed in parts. If one fails, the error's `pushed` has the results of the earlier parts.
         """
-        return await self._push_many(map(self._encode, wire.many("jobs", jobs)))
+        listed = wire.many("jobs", jobs)
+        return await self._push_many(map(self._encode, listed), _push.order_names(self._name, listed))
 
     def _encode(self, job: NewJob | Content) -> Json:
         """Runs the push middleware, so it must be called in the application's thread and context."""
         job = job if isinstance(job, NewJob) else NewJob(job)
         return _push.encode_job(self._name, job, self._engine.push_middleware)
 
-    async def _push(self, job: Json) -> Pushed:
-        await self._require_options(job)
-        return _pushed(await self._engine().write("/v1/queue/push", {"queue": self._name, **job}))
+    async def _push(self, job: Json, names: Collection[str]) -> Pushed:
+        async def send() -> Pushed:
+            await self._require_options(job)
+            return _pushed(await self._engine().write("/v1/queue/push", {"queue": self._name, **job}))
 
-    async def _push_many(self, jobs: Iterable[Json], batch_bytes: int = _BATCH_BYTES) -> list[Pushed]:
+        return await self._engine().push_order.run(names, send)
+
+    async def _push_many(self, jobs: Iterable[Json], names: Collection[str]) -> list[Pushed]:
+        return await self._engine().push_order.run(names, lambda: self._push_parts(jobs, _BATCH_BYTES))
+
+    async def _push_parts(self, jobs: Iterable[Json], batch_bytes: int) -> list[Pushed]:
         parts, fields = await _split(jobs, batch_bytes)
         await self._require_options(fields)
         pushed: list[Pushed] = []
@@ -89,8 +97,8 @@ class Queue:
                 response = await self._engine().send(request)
             except BatonError as error:
                 is_too_large = isinstance(error, Invalid) and any(text in str(error) for text in _TOO_LARGE)
-                if is_too_large and len(parts) == 1 and not request.in_doubt and len((await _split(part, 0))[0]) > 1:
-                    return await self._push_many(part, 0)
+                if is_too_large and len(parts) == 1 and len((await _split(part, 0))[0]) > 1:
+                    return await self._push_parts(part, 0)
                 if pushed:
                     total = sum(map(len, parts))
                     error.args = (f"pushed the first {len(pushed)} of {total} jobs, then failed: {error}",)
@@ -142,7 +150,7 @@ class Queue:
         try:
             await self._engine().require_job_options("wait", deadline=deadline)
             while True:
-                wait = min(max(expiry - now(), 0), _LONG_WAIT)
+                wait = min(max(expiry - now(), 0), LONG_POLL)
                 body = {"queue": self._name, "id": job_id, "wait_ms": wire.millis("timeout", wait)}
                 request = Request("/v1/queue/wait", body, deadline=deadline, wait=wait, waits_once=True)
                 info = await self._look_up(request)
@@ -198,8 +206,8 @@ class Queue:
             await self._require_state(state)
         # The server responds only after it has deleted every batch.
         engine, body = self._engine(), {"queue": self._name, "states": listed}
-        deadline = now() + _LONG_WAIT + engine.config.command_timeout
-        request = Request("/v1/queue/purge", body, request_id(), write=True, deadline=deadline, wait=_LONG_WAIT)
+        deadline = now() + _PURGE_WAIT + engine.config.command_timeout
+        request = Request("/v1/queue/purge", body, request_id(), write=True, deadline=deadline, wait=_PURGE_WAIT)
         return int((await engine.send(request)).get("purged", 0))
 
     async def set_policy(self, policy: QueuePolicy, *, reset: bool = False) -> QueuePolicy:

@@ -13,20 +13,19 @@ from typing import Any, NoReturn
 from .._core.engine import Engine, EngineRef
 from .._core.log import log
 from .._core.supervisor import supervise
-from .._core.timing import Expired, Interrupted, Signal, backoff, now, race, wait_any
-from .._core.transport import ATTEMPT_TIMEOUT, Request
+from .._core.timing import Interrupted, Signal, backoff, now, race, wait_any, wait_for_io
+from .._core.transport import Request
 from .._core.wire import Json
 from ..errors import BatonError, Closed, ClusterReset, Compacted, Conflict, Denied, Invalid
 from ..records import KeyEvent
 
-# The silence after which a second, short stream asks for progress. The first stream cannot ask, because a proxy may
-# forward only complete requests, and it must stay open, because a compaction spares only open streams.
-_PROBE_INTERVAL = 5.0
-# The server's default interval of progress notifications.
-_PROGRESS_INTERVAL = 600.0
+# The silence after which the stream is reopened. A member sends a progress notification about every 2 s. One of an
+# earlier release responds only to the progress request that opens each stream.
+_SILENCE_TIMEOUT = 6.0
+# Keeps the transport from taking the silence of such a member for its failure.
+_KEEPALIVE = 600.0
 # The number of unread events at which the stream is suspended.
 _BUFFER_SIZE = 1000
-_SAMPLE_KEYS = 8
 
 
 class Watch:
@@ -44,13 +43,12 @@ class Watch:
         # The highest revision that the cluster is known to have reached, or 0 before the start.
         self._reached = 0
         self._cluster = ""
-        # Reads of past revisions with their results, which stay the same unless the cluster is reset or restored.
-        self._evidence: dict[str, tuple[Json, list[tuple[str, str]]]] = {}
+        # Empty if the cluster's release does not report one.
+        self._incarnation = ""
         self._events: deque[KeyEvent] = deque()
         self._error: BatonError | None = None
         # The engine that runs the stream. A forked child has another.
         self._follower: Engine | None = None
-        self._heard = -math.inf
         self._changed = Signal()
         self._closed = Signal()
 
@@ -65,7 +63,7 @@ class Watch:
 
     async def __aenter__(self) -> Watch:
         if not self._reached:
-            await self._sample(0)
+            await self._verify()
             if self._position < 0:
                 self._position = self._reached
         engine = self._engine()
@@ -120,7 +118,6 @@ class Watch:
                 await self._changed.wait()
             began = now()
             try:
-                await self._verify()
                 await self._stream()
             except (Closed, Conflict, Denied, Invalid):
                 raise
@@ -130,108 +127,70 @@ class Watch:
                 await wait_any(now() + backoff(failures))
 
     async def _stream(self) -> None:
-        """Follows the keys until the buffer is full or the stream is in doubt."""
+        """Follows the keys until the buffer is full, or the stream is silent or breaks."""
+        inbox: deque[Json] = deque()
+        arrived = Signal()
 
         def receive(message: Json) -> bool:
-            self._apply(message)
-            return len(self._events) >= _BUFFER_SIZE
-
-        self._heard = now()
-        stream = self._engine().send(self._request(on_message=receive, keepalive=_PROGRESS_INTERVAL))
-        stale = Signal()
-        probes = asyncio.ensure_future(self._probe())
-        probes.add_done_callback(lambda _: stale._set())
-        try:
-            await race(stream, math.inf, stale)
-        except Interrupted:
-            probes.result()
-        finally:
-            if not probes.cancel() and not probes.cancelled():
-                probes.exception()
-
-    async def _probe(self) -> None:
-        """Advances an idle watch, and makes the client leave a hung member. Returns if the stream has missed events."""
-        missed = False
-
-        def receive(message: Json) -> bool:
-            nonlocal missed
-            missed = self._apply(message)
-            # The server ignores a progress request until the store has reached the start revision.
-            return not message.get("created") or self._position >= int(message["header"]["revision"])
-
-        while not missed:
-            await wait_any(self._heard + _PROBE_INTERVAL)
-            if now() >= self._heard + _PROBE_INTERVAL:
-                self._heard = now()
-                # If the probe fails because of the member, the failover breaks the open stream too.
-                with contextlib.suppress(BatonError, Expired):
-                    probe = self._request(on_message=receive, trailer=b'\n{"progress_request": {}}')
-                    await race(self._engine().send(probe), now() + _PROBE_INTERVAL)
-                    revision = min(self._position, self._reached)
-                    if revision > int(self._evidence["sample"][0]["revision"]):
-                        await self._sample(revision)
-
-    def _request(self, **options: Any) -> Request:
-        """Returns a stream that fails instead of reconnecting, because a new stream needs a new `_verify`."""
-        expiry = now() + self._engine().config.dial_timeout + ATTEMPT_TIMEOUT
+            inbox.append(message)
+            arrived._pulse()
+            return len(inbox) >= _BUFFER_SIZE
 
         def fail(cause: str) -> NoReturn:
+            # The transport would reopen the stream at its old position.
             raise BatonError(cause)
 
         create = {**self._keys, "start_revision": str(self._position + 1), "progress_notify": True}
-        request = Request("/v3/watch", {"create_request": create}, on_break=fail, **options)
-        request.on_send = lambda: now() < expiry or fail("the stream did not open in time")
-        return request
+        request = Request("/v3/watch", {"create_request": create}, on_message=receive, on_break=fail)
+        request.trailer, request.keepalive = b'\n{"progress_request": {}}', _KEEPALIVE
+        stream, silent_at = asyncio.ensure_future(self._engine().send(request)), math.inf
+        try:
+            while len(self._events) < _BUFFER_SIZE:
+                if inbox:
+                    # Verifying after the stream has opened leaves no time for an unnoticed reset.
+                    if (message := inbox.popleft()).get("created"):
+                        await self._verify()
+                    self._apply(message)
+                    silent_at = now() + _SILENCE_TIMEOUT
+                elif stream.done():
+                    stream.result()
+                    return
+                elif not await wait_for_io(silent_at, arrived, stream):
+                    return
+        finally:
+            if not stream.cancel() and not stream.cancelled():
+                stream.exception()
 
-    def _apply(self, message: Json) -> bool:
-        """Records a message of either stream, and returns whether it had new events."""
+    def _apply(self, message: Json) -> None:
         if compacted := int(message.get("compact_revision", 0)):
             cause = f"revision {self._position + 1} has been compacted, and the oldest is {compacted}"
             raise Compacted(f"{self._name} cannot continue: {cause}")
         if message.get("canceled"):
             cause = message.get("cancel_reason", "")
             raise (Denied if "PermissionDenied" in cause else BatonError)(f"{self._name} was cancelled: {cause}")
-        self._heard = now()
         revision = int(message["header"]["revision"])
         self._reached = max(self._reached, revision)
-        events = [event for event in message.get("events", ()) if int(event["kv"]["mod_revision"]) > self._position]
-        for event in events:
-            kv, kind = event["kv"], event.get("type", "PUT")
+        for event in message.get("events", ()):
+            kv = event["kv"]
             self._position = int(kv["mod_revision"])
             key, value = base64.b64decode(kv["key"]), base64.b64decode(kv.get("value", ""))
-            self._events.append(KeyEvent(kind, key, value, self._position))
-            read = {"key": kv["key"], "revision": kv["mod_revision"], "keys_only": True}
-            self._evidence["event"] = read, _versions([kv] if kind == "PUT" else [])
+            self._events.append(KeyEvent(event.get("type", "PUT"), key, value, self._position))
         if not message.get("events") and not message.get("created"):
             self._position = max(self._position, revision)
         self._changed._pulse()
-        return bool(events)
-
-    async def _sample(self, revision: int) -> None:
-        """Keeps the first keys at a revision as evidence. Revision 0 is the current one."""
-        body = {**self._keys, "limit": _SAMPLE_KEYS, "revision": str(revision), "keys_only": True}
-        found = await self._engine().read("/v3/kv/range", body)
-        if not revision:
-            revision = self._reached = int(found["header"]["revision"])
-            self._cluster = found["header"].get("cluster_id", "")
-        self._evidence["sample"] = {**body, "revision": str(revision)}, _versions(found.get("kvs", []))
 
     async def _verify(self) -> None:
-        """Raises `ClusterReset` unless the cluster still has the history that the watch has seen."""
+        """Records the cluster's identity, and raises `ClusterReset` if it lacks the history that the watch has seen."""
         engine = self._engine()
+        incarnation = (await engine.read("/v1/capabilities", {})).get("cluster_incarnation", "")
         header = (await engine.read("/v3/kv/range", {"key": self._keys["key"], "count_only": True}))["header"]
-        cause = ""
-        if header.get("cluster_id", "") != self._cluster:
+        cluster, revision, cause = header.get("cluster_id", ""), int(header["revision"]), ""
+        if self._incarnation and incarnation not in ("", self._incarnation):
+            cause = "its incarnation has changed"
+        elif self._reached and cluster != self._cluster:
             cause = "its ID has changed"
-        elif int(header["revision"]) < self._reached:
-            cause = f"its revision went back from {self._reached} to {header['revision']}"
-        for body, expected in self._evidence.values():
-            with contextlib.suppress(Conflict):  # The revision has been compacted.
-                if not cause and _versions((await engine.read("/v3/kv/range", body)).get("kvs", [])) != expected:
-                    cause = f"the data at revision {body['revision']} has changed"
+        elif revision < self._reached:
+            cause = f"its revision went back from {self._reached} to {revision}"
         if cause:
             raise ClusterReset(f"{self._name} cannot continue, because the cluster was reset or restored: {cause}")
-
-
-def _versions(kvs: list[Json]) -> list[tuple[str, str]]:
-    return [(kv["key"], kv["mod_revision"]) for kv in kvs]
+        self._cluster, self._incarnation, self._reached = cluster, incarnation or self._incarnation, revision

@@ -13,17 +13,16 @@ from .._core.engine import EngineRef
 from .._core.log import log
 from .._core.session import CLEANUP_TIMEOUT, Session
 from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
-from .._core.transport import Request, request_id
+from .._core.transport import LONG_POLL, Request, request_id
 from .._core.wire import Json
 from .._core.work import current_enclosure, open_blocks
-from ..errors import BatonError, Closed, Denied, Invalid, JobFailed, OutcomeUnknown, Unsupported
+from ..errors import BatonError, Busy, Closed, Denied, Invalid, JobFailed, OutcomeUnknown, Unsupported
 from ..records import Duration
 from ._attempt import Attempt, Terms
 from ._job import Job
 from ._outbox import Acknowledgement, Outbox
-from ._outcome import ChildFailed
+from ._outcome import ChildFailed, reason
 
-_POLL_WAIT = 25
 _MAX_CLAIMS = 60
 # One claim of a worker with several queues fills at most this share of its slots, so that the weights hold.
 _CLAIM_SHARE = 0.25
@@ -207,6 +206,7 @@ class Worker:
         engine.pacer.blocked._subscribe(self._outbox.close)
         self._stopping._subscribe(self._outbox.close)
         self._enclosure.watch(self._fail)
+        engine.health_checks.add(self._check_health)
         grace = engine.spawn(self._keep_grace())
         if self._stop_on_signals:
             engine.spawn(self._wake_for_signals())
@@ -227,8 +227,17 @@ class Worker:
             self._enclosure.unwatch()
             engine.stopping._unsubscribe(self._stopping._set)
             engine.pacer.blocked._unsubscribe(self._outbox.close)
+            engine.health_checks.discard(self._check_health)
             del engine.workers[self]
             self._finished._set()
+
+    def _check_health(self) -> BatonError | None:
+        if sum(attempt.is_hung() for attempt in self._attempts.copy()) < self._concurrency:
+            return None
+        return Busy(
+            f"all slots of the worker of {self._name} are hung: "
+            "their handlers ignore a time limit or a cancellation; restart the process"
+        )
 
     async def _keep_grace(self) -> None:
         try:
@@ -295,8 +304,8 @@ class Worker:
         """Waits until one of the queues has a job, and aims the next poll at it. Returns False if none has in time."""
         engine = self._engine()
         await engine.require_job_options("a worker with several queues", self._stopping)
-        body = {"queues": self._weights, "wait_ms": _POLL_WAIT * 1000}
-        request = Request("/v1/queue/select", body, deadline=math.inf, until=(self._stopping,), wait=_POLL_WAIT)
+        body = {"queues": self._weights, "wait_ms": LONG_POLL * 1000}
+        request = Request("/v1/queue/select", body, deadline=math.inf, until=(self._stopping,), wait=LONG_POLL)
         response = await engine.send(request)
         if queue := response.get("queue"):
             self._terms = self._read_terms(queue, response)
@@ -311,7 +320,7 @@ class Worker:
             "session": session.id,
             "client_renews": True,
             "most": most,
-            "wait_ms": _POLL_WAIT * 1000 if most and not self._weights and not self._outbox.is_open else 0,
+            "wait_ms": LONG_POLL * 1000 if most and not self._weights and not self._outbox.is_open else 0,
             "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
             "value": self._label,
         }
@@ -438,4 +447,4 @@ class Worker:
             log.warning("worker of %s: %s", name, f"{error}\n{error.stack_trace}".rstrip())
         elif not logged:
             trace = None if isinstance(error, (BatonError, JobFailed)) else error
-            log.warning("worker of %s: %s: %s", name, type(error).__name__, error, exc_info=trace)
+            log.warning("worker of %s: %s", name, reason(error), exc_info=trace)
