@@ -124,7 +124,8 @@ func (a *acquisition) admit(ctx, scope context.Context, bare bool) (*Hold, error
 		defer unbind()
 	}
 	// A shutdown serves only the acquisitions that running work may need.
-	if !c.activities.has(goroutine) && !slices.ContainsFunc(a.enclosing, func(o *ownership) bool { return o.s.t == c.t }) {
+	isNested := slices.ContainsFunc(a.enclosing, func(o *ownership) bool { return o.s.t == c.t })
+	if !isNested && !c.activities.has(goroutine) && !c.tag.isOnStack() {
 		var cancel context.CancelFunc
 		waiting, cancel = alsoUntil(waiting, c.stopping)
 		defer cancel()

@@ -16,7 +16,7 @@ type activity struct {
 	kind, name string
 	// owned is nil for a loop.
 	owned *ownership
-	// goroutine runs the application's code. Empty if there is none.
+	// goroutine runs the application's code. Empty if there is none, and for a handler, which has the client's [stackTag].
 	goroutine string
 	// bare marks a hold that the application releases itself.
 	bare bool
@@ -74,20 +74,22 @@ func (r *activities) excuse(goroutine string) (busy bool) {
 	return busy
 }
 
-// excuseExited stops waiting for the bare holds of goroutines that have exited.
-func (r *activities) excuseExited() {
+// excuseExited stops waiting for the bare holds of goroutines that have exited. Finding them stops the world, so it does nothing
+// while Close has other work to wait for, unless it is overdue.
+func (r *activities) excuseExited(overdue bool) {
 	var holders []string
+	hasOtherWork := false
 	r.mu.Lock()
 	for goroutine, all := range r.byGoroutine {
 		for a := range all {
 			if a.bare && !a.idle {
 				holders = append(holders, goroutine)
-				break
 			}
+			hasOtherWork = hasOtherWork || !a.bare
 		}
 	}
 	r.mu.Unlock()
-	if len(holders) == 0 {
+	if len(holders) == 0 || hasOtherWork && !overdue {
 		return
 	}
 	live := liveGoroutines()
@@ -102,19 +104,21 @@ func (r *activities) excuseExited() {
 func (r *activities) drain(timeout time.Duration) map[*ownership]*activity {
 	began := now()
 	for nextScan := began; ; time.Sleep(shutdownPoll) {
-		if started := now(); started >= nextScan {
-			r.excuseExited()
+		started := now()
+		elapsed := time.Duration(started - began)
+		if started >= nextScan {
+			r.excuseExited(elapsed >= timeout)
 			// A scan stops the world, so scans get at most a twentieth of the time.
 			nextScan = started + 20*(now()-started)
 		}
-		if running, sealed := r.seal(began, timeout); sealed {
+		if running, sealed := r.seal(elapsed, timeout); sealed {
 			return running
 		}
 	}
 }
 
 // seal refuses new activities if there is nothing to wait for, or no time left.
-func (r *activities) seal(began instant, timeout time.Duration) (running map[*ownership]*activity, sealed bool) {
+func (r *activities) seal(elapsed, timeout time.Duration) (running map[*ownership]*activity, sealed bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	busy := map[string]bool{}
@@ -126,7 +130,7 @@ func (r *activities) seal(began instant, timeout time.Duration) (running map[*ow
 			}
 		}
 	}
-	if len(busy) > 0 && time.Duration(now()-began) < timeout {
+	if len(busy) > 0 && elapsed < timeout {
 		return nil, false
 	}
 	r.sealed = true

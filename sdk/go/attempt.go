@@ -10,6 +10,9 @@ import (
 	"time"
 )
 
+// hungAfter is the time that a handler has to return after its time limit or the cancellation of its job.
+const hungAfter = 2 * time.Second
+
 // attempt is one run of a job. It occupies a slot of its worker until the outcome is reported and the handler has returned.
 type attempt struct {
 	*claim
@@ -50,7 +53,7 @@ func (w *worker) start(stopping context.Context, job wireJob, c *claim) *attempt
 	w.reserved.Add(1)
 	w.handlers.Add(1)
 	w.unsettled.add(a)
-	go a.run(stopping, job)
+	go w.c.tag.run(func() { a.run(stopping, job) })
 	return a
 }
 
@@ -70,7 +73,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 	w := a.w
 	// The slot's previous job may still be reporting its acknowledgement to the hooks.
 	_ = w.slots.acquire(context.Background())
-	work := &activity{kind: "job of queue", name: a.id.Queue, owned: &a.ownership, goroutine: goroutineID()}
+	work := &activity{kind: "job of queue", name: a.id.Queue, owned: &a.ownership}
 	begun := w.c.activities.begin(work)
 	leave := sync.OnceFunc(func() {
 		w.c.activities.end(work)
@@ -88,7 +91,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 		if value := recover(); value != nil {
 			result = crashError(value)
 		}
-		a.settle(result)
+		a.settle(printable(result))
 	}()
 	if !begun || job.Isolated && !a.isolate(stopping) || stopping.Err() != nil {
 		a.dismiss(dismissal())
@@ -107,6 +110,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 	if a.timeLimit > 0 {
 		defer a.enforceTimeLimit(a.interrupt)()
 	}
+	defer a.watchForHang()()
 	if job.Headers == nil {
 		job.Headers = map[string]string{}
 	}
@@ -115,6 +119,30 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(a.source), a.source.policy.Load().Attempts),
 		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), headers: &job.Headers, claim: a.claim,
 	})
+}
+
+// watchForHang counts the handler as hung if it outlasts its time limit or the cancellation of its job. The caller must call stop
+// when the handler returns.
+func (a *attempt) watchForHang() (stop func()) {
+	returned := make(chan struct{})
+	unwatch := context.AfterFunc(a.ctx, func() {
+		for {
+			select {
+			case <-returned:
+				return
+			case <-time.After(hungAfter):
+			}
+			if a.overdueError() != nil || detailsOf(a.check()).Code == LossJobRemoved {
+				a.w.hung.Add(1)
+				<-returned
+				a.w.hung.Add(-1)
+			}
+		}
+	})
+	return func() {
+		unwatch()
+		close(returned)
+	}
 }
 
 // isolate waits until a suspect is the worker's only job, and starts its attempt. It reports whether the handler may run.
@@ -152,10 +180,10 @@ func (a *attempt) settle(result error) {
 // interrupt settles a lost attempt without waiting for its handler.
 func (a *attempt) interrupt() {
 	// OnError and the hooks may call Close, which must not wait for this goroutine.
-	reporting := &activity{goroutine: goroutineID()}
+	reporting := &activity{}
 	a.w.c.activities.begin(reporting)
 	defer a.w.c.activities.end(reporting)
-	a.settle(a.check())
+	a.w.c.tag.run(func() { a.settle(a.check()) })
 }
 
 func (a *attempt) log(level slog.Level, message string, details ...any) {

@@ -44,18 +44,27 @@ func (e *PartlyPushedError) Unwrap() error { return e.cause }
 // request. A larger batch, or one that is refused for its size, is sent in parts of at most 10,000 jobs and 1 MB of JSON. A
 // request enqueues nothing if one of its jobs is invalid or the queue is too full. If a part other than the first fails, PushMany
 // returns the results so far and a [*PartlyPushedError].
-func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
-	rest := make([]json.RawMessage, len(jobs))
-	size := 0
+func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) (pushed []Pushed, err error) {
+	bodies, encoded := make([]object, len(jobs)), make([]json.RawMessage, len(jobs))
 	for i, job := range jobs {
-		body, err := q.prepare(ctx, job)
-		if err == nil {
-			rest[i], err = encode(body)
+		if bodies[i], err = q.c.encodeJob(ctx, q.name, job); err == nil {
+			encoded[i], err = encode(bodies[i])
 		}
 		if err != nil {
 			return nil, err
 		}
-		size += len(rest[i]) + len(",")
+	}
+	err = q.pushInOrder(ctx, bodies, func() (err error) {
+		pushed, err = q.pushParts(ctx, encoded)
+		return err
+	})
+	return pushed, err
+}
+
+func (q *Queue) pushParts(ctx context.Context, jobs []json.RawMessage) ([]Pushed, error) {
+	rest, size := jobs, 0
+	for _, job := range jobs {
+		size += len(job) + len(",")
 	}
 	var pushed []Pushed
 	for split := size > batchBytesMax; ; {
@@ -88,7 +97,7 @@ func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) ([]Pushed, error) {
 // isTooLarge reports whether a proxy or the server has refused a request for its size, which has no reason of its own.
 func isTooLarge(err error) bool {
 	texts := []string{"HTTP status 413", "request body exceeds the limit", "request is too large"}
-	return errors.Is(err, ErrInvalid) && !detailsOf(err).inDoubt &&
+	return errors.Is(err, ErrInvalid) &&
 		slices.ContainsFunc(texts, func(text string) bool { return strings.Contains(err.Error(), text) })
 }
 

@@ -24,6 +24,11 @@ type Client struct {
 	stopping   context.Context
 	stop       context.CancelCauseFunc
 	activities activities
+	// tag marks the goroutines of job and shard handlers.
+	tag stackTag
+	// workers has the running job workers.
+	workers   sync.Map
+	pushOrder callOrder
 	// background has the sessions' goroutines.
 	background taskGroup
 	closeOnce  sync.Once
@@ -59,6 +64,7 @@ func New(options Options) (*Client, error) {
 			c.OnState(hook.OnState)
 		}
 	}
+	c.tag = newStackTag()
 	c.activities.byGoroutine = map[string]map[*activity]bool{}
 	c.stopping, c.stop = context.WithCancelCause(context.Background())
 	return c, nil
@@ -79,7 +85,7 @@ func New(options Options) (*Client, error) {
 // return nil.
 func (c *Client) Close() (err error) {
 	c.stop(closedError())
-	if insideWork := c.activities.excuse(goroutineID()); insideWork {
+	if insideWork := c.tag.isOnStack() || c.activities.excuse(goroutineID()); insideWork {
 		go func() {
 			if err := c.Close(); err != nil {
 				c.t.log.Warn("baton: cannot close the session, so it will expire", "error", err)

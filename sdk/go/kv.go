@@ -1,7 +1,6 @@
 package baton
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"iter"
@@ -24,10 +23,6 @@ type wireKeyValue struct {
 }
 
 func (w wireKeyValue) toKeyValue() KeyValue { return KeyValue{string(w.Key), w.Value, w.Revision} }
-
-func (w wireKeyValue) sameVersion(other wireKeyValue) bool {
-	return w.Revision == other.Revision && bytes.Equal(w.Key, other.Key)
-}
 
 type rangeResponse struct {
 	Header wireHeader

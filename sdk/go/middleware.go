@@ -2,13 +2,15 @@ package baton
 
 import (
 	"context"
+	"encoding/json"
 	"slices"
 )
 
 // A Handler processes a job whose payload is not decoded yet.
 type Handler func(context.Context, *Job[[]byte]) error
 
-// NewHandler returns a [Handler] that decodes the payload for handler. A payload that cannot be decoded is dead-lettered.
+// NewHandler returns a [Handler] that decodes the payload for handler. A payload that is not JSON is dead-lettered. One
+// that does not fit T is retried, because a newer worker may understand it.
 func NewHandler[T any](handler func(context.Context, *Job[T]) error) Handler {
 	return func(ctx context.Context, raw *Job[[]byte]) error {
 		headers := raw.Headers()
@@ -17,6 +19,9 @@ func NewHandler[T any](handler func(context.Context, *Job[T]) error) Handler {
 			Group: raw.Group, Key: raw.Key, EnqueuedAt: raw.EnqueuedAt, headers: &headers, claim: raw.claim,
 		}
 		if err := decodeContent("payload", raw.Payload, &job.Payload); err != nil {
+			if json.Valid(raw.Payload) {
+				return err
+			}
 			return Permanent(err)
 		}
 		return handler(ctx, job)

@@ -121,7 +121,7 @@ func decodeContent(what string, data []byte, out any) error {
 	case *[]byte:
 		*out = data
 	default:
-		if err := json.Unmarshal(data, out); err != nil {
+		if err := unmarshalExactly(data, out); err != nil {
 			return newError(ErrInvalid, "cannot decode the %s as JSON: %v", what, err)
 		}
 	}
@@ -137,14 +137,15 @@ type Pushed struct {
 }
 
 // Push enqueues a job. A payload of type string or []byte is stored as it is, and any other payload as JSON.
-func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (Pushed, error) {
-	body, err := q.prepare(ctx, NewJob{payload, options})
+//
+// A client's pushes that share a [JobGroup] or a [JobKey] take effect in the order of the calls.
+func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (pushed Pushed, err error) {
+	body, err := q.c.encodeJob(ctx, q.name, NewJob{payload, options})
 	if err != nil {
 		return Pushed{}, err
 	}
 	body["queue"] = q.name
-	var pushed Pushed
-	err = q.c.t.write(ctx, "/v1/queue/push", body, &pushed)
+	err = q.pushInOrder(ctx, []object{body}, func() error { return q.c.t.write(ctx, "/v1/queue/push", body, &pushed) })
 	return pushed, err
 }
 
@@ -157,16 +158,28 @@ var gatedOptions = []struct{ field, option string }{
 	{"headers", "a job with headers"},
 }
 
-// prepare encodes a job, and checks that the cluster supports its options.
-func (q *Queue) prepare(ctx context.Context, job NewJob) (object, error) {
-	body, err := q.c.encodeJob(ctx, q.name, job)
-	if err != nil {
-		return nil, err
-	}
-	for _, gated := range gatedOptions {
-		if body[gated.field] != nil {
-			return body, q.c.requireJobOptions(ctx, gated.option)
+// pushInOrder calls send after the earlier pushes that share a group or a key with jobs, if the cluster supports their options.
+func (q *Queue) pushInOrder(ctx context.Context, jobs []object, send func() error) error {
+	var names []string
+	option := ""
+	for _, job := range jobs {
+		for _, field := range []string{"group", "key"} {
+			if value, _ := job[field].(string); value != "" {
+				names = append(names, q.name+"/"+field+"/"+value)
+			}
+		}
+		for _, gated := range gatedOptions {
+			if option == "" && job[gated.field] != nil {
+				option = gated.option
+			}
 		}
 	}
-	return body, nil
+	return q.c.pushOrder.run(ctx, names, q.c.t.timeout, func() error {
+		if option != "" {
+			if err := q.c.requireJobOptions(ctx, option); err != nil {
+				return err
+			}
+		}
+		return send()
+	})
 }

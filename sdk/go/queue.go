@@ -118,7 +118,7 @@ func (q *Queue) Purge(ctx context.Context, states ...JobState) (int64, error) {
 		Purged int64 `json:",string"`
 	}
 	// The server responds only after it has deleted every batch.
-	_, err := q.c.t.call(ctx, request{path: "/v1/queue/purge", body: body, id: newRequestID(), wait: longPoll}, &response)
+	_, err := q.c.t.call(ctx, request{path: "/v1/queue/purge", body: body, id: newRequestID(), wait: purgeWait}, &response)
 	return response.Purged, err
 }
 
@@ -172,3 +172,6 @@ func (q *Queue) revive(ctx context.Context, body object) (int, error) {
 	err := q.c.t.write(ctx, "/v1/queue/revive", body, &response)
 	return response.Revived, err
 }
+
+// purgeWait is the time for a purge, to which the server responds only after it has deleted every batch.
+const purgeWait = 20 * time.Second

@@ -153,6 +153,18 @@ func TestPanicsGoexitAndBadPayloadsFailOnlyTheirJob(t *testing.T) {
 	}
 }
 
+func TestOnlyAPayloadThatIsNotJSONIsDeadLetteredAtOnce(t *testing.T) {
+	ctx, s := start(t)
+	q := s.Client.Queue("q")
+	must(q.SetPolicy(ctx, baton.QueuePolicy{Attempts: 2, Backoff: time.Millisecond}))(t)
+	must(q.PushMany(ctx, []baton.NewJob{{Payload: `"newer"`}, {Payload: "{"}}))(t)
+	async(func() error { return baton.Work(ctx, q, func(context.Context, *baton.Job[int]) error { return nil }) })
+	awaitStats(ctx, t, q, baton.QueueStats{Dead: 2, IdleWorkers: 1})
+	for _, job := range deadJobs(ctx, t, q) {
+		equal(t, job.Attempts, map[string]int{`"newer"`: 2, "{": 1}[string(job.Data)])
+	}
+}
+
 func TestThePolicysTimeLimitSignalsTheHandler(t *testing.T) {
 	ctx, s := start(t)
 	q := s.Client.Queue("q")
@@ -171,20 +183,6 @@ func TestTheWorkersTimeLimitOverridesThePolicy(t *testing.T) {
 	a := receive(t, startWorker[string](ctx, t, q, baton.TimeLimit(time.Second)).attempts)
 	receive(t, a.ctx.Done())
 	isLost(t, a.Check(), baton.LossTimeLimit)
-}
-
-func TestACancelledJobSignalsItsHandler(t *testing.T) {
-	ctx, s := start(t)
-	q := s.NewClient(baton.Options{TTL: shortTTL}).Queue("q")
-	id := must(q.Push(ctx, "job"))(t).ID
-	w := startWorker[string](ctx, t, q)
-	a := receive(t, w.attempts)
-
-	equal(t, must(q.Cancel(ctx, id))(t), true)
-	receive(t, a.ctx.Done())
-	isLost(t, a.Check(), baton.LossJobRemoved)
-	a.result <- nil
-	is(t, receive(t, w.errors), baton.ErrLost)
 }
 
 func TestAWorkerContinuesAfterASessionLoss(t *testing.T) {

@@ -61,7 +61,7 @@ func (t *shardTerm) giveUp(shard *Shard, failure string) {
 // handle runs the handler, and sets failure if it ends without being asked to. A result would not survive [runtime.Goexit].
 func (t *shardTerm) handle(shard *Shard, failure *string) {
 	w := t.w
-	work := &activity{kind: "shard", name: w.g.name + "/" + shard.ID(), owned: &shard.hold.ownership, goroutine: goroutineID()}
+	work := &activity{kind: "shard", name: w.g.name + "/" + shard.ID(), owned: &shard.hold.ownership}
 	if shard.Check() != nil || w.ctx.Err() != nil || !w.g.c.activities.begin(work) {
 		<-shard.ctx.Done()
 		return
@@ -73,13 +73,13 @@ func (t *shardTerm) handle(shard *Shard, failure *string) {
 		if value := recover(); value != nil {
 			err = crashError(value)
 		}
-		*failure = w.judge(shard, err)
+		*failure = w.judge(shard, printable(err))
 		if !t.tracksFailures.Load() {
 			sleep(shard.ctx, w.restartDelay(shard.ID(), *failure == "", time.Duration(now()-began)))
 		}
 	}()
 	defer t.watchForHang(shard)()
-	err = w.handler(shard.ctx, shard)
+	w.g.c.tag.run(func() { err = w.handler(shard.ctx, shard) })
 }
 
 // watchForHang runs the stall timeout, and keeps a hung handler from holding on to a shard that it has lost. The caller must

@@ -136,7 +136,7 @@ func (t *shardTerm) enforceDeadline() {
 
 // sync returns nil once the worker has left and owns nothing, or the session has ended.
 func (t *shardTerm) sync() error {
-	wait := t.s.ttl / 3
+	wait := min(t.s.ttl/3, longPoll)
 	body := object{"group": t.w.g.name, "session": t.s.id, "worker": t.w.worker.ID, "wait_ms": millis(wait)}
 	req := request{path: "/v1/shards/sync", body: body, lane: laneLong, wait: wait, waitsOnce: true,
 		attemptTimeout: renewalTimeout(t.s.ttl), persistent: true}

@@ -122,7 +122,7 @@ func (c *Client) OnState(onChange func(State)) (stop func()) {
 
 // Health is the result of [Client.Health].
 type Health struct {
-	// Healthy reports whether State is [StateConnected].
+	// Healthy reports whether State is [StateConnected], and no worker has only hung handlers.
 	Healthy bool
 	State   State
 	// TimeLeft is the time until the session is lost unless a renewal succeeds.
@@ -146,7 +146,8 @@ func (c *Client) Health(ctx context.Context) Health {
 	state, left := c.stateAndTimeLeft()
 	switch {
 	case state == StateConnected:
-		return Health{true, state, left, nil}
+		err = c.hungWorker()
+		return Health{err == nil, state, left, err}
 	case state != StateAtRisk && c.stopping.Err() != nil:
 		err = closedError()
 	}

@@ -2,8 +2,6 @@ package baton
 
 import (
 	"context"
-	"errors"
-	"io"
 	"iter"
 	"math/rand/v2"
 	"time"
@@ -45,8 +43,10 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 			switch reason := reasonOf(err); {
 			case err == nil:
 				return
-			case ctx.Err() != nil, reason == reasonUnauthenticated, reason == reasonOverloaded, errors.Is(err, io.EOF):
+			case ctx.Err() != nil, reason == reasonUnauthenticated, reason == reasonOverloaded:
 				// The endpoint is not at fault, and the next call handles each of these.
+			case isRetriable(err) && reason == "" && err != errNoResponse:
+				// A proxy may end every response after some time. If the member is down, the next call fails over.
 			case isRetriable(err):
 				t.failOver(x.route, x.address, err)
 			default:

@@ -48,6 +48,36 @@ func crashError(recovered any) error {
 	return &panicError{fmt.Sprintf("panic: %v", recovered), string(debug.Stack())}
 }
 
+// chainMax limits the errors that one error may wrap. Only a cycle has more.
+const chainMax = 10_000
+
+// printable returns an application's error, or a substitute if inspecting it would panic, as with a nil pointer, or never end.
+func printable(err error) (safe error) {
+	if err == nil {
+		return nil
+	}
+	defer func() {
+		if value := recover(); value != nil {
+			safe = fmt.Errorf("an error of type %T, which cannot be printed: %v", err, value)
+		}
+	}()
+	pending := []error{err}
+	for i := 0; i < len(pending); i++ {
+		if i == chainMax {
+			return fmt.Errorf("an error of type %T, which wraps itself", err)
+		}
+		switch wrapper := pending[i].(type) {
+		case interface{ Unwrap() error }:
+			pending = append(pending, wrapper.Unwrap())
+		case interface{ Unwrap() []error }:
+			pending = append(pending, wrapper.Unwrap()...)
+		}
+	}
+	// These calls reach the error's other methods.
+	_, _, _ = err.Error(), errors.Is(err, errNoReason), overrideOf(err)
+	return err
+}
+
 // panicError is a recovered panic.
 type panicError struct{ message, stack string }
 

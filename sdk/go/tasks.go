@@ -46,7 +46,8 @@ func (g *taskGroup) close() {
 	g.running.Wait()
 }
 
-// goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has no accessor.
+// goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has no accessor. A
+// bare hold needs it, because Close waits for as long as the goroutine that acquired the hold lives.
 func goroutineID() string {
 	var header [64]byte
 	return string(bytes.Fields(header[:runtime.Stack(header[:], false)])[1])

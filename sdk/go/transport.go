@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -16,8 +17,8 @@ const (
 	// firstAttemptTimeout is the cost of a silent endpoint. It doubles whenever all endpoints have been too slow.
 	firstAttemptTimeout = 1500 * time.Millisecond
 	attemptTimeoutMin   = 200 * time.Millisecond
-	// longPoll is the longest wait of one request. It is well below the idle timeout of common proxies.
-	longPoll = 20 * time.Second
+	// longPoll is the longest wait of one request. By default, Envoy ends a response after 15 s.
+	longPoll = 10 * time.Second
 )
 
 // transport sends calls, with retries, failover and login.
@@ -251,6 +252,10 @@ func (r *retrier) assess(d delivery) error {
 	return d.err
 }
 
+// beforeDeduplication has the errors that can end a retry before a member looks up its request ID, and so say nothing about
+// earlier attempts.
+var beforeDeduplication = []error{ErrClosed, ErrDenied, ErrInvalid, ErrQuotaExceeded}
+
 var errTokenRejected = errors.New("the server has rejected the auth token")
 
 // isRetriable reports whether another attempt can succeed. Every failure that is not a response of Baton is retriable.
@@ -264,6 +269,9 @@ func (r *retrier) handle(route *route, address string, err error) (pause bool, f
 	if !isRetriable(err) {
 		e := detailsOf(err)
 		e.inDoubt = r.inDoubt
+		if r.req.id != "" && r.inDoubt && slices.Contains(beforeDeduplication, e.Kind) {
+			e.Kind, e.Message = ErrOutcomeUnknown, r.req.path+" may have taken effect, and its retry has failed: "+e.Message
+		}
 		return false, &e
 	}
 	r.last = err

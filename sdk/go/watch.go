@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"iter"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -15,12 +14,11 @@ import (
 )
 
 const (
-	// probeInterval is the silence after which a second, short stream asks for progress. The first stream cannot ask, because
-	// a proxy may forward only complete requests, and it must stay open, because a compaction spares only open streams.
-	probeInterval = 5 * time.Second
-	// progressInterval is the server's default interval of progress notifications.
-	progressInterval = 10 * time.Minute
-	sampleKeys       = 8
+	// watchSilenceMax is the silence after which a watch reopens its stream. A member sends a progress notification about every
+	// 2 s. One of an earlier release responds only to the progress request that opens each stream.
+	watchSilenceMax = 6 * time.Second
+	// watchKeepalive keeps the transport from taking the silence of such a member for its failure.
+	watchKeepalive = 10 * time.Minute
 )
 
 // The reasons that a key watch cannot continue without a gap. An error that matches one also matches [ErrConflict].
@@ -81,8 +79,8 @@ type keyWatch struct {
 	// reached is the highest revision that the cluster is known to have reached.
 	reached int64
 	cluster string
-	// The first keys at some revision, and the last event.
-	sample, lastEvent evidence
+	// incarnation is empty if the cluster's release does not report one.
+	incarnation string
 }
 
 // nextRevision is the first revision whose events have not been received. Each stream that opens sends its current value.
@@ -90,13 +88,6 @@ type nextRevision struct{ atomic.Int64 }
 
 func (n *nextRevision) MarshalJSON() ([]byte, error) {
 	return strconv.AppendInt(nil, n.Load(), 10), nil
-}
-
-// evidence is a read of a past revision, whose result stays the same unless the cluster is reset or restored.
-// It omits values, which can be large and would be read at each probe.
-type evidence struct {
-	read   object
-	result []wireKeyValue
 }
 
 type watchResponse struct {
@@ -116,30 +107,16 @@ func (w *keyWatch) start(ctx context.Context, from int64) error {
 	if from < 0 {
 		return newError(ErrInvalid, "fromRevision is %d, but must not be negative", from)
 	}
-	header, err := w.takeSample(ctx, 0)
-	w.reached, w.cluster = header.Revision, header.Cluster
-	w.next.Store(cmp.Or(from, header.Revision+1))
+	err := w.verify(ctx)
+	w.next.Store(cmp.Or(from, w.reached+1))
 	return err
 }
 
-// takeSample keeps the first keys at a revision as evidence. The revision 0 is the current one.
-func (w *keyWatch) takeSample(ctx context.Context, revision int64) (wireHeader, error) {
-	read := object{"limit": sampleKeys, "revision": revision, "keys_only": true}
-	maps.Copy(read, w.keys)
-	var response rangeResponse
-	err := w.t.read(ctx, "/v3/kv/range", read, &response)
-	if err == nil {
-		read["revision"] = cmp.Or(revision, response.Header.Revision)
-		w.sample = evidence{read, response.KVs}
-	}
-	return response.Header, err
-}
-
-func (w *keyWatch) stream(ctx context.Context, trailer string) iter.Seq2[watchResponse, error] {
+func (w *keyWatch) stream(ctx context.Context) iter.Seq2[watchResponse, error] {
 	create := object{"start_revision": &w.next, "progress_notify": true}
 	maps.Copy(create, w.keys)
-	req := request{path: "/v3/watch", body: object{"create_request": create}, trailer: trailer, persistent: true}
-	return stream[watchResponse](ctx, w.t, req, progressInterval)
+	req := request{path: "/v3/watch", body: object{"create_request": create}, trailer: "\n" + `{"progress_request": {}}`, persistent: true}
+	return stream[watchResponse](ctx, w.t, req, watchKeepalive)
 }
 
 // follow yields events until the consumer stops, and then returns nil.
@@ -148,7 +125,7 @@ func (w *keyWatch) follow(ctx context.Context, yield func(KeyEvent, error) bool)
 	defer stop()
 	responses, failed := make(chan watchResponse), make(chan error, 1)
 	go func() {
-		for response, err := range w.stream(reading, "") {
+		for response, err := range w.stream(reading) {
 			if err != nil {
 				failed <- err
 				return
@@ -159,15 +136,15 @@ func (w *keyWatch) follow(ctx context.Context, yield func(KeyEvent, error) bool)
 			}
 		}
 	}()
-	for {
+	for silence := (<-chan time.Time)(nil); ; silence = time.After(watchSilenceMax) {
 		var events []KeyEvent
 		var err error
 		select {
 		case err = <-failed:
 		case response := <-responses:
 			events, err = w.apply(ctx, response)
-		case <-time.After(probeInterval):
-			err = w.probe(ctx)
+		case <-silence:
+			err = errReopen
 		}
 		if err != nil {
 			return err
@@ -205,70 +182,36 @@ func (w *keyWatch) apply(ctx context.Context, response watchResponse) (events []
 		if kv := event.KV; kv.Revision >= next {
 			events = append(events, KeyEvent{kv.toKeyValue(), event.Type == "DELETE"})
 			w.next.Store(kv.Revision + 1)
-			w.lastEvent = evidence{read: object{"key": kv.Key, "revision": kv.Revision, "keys_only": true}}
-			if event.Type != "DELETE" {
-				w.lastEvent.result = []wireKeyValue{{Key: kv.Key, Revision: kv.Revision}}
-			}
 		}
 	}
 	return events, nil
 }
 
-// probe advances an idle watch. If it fails because of a hung member, the failover breaks the open stream too.
-func (w *keyWatch) probe(ctx context.Context) error {
-	probing, stop := context.WithTimeout(ctx, probeInterval)
-	defer stop()
-	for response, err := range w.stream(probing, "\n"+`{"progress_request": {}}`) {
-		revision := response.Header.Revision
-		switch {
-		case err != nil, response.Canceled, response.Compacted != 0:
-			return nil
-		case len(response.Events) > 0, revision < w.reached, response.Header.Cluster != w.cluster:
-			return errReopen
-		case revision < w.next.Load():
-			// The server ignores a progress request until the store has reached the start revision.
-			return nil
-		case response.isProgress():
-			// The new sample must not come from another history.
-			if err := w.verify(ctx); err != nil {
-				return err
-			}
-			w.next.Store(revision + 1)
-			w.reached = revision
-			_, _ = w.takeSample(probing, revision)
-			return nil
-		}
-	}
-	return nil
-}
-
-// verify fails unless the cluster still has the history that the watch has seen.
+// verify records the cluster's identity, and fails if the cluster lacks the history that the watch has seen.
 func (w *keyWatch) verify(ctx context.Context) error {
-	read := func(body object) (response rangeResponse, err error) {
-		_, err = w.t.call(ctx, request{path: "/v3/kv/range", body: body, persistent: true}, &response)
-		return response, err
+	var capabilities struct {
+		Incarnation string `json:"cluster_incarnation"`
+	}
+	var current rangeResponse
+	hasStarted := w.reached > 0
+	_, err := w.t.call(ctx, request{path: "/v1/capabilities", body: object{}, persistent: hasStarted}, &capabilities)
+	if err == nil {
+		body := object{"key": w.keys["key"], "count_only": true}
+		_, err = w.t.call(ctx, request{path: "/v3/kv/range", body: body, persistent: hasStarted}, &current)
 	}
 	const reset = "the cluster was reset or restored: "
-	switch current, err := read(object{"key": w.keys["key"], "count_only": true}); {
+	incarnation := cmp.Or(capabilities.Incarnation, w.incarnation)
+	switch {
 	case err != nil:
 		return err
-	case current.Header.Cluster != w.cluster:
+	case w.incarnation != "" && incarnation != w.incarnation:
+		return w.gap(ErrClusterReset, reset+"its incarnation has changed")
+	case hasStarted && current.Header.Cluster != w.cluster:
 		return w.gap(ErrClusterReset, reset+"its ID has changed")
 	case current.Header.Revision < w.reached:
 		return w.gap(ErrClusterReset, reset+"its revision went back from %d to %d", w.reached, current.Header.Revision)
 	}
-	for _, e := range []evidence{w.sample, w.lastEvent} {
-		if e.read == nil {
-			continue
-		}
-		switch past, err := read(e.read); {
-		case detailsOf(err).Kind == ErrConflict: // The revision has been compacted.
-		case err != nil:
-			return err
-		case !slices.EqualFunc(past.KVs, e.result, wireKeyValue.sameVersion):
-			return w.gap(ErrClusterReset, reset+"the data at revision %d has changed", e.read["revision"])
-		}
-	}
+	w.cluster, w.incarnation, w.reached = current.Header.Cluster, incarnation, current.Header.Revision
 	return nil
 }
 

@@ -73,7 +73,7 @@ func checkNotNegative(name string, d time.Duration) error {
 // Work claims the jobs of a queue and calls handler for each, until ctx ends. It outlasts outages and session losses.
 //
 // If the handler returns nil, the job is acknowledged. After an error or a panic, the job is retried with backoff; see also
-// [Permanent], [RetryIn] and [Postpone]. A payload that cannot be decoded is dead-lettered. The handler's context has the
+// [Permanent], [RetryIn] and [Postpone]. For the decoding of the payload, see [NewHandler]. The handler's context has the
 // values of ctx, and is cancelled with a cause that matches [ErrLost] when the handler should stop. Delivery is at least
 // once, so the handler must be idempotent. A handler that gives up must return an error: nil acknowledges the job even after
 // a loss, if the server still has the claim.
@@ -135,7 +135,9 @@ type worker struct {
 	slots semaphore
 	// reserved counts the attempts that have a slot or wait for one, except those that a claim has acknowledged.
 	reserved atomic.Int64
-	outbox   outbox
+	// hung counts the handlers that ignore their time limit or the cancellation of their job.
+	hung   atomic.Int64
+	outbox outbox
 	// wake tells claimJobs that reserved has fallen or the outbox has grown.
 	wake      chan struct{}
 	handlers  sync.WaitGroup
@@ -168,6 +170,8 @@ func (w *worker) run(ctx context.Context) error {
 		return err
 	}
 	defer end()
+	w.c.workers.Store(w, nil)
+	defer w.c.workers.Delete(w)
 	stopping, stop := context.WithCancel(stopping)
 	graceOver, endGrace := context.WithCancel(context.Background())
 	abandoned, abandon := context.WithCancel(context.Background())
@@ -198,6 +202,17 @@ func (w *worker) run(ctx context.Context) error {
 	return err
 }
 
+// hungWorker returns an error if a worker has no slot left but those of hung handlers.
+func (c *Client) hungWorker() error {
+	for key := range c.workers.Range {
+		if w := key.(*worker); w.hung.Load() >= int64(w.concurrency) {
+			const cause = "their handlers ignore a time limit or a cancellation; restart the process"
+			return newError(ErrBusy, "all slots of the worker of queue %q are hung: %s", w.name, cause)
+		}
+	}
+	return nil
+}
+
 // report passes on an error that the worker survives. queue is empty if the error concerns all queues.
 func (w *worker) report(queue string, err error) {
 	if w.onError == nil {
@@ -213,5 +228,10 @@ func (w *worker) callOnError(queue string, err error) {
 	if len(w.sources) > 1 && queue != "" {
 		err = fmt.Errorf("queue %q: %w", queue, err)
 	}
+	defer func() {
+		if value := recover(); value != nil {
+			w.c.t.log.Error("baton: the OnError function has failed", "error", crashError(value))
+		}
+	}()
 	w.onError(err)
 }

@@ -42,7 +42,11 @@ func (a *attempt) conclude(result, signal error) (Outcome, error) {
 		return OutcomeCancelled, signal
 	default:
 		a.report(result)
-		a.reportRefusal(a.send("fail", a.failure(result)))
+		err := a.send("fail", a.failure(result))
+		// The server can refuse a delay. The job must not stay claimed.
+		if a.reportRefusal(err); isRefusal(err) && !errors.Is(err, ErrLost) {
+			a.failRefused(err)
+		}
 		return OutcomeError, result
 	}
 	return outcomeOf(signal), signal

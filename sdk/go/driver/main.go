@@ -22,13 +22,14 @@ import (
 )
 
 type command struct {
-	Op, Name, Outcome, Key, Value, Queue, Payload string
-	Group, Worker, Address, Run, Prefix           string
-	ID, Work, Target, Concurrency, Count          int
-	Try, Blind, Linger                            bool
-	Timeout                                       *int `json:"timeout_ms"`
-	Stall                                         int  `json:"stall_ms"`
-	Grace                                         int  `json:"grace_ms"`
+	Op, Name, Outcome, Key, Value, Queue, Payload  string
+	Group, Worker, Address, Run, Prefix, Message   string
+	ID, Work, Target, Concurrency, Count, Attempts int
+	Revision                                       int64
+	Try, Blind, Linger, Replace, Echo              bool
+	Timeout                                        *int `json:"timeout_ms"`
+	Stall                                          int  `json:"stall_ms"`
+	Grace                                          int  `json:"grace_ms"`
 }
 
 type event map[string]any
@@ -36,10 +37,11 @@ type event map[string]any
 // work is the body of a lock block, a leader's function, a job handler or a shard handler.
 type work struct {
 	ctx    context.Context
-	hold   *baton.Hold  // nil for a job or a shard
-	shard  *baton.Shard // nil for any other work
+	hold   *baton.Hold        // nil for a job or a shard
+	shard  *baton.Shard       // nil for any other work
+	job    *baton.Job[[]byte] // nil for any other work
 	check  func() error
-	finish chan string
+	finish chan command
 	// nested has the commands to execute in the work's goroutine.
 	nested chan func()
 	// putErr is the error of the last failed put.
@@ -153,7 +155,7 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 	case "release":
 		return d.work(c.Work).hold.Release(ctx)
 	case "finish":
-		d.work(c.Work).finish <- c.Outcome
+		d.work(c.Work).finish <- c
 	case "check":
 		time.Sleep(milliseconds(c.Stall))
 		return d.work(c.Work).check()
@@ -174,16 +176,18 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 			maps.Copy(values, config.Values)
 			d.emit(event{"id": c.ID, "event": "config", "values": values})
 		}
-	case "push":
-		_, err := d.client.Queue(c.Queue).Push(ctx, c.Payload)
-		return err
-	case "work":
-		handler := func(ctx context.Context, job *baton.Job[string]) error {
-			return d.run(c, &work{ctx: ctx, check: job.Check}, job.Token, event{"payload": job.Payload, "attempt": job.Attempt})
+	case "watch":
+		for change, err := range d.client.WatchPrefix(ctx, c.Prefix, c.Revision) {
+			if err != nil {
+				return err
+			}
+			revision := strconv.FormatInt(change.Revision, 10)
+			d.emit(event{"id": c.ID, "event": "change", "key": change.Key, "value": string(change.Value), "revision": revision})
 		}
-		report := func(err error) { d.emit(withError(event{"id": c.ID, "event": "error"}, err)) }
-		return baton.Work(ctx, d.client.Queue(c.Queue), handler,
-			baton.Concurrency(c.Concurrency), baton.Grace(milliseconds(c.Grace)), baton.OnError(report))
+	case "push":
+		return d.push(ctx, c, done)
+	case "work":
+		return d.runWorker(ctx, c)
 	case "shards":
 		handler := func(ctx context.Context, shard *baton.Shard) error {
 			return d.run(c, &work{ctx: ctx, shard: shard, check: shard.Check}, shard.Token(), event{"shard": shard.ID()})
@@ -201,6 +205,8 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 	case "cancel":
 	case "close":
 		return d.client.Close()
+	case "health":
+		return d.client.Health(ctx).Err
 	case "stats":
 		done["tasks"] = runtime.NumGoroutine()
 	case "fork":
@@ -259,7 +265,7 @@ func (d *driver) observe(ctx context.Context, c command) error {
 
 // start numbers a work and announces it.
 func (d *driver) start(c command, w *work, token int64, started event) int {
-	w.finish, w.nested = make(chan string, 1), make(chan func())
+	w.finish, w.nested = make(chan command, 1), make(chan func())
 	d.mu.Lock()
 	d.works = append(d.works, w)
 	number := len(d.works)
@@ -289,11 +295,23 @@ func (d *driver) run(c command, w *work, token int64, started event) error {
 			lost = nil
 		case execute := <-w.nested:
 			execute()
-		case outcome := <-w.finish:
-			if outcome == "rethrow" {
-				return *w.putErr.Load()
-			}
-			return map[string]error{"ok": nil, "fail": errBoom, "stop": w.ctx.Err()}[outcome]
+		case finish := <-w.finish:
+			return w.conclude(finish)
 		}
 	}
+}
+
+// conclude returns the result that the command finish asks for.
+func (w *work) conclude(finish command) error {
+	switch {
+	case finish.Outcome == "rethrow":
+		return *w.putErr.Load()
+	case finish.Outcome == "stop":
+		return w.ctx.Err()
+	case w.job != nil:
+		return concludeJob(w.ctx, w.job, finish)
+	case finish.Outcome == "fail":
+		return errBoom
+	}
+	return nil
 }

@@ -1,0 +1,105 @@
+package baton
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"reflect"
+	"strconv"
+	"testing"
+	"time"
+)
+
+func TestOnlyAnIntegerThatAFloatWouldChangeIsANumber(t *testing.T) {
+	type embedded struct{ Inner []any }
+	type payload struct {
+		embedded
+		ID    int64
+		Extra map[string]any
+	}
+	var got payload
+	text := `{"Inner": [1, 1e300, 1152921504606846976], "ID": 9007199254740993, "Extra": {"a": {"b": 0.5, "c": 9007199254740993}}}`
+	want := payload{
+		embedded{[]any{1.0, 1e300, json.Number("1152921504606846976")}}, 9007199254740993,
+		map[string]any{"a": map[string]any{"b": 0.5, "c": json.Number("9007199254740993")}},
+	}
+	if err := unmarshalExactly([]byte(text), &got); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %#v, %v", got, err)
+	}
+}
+
+func TestEveryIntegerSurvivesARoundTrip(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	for range 10_000 {
+		text := "[" + strconv.FormatInt(int64(random.Uint64())>>random.IntN(20), 10) + "]"
+		var value any
+		err := unmarshalExactly([]byte(text), &value)
+		if encoded, _ := json.Marshal(value); err != nil || string(encoded) != text {
+			t.Fatalf("%s became %s, %v", text, encoded, err)
+		}
+	}
+}
+
+type selfWrappingError struct{}
+
+func (e selfWrappingError) Error() string { return "again" }
+func (e selfWrappingError) Unwrap() error { return e }
+
+func TestOnlyAnErrorThatCannotBeInspectedIsReplaced(t *testing.T) {
+	var typedNil *url.Error
+	for _, err := range []error{typedNil, fmt.Errorf("wrapped: %w", typedNil), Permanent(typedNil), selfWrappingError{}} {
+		if safe := printable(err); errors.Is(safe, ErrLost) || errors.Unwrap(safe) != nil {
+			t.Errorf("%T became %v", err, safe)
+		}
+	}
+	if err := errors.Join(ErrLost, ErrBusy); printable(err) != err {
+		t.Error("an ordinary error was replaced")
+	}
+}
+
+func TestAStackTagIsFoundOnlyByItsOwner(t *testing.T) {
+	var deep func(int, func())
+	deep = func(depth int, work func()) {
+		if depth == 0 {
+			work()
+		} else {
+			deep(depth-1, work)
+		}
+	}
+	for tag := stackTag(1); tag < 20; tag++ {
+		tag.run(func() {
+			deep(300, func() {
+				for other := stackTag(1); other < 20; other++ {
+					if other.isOnStack() != (other == tag) {
+						t.Errorf("tag %d is mistaken inside tag %d", other, tag)
+					}
+				}
+			})
+		})
+		if tag.isOnStack() {
+			t.Errorf("tag %d is found outside its run", tag)
+		}
+	}
+}
+
+func TestACallWaitsForTheEarlierOnesWithItsNameEvenIfOneGivesUp(t *testing.T) {
+	var order callOrder
+	first := order.join([]string{"a", "b", "a"})
+	cancelled, cancel := context.WithCancel(context.Background())
+	cancel()
+	if err := order.run(cancelled, []string{"b"}, time.Hour, func() error { return nil }); !errors.Is(err, context.Canceled) {
+		t.Errorf("a blocked call ended with %v", err)
+	}
+	third := order.join([]string{"b", "c"})
+	if first.blockers != 0 || third.blockers != 1 {
+		t.Errorf("the calls have %d and %d blockers", first.blockers, third.blockers)
+	}
+	order.leave(first, nil)
+	<-third.ready
+	if order.leave(third, nil); len(order.queues) != 0 {
+		t.Errorf("the queues %v remain", order.queues)
+	}
+}
