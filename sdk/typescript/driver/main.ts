@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 
-import { Client, shardOf, type Hold, type Job, type LockOptions, type Shard } from "baton-client";
+import { Client, JobFailed, Postpone, shardOf, type Hold, type Job, type LockOptions, type Shard } from "baton-client";
 
 interface Command {
   op: string;
@@ -21,7 +21,12 @@ interface Command {
   work: number;
   target: number;
   prefix: string;
-  outcome: "ok" | "fail" | "stop" | "rethrow";
+  revision: number;
+  outcome: "ok" | "fail" | "permanent" | "postpone" | "unprintable" | "stop" | "rethrow";
+  message?: string;
+  echo?: boolean;
+  replace?: boolean;
+  attempts?: number;
   run?: string;
   try?: boolean;
   blind?: boolean;
@@ -36,7 +41,7 @@ interface Command {
 type Action = () => boolean | Promise<boolean>;
 
 interface Work {
-  subject: Hold | Job<string> | Shard;
+  subject: Hold | Job<unknown> | Shard;
   actions: Action[];
   wake?: () => void;
   putError?: unknown;
@@ -44,6 +49,12 @@ interface Work {
 
 class Failed extends Error {
   override readonly name = "Failed";
+}
+
+class Unprintable extends Error {
+  override get message(): string {
+    throw new TypeError("no message");
+  }
 }
 
 const works: Work[] = [];
@@ -54,6 +65,7 @@ function emit(event: object): void {
 }
 
 function describe(error: unknown): object {
+  if (error instanceof Unprintable) return { error: "Unprintable" };
   const { name, message } = error as Error;
   return { error: name === "AbortError" ? "Cancelled" : name, message };
 }
@@ -69,9 +81,13 @@ function enqueue(work: Work, action: Action): void {
   work.wake?.();
 }
 
+function describeJob({ id, bytes, attempt, lastError }: Job<unknown>): object {
+  return { job: id, payload: Buffer.from(bytes).toString("latin1"), attempt, last_error: lastError };
+}
+
 function start({ id, op }: Command, subject: Work["subject"]): Work {
   const work = { subject, actions: [] };
-  const job = "payload" in subject ? { payload: subject.payload, attempt: subject.attempt } : {};
+  const job = "attempt" in subject ? describeJob(subject) : {};
   const shard = op === "shards" ? { shard: (subject as Shard).id } : {};
   emit({ id, event: "started", work: works.push(work), token: subject.token.toString(), ...job, ...shard });
   return work;
@@ -97,8 +113,19 @@ async function runWork(command: Command, subject: Work["subject"]): Promise<void
   }
 }
 
-function finish(work: Work, outcome: Command["outcome"]): boolean {
-  if (outcome === "fail") throw new Failed("boom");
+function addEffects(client: Client, job: Job<unknown>, { echo, key, value = "", queue, payload = "" }: Partial<Command>): void {
+  if (echo) job.setOutput(job.payload);
+  if (key) job.setResult(key, value);
+  if (queue) job.thenPush(client.queue(queue, { encoding: "bytes" }), Buffer.from(payload, "latin1"));
+}
+
+function finish(client: Client, work: Work, command: Command): boolean {
+  const { outcome, message = "boom" } = command;
+  if ("attempt" in work.subject) addEffects(client, work.subject, command);
+  if (outcome === "fail") throw new Failed(message);
+  if (outcome === "permanent") throw new JobFailed(message, { permanent: true });
+  if (outcome === "postpone") throw new Postpone(50);
+  if (outcome === "unprintable") throw new Unprintable();
   if (outcome === "rethrow") throw work.putError;
   if (outcome === "stop") work.subject.signal.throwIfAborted();
   return true;
@@ -107,7 +134,6 @@ function finish(work: Work, outcome: Command["outcome"]): boolean {
 async function execute(client: Client, command: Command, signal: AbortSignal): Promise<object | undefined> {
   const { id, name } = command;
   const hold = (): Hold => workOf(command).subject as Hold;
-  const queue = () => client.queue(command.queue, { encoding: "text" });
   switch (command.op) {
     case "lock":
       await client.locks.request(name, { signal, timeout: command.try ? 0 : command.timeout_ms }, (lock) => runWork(command, lock));
@@ -119,7 +145,7 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       await hold().release();
       break;
     case "finish":
-      enqueue(workOf(command), () => finish(workOf(command), command.outcome));
+      enqueue(workOf(command), () => finish(client, workOf(command), command));
       break;
     case "check":
       if (command.stall_ms) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, command.stall_ms);
@@ -155,13 +181,23 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
     case "config":
       for await (const { values } of client.config(command.prefix).watch({ signal })) emit({ id, event: "config", values });
       break;
-    case "push":
-      await queue().push(command.payload);
+    case "watch": {
+      const changes = await client.kv.watch(command.prefix, { prefix: true, fromRevision: BigInt(command.revision), signal });
+      for await (const { key, value, revision } of changes)
+        emit({ id, event: "change", key, value, revision: revision.toString() });
       break;
+    }
+    case "push": {
+      const { group, key, attempts, replace } = command;
+      const options = { group, key, attempts, onDuplicate: replace ? "REPLACE" : "SKIP" } as const;
+      const pushed = await client.queue(command.queue, { encoding: "bytes" }).push(Buffer.from(command.payload, "latin1"), options);
+      return { job: pushed.id, existed: pushed.existed };
+    }
     case "work": {
       const onError = (error: unknown): void => emit({ id, event: "error", ...describe(error) });
       const options = { concurrency: command.concurrency, grace: command.grace_ms, signal, onError };
-      await queue().work((job) => runWork(command, job), options).done;
+      const routes = command.queue.split(",").map((queue) => client.queue(queue).route((job) => runWork(command, job)));
+      await client.workQueues(routes, options).done;
       break;
     }
     case "shards": {
@@ -181,6 +217,10 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
     case "close":
       await client.close();
       break;
+    case "health": {
+      const { error } = await client.health();
+      return error && describe(error);
+    }
     case "stats":
       return { tasks: process.getActiveResourcesInfo().length };
     case "fork": {

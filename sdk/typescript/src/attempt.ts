@@ -2,10 +2,10 @@
 
 import { Deferred, isAborted, onAbort, race, TIMED_OUT } from "./async.js";
 import { noJobOptions } from "./capability.js";
-import { Claim } from "./claim.js";
+import { Claim, type Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { Closed, describeError, hasReason, Lost, messageOf, OutcomeUnknown } from "./errors.js";
+import { Closed, describeError, hasReason, Lost, messageOf, OutcomeUnknown, printable } from "./errors.js";
 import { observe, type Outcome } from "./hooks.js";
 import { Job, JobFailed, Postpone } from "./job.js";
 import type { Encoding } from "./payload.js";
@@ -20,6 +20,10 @@ export const START_WITHIN = 1000;
 const EXTENSION_TIMEOUT = 1000;
 /** The server stores less. This limit only keeps the request small. */
 const STACK_TRACE_MAX = 16_000;
+/** A getter can produce causes without end. */
+const CAUSES_MAX = 100;
+/** Time that a handler has to return after its time limit or the cancellation of its job. */
+const HUNG_AFTER = 2000;
 
 /** @internal The parts of a worker that its attempts use. */
 export interface Host {
@@ -35,15 +39,6 @@ export interface Host {
   acknowledgeWithClaim(attempt: Attempt): Promise<boolean>;
   /** Passes an error to `onError`, or else to `log`. */
   report(error: unknown, job: Job<unknown>, log?: (message: string) => void): void;
-}
-
-/** @internal The settings under which a queue's jobs are claimed, from the worker's options and the last poll. */
-export interface Terms {
-  /** The field `attempts` of a request, in which undefined selects the policy's limit. */
-  attempts: number | undefined;
-  maxAttempts: number;
-  timeLimit: number;
-  hasJobOptions: boolean;
 }
 
 /** @internal One queue of a worker. */
@@ -72,6 +67,9 @@ export class Attempt {
   readonly #job: Job<unknown>;
   /** When the server started to count the time limit, or a little later. */
   #began = now();
+  #isHandling = false;
+  /** When the handler was told that its attempt is over. */
+  #revoked = Infinity;
 
   constructor(host: Host, session: Session, source: Source, terms: Terms, message: wire.Job) {
     this.claim = new Claim(session, source.queue, message);
@@ -86,6 +84,11 @@ export class Attempt {
   /** Whether waiting to start has used up half of the time that the server allows. */
   get isStale(): boolean {
     return this.#lateness() > this.#limit / 2;
+  }
+
+  /** Whether the handler ignores its time limit or the cancellation of its job. */
+  get isHung(): boolean {
+    return this.#isHandling && now() >= this.#revoked + HUNG_AFTER;
   }
 
   /** Waits for the outcomes of the worker's other jobs, and starts a suspect's attempt. Returns false if the job must not run. */
@@ -162,13 +165,20 @@ export class Attempt {
   /** Never rejects. */
   async #handle(): Promise<Ending> {
     const { claim } = this;
+    this.#isHandling = true;
+    const unsubscribe = onAbort([claim.stop.signal], () => {
+      if ((claim.stop.signal.reason as Lost).code === "JOB_REMOVED") this.#revoked = now();
+    });
     try {
       // An earlier handler of the same batch may have blocked the event loop.
       this.#job.check();
       await claim.session.runHandler(() => this.#host.core.perform(claim, () => this.#source.handler(this.#job)));
       return { kind: "returned" };
     } catch (error) {
-      return { kind: "threw", error };
+      return { kind: "threw", error: inspectable(error) };
+    } finally {
+      unsubscribe();
+      this.#isHandling = false;
     }
   }
 
@@ -186,6 +196,7 @@ export class Attempt {
       if (claim.untilLimit <= 0 && !(await this.#adoptExtension())) {
         const error = this.#overdue();
         claim.lose(error);
+        this.#revoked = Math.min(this.#revoked, now());
         return { kind: "overdue", error };
       }
       if (ending !== TIMED_OUT) return ending;
@@ -229,7 +240,12 @@ export class Attempt {
       return ["cancelled", error];
     }
     this.#host.report(error, this.#job);
-    await this.#fail(error, stackTraceOf(error));
+    try {
+      await this.#fail(error, stackTraceOf(error));
+    } catch (refusal) {
+      if (!(refusal instanceof Lost)) await this.#failRefused(refusal);
+      throw refusal;
+    }
     return ["error", error];
   }
 
@@ -277,7 +293,7 @@ export class Attempt {
   #fail(error: unknown, stackTrace?: string): Promise<void> {
     const chosen = error instanceof JobFailed ? error : undefined;
     return this.#send("fail", {
-      reason: wire.displayText(chosen ? chosen.message : describeError(error)),
+      reason: wire.displayText(chosen ? messageOf(chosen) : describeError(error)),
       // A worker's limit of 1 would dead-letter the job in spite of its own limit.
       attempts: chosen?.permanent ? 1 : this.#message.max_attempts || this.#terms.attempts,
       retry_ms: chosen?.retryIn,
@@ -300,9 +316,22 @@ export class Attempt {
   }
 }
 
-/** Returns the stack of an error, followed by those of its causes. */
+/** Returns a thrown value, or a substitute if even `instanceof` throws for it, as for a revoked proxy. */
+function inspectable(error: unknown): unknown {
+  try {
+    Object.getPrototypeOf(error ?? {});
+    return error;
+  } catch {
+    return new Error("the handler threw a value that cannot be inspected");
+  }
+}
+
+/** Returns the stack of an error, followed by those of its causes. Never throws. */
 function stackTraceOf(error: unknown): string {
-  const chain = new Set<Error>();
-  for (let next = error; next instanceof Error && !chain.has(next); next = next.cause) chain.add(next);
-  return wire.displayText([...chain].map((each) => each.stack ?? describeError(each)).join("\nCaused by: "), STACK_TRACE_MAX);
+  const trace = printable(() => {
+    const chain = new Set<Error>();
+    for (let next = error; next instanceof Error && !chain.has(next) && chain.size < CAUSES_MAX; next = next.cause) chain.add(next);
+    return [...chain].map((each) => printable(() => each.stack ?? describeError(each))).join("\nCaused by: ");
+  });
+  return wire.displayText(trace, STACK_TRACE_MAX);
 }

@@ -1,7 +1,7 @@
 // A bulk push of any size, in parts that each fit into one request.
 
-import { BatonError, Closed, Invalid, mayHaveApplied, messageOf } from "./errors.js";
-import type { Pushed } from "./queue.js";
+import { BatonError, Invalid, mayHaveApplied, messageOf } from "./errors.js";
+import type { Pushed } from "./push.js";
 import { encode } from "./wire.js";
 
 /** Below the default request limits of the server (1.5 MiB) and of nginx (1 MiB). */
@@ -33,21 +33,18 @@ export class PartlyPushed extends BatonError {
 /** @internal Passes the encoded jobs to `push` in order, one part at a time. */
 export async function pushInParts(
   jobs: readonly object[],
-  push: (part: object[], onDoubt: () => void) => Promise<Pushed[]>,
+  push: (part: object[]) => Promise<Pushed[]>,
   wholeBytesMax = WHOLE_BYTES_MAX,
 ): Promise<Pushed[]> {
   const pushed: Pushed[] = [];
   for (const part of split(jobs, wholeBytesMax)) {
-    let doubts = 0;
     try {
-      pushed.push(...(await push(part, () => doubts++)));
+      pushed.push(...(await push(part)));
     } catch (cause) {
       const isTooLarge = cause instanceof Invalid && TOO_LARGE.test(cause.message);
-      if (isTooLarge && doubts === 0 && part.length === jobs.length && split(jobs, 0).length > 1) return pushInParts(jobs, push, 0);
+      if (isTooLarge && part.length === jobs.length && split(jobs, 0).length > 1) return pushInParts(jobs, push, 0);
       if (pushed.length === 0) throw cause;
-      // Closing the client also breaks off a request that was already sent.
-      const isUncertain = mayHaveApplied(cause) || cause instanceof Closed;
-      throw new PartlyPushed(pushed, isUncertain ? part.length : 0, jobs.length, cause);
+      throw new PartlyPushed(pushed, mayHaveApplied(cause) ? part.length : 0, jobs.length, cause);
     }
   }
   return pushed;

@@ -5,9 +5,9 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { Deferred, foreground, race, sleep, TIMED_OUT } from "./async.js";
 import { now } from "./clock.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
-import type { Leadership, RunOptions } from "./election.js";
 import { Busy, Closed, messageOf } from "./errors.js";
 import type { Grant } from "./grant.js";
+import type { Leadership, RunOptions } from "./leadership.js";
 import { outsideInnermost } from "./tenure.js";
 import * as validate from "./validate.js";
 

@@ -8,8 +8,17 @@ import { Tenure } from "./tenure.js";
 import { show } from "./validate.js";
 import * as wire from "./wire.js";
 
+/** @internal The settings under which a queue's jobs are claimed, from the worker's options and the last poll. */
+export interface Terms {
+  /** The field `attempts` of a request, in which undefined selects the policy's limit. */
+  attempts: number | undefined;
+  maxAttempts: number;
+  timeLimit: number;
+  hasJobOptions: boolean;
+}
+
 /** @internal A claim on a job, until its handler has returned. */
-export class Claim extends Tenure implements TrackedClaim {
+export class Claim extends Tenure<Session> implements TrackedClaim {
   override readonly isHandler = true;
   readonly id: string;
   readonly token: bigint;

@@ -20,7 +20,7 @@ const HEALTH_TIMEOUT = 2000;
 
 /** The result of `Client.health`. */
 export interface Health {
-  /** Whether the state is `connected`. */
+  /** Whether the state is `connected`, and no worker has only hung handlers. */
   healthy: boolean;
   state: SessionState;
   /** Milliseconds until the session is lost unless a renewal succeeds, or 0 without a session. */
@@ -86,7 +86,10 @@ export class Client implements AsyncDisposable {
     }
     const { state } = this;
     const { timeLeft } = sessions;
-    if (state === "connected") return { healthy: true, state, timeLeft };
+    if (state === "connected") {
+      const error = [...this.#core.healthChecks].map((check) => check()).find(Boolean);
+      return { healthy: !error, state, timeLeft, ...(error && { error }) };
+    }
     return {
       healthy: false,
       state,

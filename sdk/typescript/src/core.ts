@@ -1,8 +1,9 @@
 // The state that all features of one client share.
 
 import { Deferred, foreground, keepAlive, race, type Cleanup } from "./async.js";
+import { CallOrder } from "./call-order.js";
 import { now } from "./clock.js";
-import { Closed } from "./errors.js";
+import { Closed, type BatonError } from "./errors.js";
 import { Sessions } from "./session.js";
 import type { Settings } from "./settings.js";
 import { startedBy, type Tenure } from "./tenure.js";
@@ -37,6 +38,9 @@ export class Core {
   readonly sessions: Sessions;
   /** The latest `Acquire` in flight for each resource. */
   readonly joining = new Map<string, Promise<unknown>>();
+  readonly pushOrder: CallOrder;
+  /** Each returns an error while a worker is unhealthy. */
+  readonly healthChecks = new Set<() => BatonError | undefined>();
   readonly #closing = new AbortController();
   readonly #closed = new Deferred();
   readonly #tasks = new Set<Task>();
@@ -47,6 +51,7 @@ export class Core {
 
   constructor(readonly settings: Settings) {
     this.transport = new Transport(settings);
+    this.pushOrder = new CallOrder(settings.commandTimeout);
     this.sessions = new Sessions(this.transport, settings);
   }
 

@@ -3,8 +3,9 @@ import { Candidate, type Campaign, type CandidateOptions } from "./candidate.js"
 import type { Core, SignalOptions } from "./core.js";
 import { isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
 import { acquire, describe, type Grant, type Resource } from "./grant.js";
-import { acquireHold, Hold, HOLD_RULES, runUnder, type HoldOptions } from "./hold.js";
-import { askToRelease, status, type LockStatus, type Participant } from "./inspection.js";
+import { acquireHold, HOLD_RULES, runUnder } from "./hold.js";
+import { askToRelease, status, type LockStatus } from "./inspection.js";
+import { Leadership, type CampaignOptions, type RunOptions } from "./leadership.js";
 import { RETRY_PAUSE } from "./session.js";
 import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
@@ -13,15 +14,6 @@ import { int64, type Place } from "./wire.js";
 
 /** Minimum pause after an outage has ended a term. The callback may fail again at once, for example on a call to another cluster. */
 const OUTAGE_PAUSE = 200;
-
-/** Options of a campaign for one term. */
-export interface CampaignOptions extends HoldOptions {
-  /** From 0 (elected first) to 65535. Candidates without a priority are elected before all others. */
-  priority?: number | undefined;
-}
-
-/** Options of a candidate that campaigns repeatedly. `signal` stops it, and `maxHold` limits each term. */
-export type RunOptions = Omit<CampaignOptions, "timeout">;
 
 const RUN_RULES = { signal: HOLD_RULES.signal, maxHold: HOLD_RULES.maxHold, priority: validate.priority };
 
@@ -33,37 +25,6 @@ export interface Leader {
   token: bigint;
   /** Label of the leader's session. */
   label: string;
-}
-
-/** One term as the leader. */
-export class Leadership extends Hold {
-  readonly #core: Core;
-  readonly #grant: Grant;
-
-  /** @internal */
-  constructor(core: Core, grant: Grant) {
-    super(core, grant);
-    this.#core = core;
-    this.#grant = grant;
-  }
-
-  /**
-   * Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value. Stop the leader's work first.
-   * Success releases the hold. After `Conflict`, the caller still leads, unless `check` throws. After `OutcomeUnknown`, the hold is lost.
-   */
-  async handOver(to: Participant | string): Promise<void> {
-    const isParticipant = validate.isObject(to) && typeof to.session === "bigint";
-    if (!isParticipant)
-      validate.rule("a candidate's value, or a waiter from status()", (value) => typeof value === "string")(to, "successor");
-    const successor = typeof to === "string" ? { value: to } : { session: to.session };
-    await this.#grant.surrender(this.#core, "/v1/hand-over", { election: this.name, ...successor });
-    await this.release();
-  }
-
-  /** Gives up the leadership. Same as `release`. */
-  resign(): Promise<void> {
-    return this.release();
-  }
 }
 
 /** @inline */

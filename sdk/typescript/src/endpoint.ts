@@ -95,8 +95,10 @@ export class Endpoint {
     this.#addresses = new Addresses(order);
     this.#tls = url.protocol === "https:" ? tls : undefined;
     const Agent = this.#tls ? https.Agent : http.Agent;
-    this.#agent = new Agent({ keepAlive: true, noDelay: true, maxFreeSockets: POOL_SIZE });
-    this.#renewalAgent = new Agent({ keepAlive: true, noDelay: true });
+    // A resumed TLS session has the client certificate of its first connection, even after that has been renewed and has expired.
+    const options = { keepAlive: true, noDelay: true, maxCachedSessions: 0 };
+    this.#agent = new Agent({ ...options, maxFreeSockets: POOL_SIZE });
+    this.#renewalAgent = new Agent(options);
     for (const agent of [this.#agent, this.#renewalAgent]) {
       agent.on("free", (socket: Socket) => this.#retired.has(socket) && socket.destroy());
     }

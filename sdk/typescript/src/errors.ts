@@ -152,19 +152,35 @@ export function mayHaveApplied(error: unknown): boolean {
   return error instanceof OutcomeUnknown || APPLIED_REASONS.some((reason) => hasReason(error, reason));
 }
 
+/** Whether an error can end a retry before a member looks up its request ID, and so says nothing about earlier attempts. */
+export function precedesDeduplication(error: unknown): error is BatonError {
+  return isPermanent(error) || error instanceof QuotaExceeded;
+}
+
 /** Whether repeating the call cannot succeed until the program or the cluster is reconfigured. */
 export function isPermanent(error: unknown): error is BatonError {
   return [Invalid, Denied, Unsupported, Closed].some((Class) => error instanceof Class);
 }
 
-/** Returns the message of any thrown value. */
-export function messageOf(error: unknown): string {
-  if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join(", ");
-  if (error instanceof Error) return error.message;
-  return typeof error === "string" ? error : inspect(error);
+/** Returns the text that `read` takes from a thrown value, whose getters may throw. */
+export function printable(read: () => unknown): string {
+  try {
+    const text = read();
+    return typeof text === "string" ? text : inspect(text);
+  } catch {
+    return "(cannot be printed)";
+  }
 }
 
-/** Returns the name and the message of any thrown value. */
+/** Returns the message of any thrown value. Never throws. */
+export function messageOf(error: unknown): string {
+  return printable(() => {
+    if (error instanceof AggregateError && error.message === "") return error.errors.map(messageOf).join(", ");
+    return error instanceof Error ? error.message : error;
+  });
+}
+
+/** Returns the name and the message of any thrown value. Never throws. */
 export function describeError(error: unknown): string {
-  return error instanceof Error ? `${error.name}: ${messageOf(error)}` : messageOf(error);
+  return printable(() => (error instanceof Error ? `${error.name}: ${messageOf(error)}` : messageOf(error)));
 }

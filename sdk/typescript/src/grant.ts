@@ -47,7 +47,7 @@ export interface Request {
 }
 
 /** A hold in one session, from its request to its release. */
-export class Grant extends Tenure implements TrackedHold {
+export class Grant extends Tenure<Session> implements TrackedHold {
   readonly id: bigint;
   /** Aborts with a loss or a dismissal. */
   readonly lost = new AbortController();

@@ -4,10 +4,11 @@ import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { runEffect } from "./effect.js";
 import { Invalid, Lost } from "./errors.js";
 import { acquire, describe, Grant, type Resource } from "./grant.js";
-import { keyField, putFields, type Response, type Value } from "./kv.js";
+import { keyField, putFields } from "./kv.js";
 import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
-import { int64 } from "./wire.js";
+import type { Value } from "./values.js";
+import { int64, type Response } from "./wire.js";
 
 /** Options of a request for a lock, permits or a leadership. */
 export interface HoldOptions extends WaitOptions {

@@ -1,7 +1,6 @@
 // Observers of a client, for metrics and tracing.
 
 import { messageOf } from "./errors.js";
-import type { Settings } from "./settings.js";
 
 /** `at_risk` means that half of the session's safe time has passed without a renewal. `lost` lasts until a new session opens. */
 export type SessionState = "idle" | "connected" | "at_risk" | "lost" | "closed";
@@ -32,13 +31,15 @@ export interface Hook {
   start?(operation: Operation): Completion | undefined;
 }
 
+type Warn = (message: string) => void;
+
 /** @internal Calls the application's code at once, and logs its exception or rejection. */
-export function shielded(warn: Settings["warn"], what: string, callback: () => unknown): void {
+export function shielded(warn: Warn, what: string, callback: () => unknown): void {
   new Promise((resolve) => resolve(callback())).catch((error: unknown) => warn(`${what} failed: ${messageOf(error)}`));
 }
 
 /** @internal Tells the hooks of an operation. Only the first call of the result counts. */
-export function observe({ hooks, warn }: Settings, operation: Operation): Completion {
+export function observe({ hooks, warn }: { hooks: readonly Hook[]; warn: Warn }, operation: Operation): Completion {
   const completions: Completion[] = [];
   for (const hook of hooks) {
     shielded(warn, "a hook", () => {

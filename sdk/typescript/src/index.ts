@@ -15,7 +15,7 @@ export type {
   Registration,
   Service,
 } from "./discovery.js";
-export type { CampaignOptions, Election, Leader, Leadership, RunOptions } from "./election.js";
+export type { Election, Leader } from "./election.js";
 export {
   BatonError,
   Busy,
@@ -40,17 +40,18 @@ export {
 export type { Hold, HoldOptions, Write } from "./hold.js";
 export type { Completion, Hook, Operation, Outcome, SessionState } from "./hooks.js";
 export type { LockStatus, Participant } from "./inspection.js";
-export { JobFailed, Postpone, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
-export { JobDead, type JobFailure, type JobFilter, type JobState, type JobStatus } from "./job-status.js";
-export type { KeyValue, KeyValueStore, PutOptions, Value, WatchOptions } from "./kv.js";
+export { JobFailed, Postpone, type FollowUpQueue, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
+export { JobDead, type JobFailure, type JobFilter, type JobStatus } from "./job-status.js";
+export type { KeyValueStore, PutOptions, WatchOptions } from "./kv.js";
+export type { CampaignOptions, Leadership, RunOptions } from "./leadership.js";
 export type { LockOptions, Lock, LockInfo, LockManager, LockMode, LockSnapshot } from "./locks.js";
 export type { Membership } from "./membership.js";
 export type { Once, OnceResult, OnceTask } from "./once.js";
 export type { Encoding } from "./payload.js";
 export type { Barrier, Counter, Latch, LatchOptions, RateLimiter, RateLimiterOptions, RateOptions } from "./primitives.js";
 export type { JobProgress } from "./progress.js";
-export type { NewJob, OnDuplicate, PushMiddleware, PushOptions } from "./push.js";
-export type { Pushed, Queue, QueueInfo, QueueOptions, QueuePolicy, QueuePolicyChanges, QueueStats } from "./queue.js";
+export type { NewJob, OnDuplicate, Pushed, PushMiddleware, PushOptions } from "./push.js";
+export type { Queue, QueueInfo, QueueOptions, QueuePolicy, QueuePolicyChanges, QueueStats } from "./queue.js";
 export type { Missed, Overlap, Schedule, ScheduleOptions, ScheduleRun } from "./schedule.js";
 export type { PermitOptions, Semaphore, SemaphoreOptions } from "./semaphore.js";
 export type { ClientOptions, EndpointOrder, Logger } from "./settings.js";
@@ -67,6 +68,7 @@ export type {
 } from "./shard-group.js";
 export type { ShardHandler, ShardWorkerOptions } from "./shard-worker.js";
 export { detached } from "./tenure.js";
+export type { JobState, KeyValue, Value } from "./values.js";
 export type { View } from "./view.js";
 export type { KeyEvent } from "./watch.js";
 export type { Handler, Middleware, Route, RouteOptions, Worker, WorkerOptions } from "./worker.js";

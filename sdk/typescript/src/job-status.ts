@@ -9,10 +9,8 @@ import { decodePayload, type Encoding } from "./payload.js";
 import type { JobProgress } from "./progress.js";
 import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions } from "./transport.js";
 import { show } from "./validate.js";
+import type { JobState } from "./values.js";
 import * as wire from "./wire.js";
-
-/** `DELAYED` includes postponed jobs and those in retry backoff. A `BLOCKED` job is behind an earlier job of its group. */
-export type JobState = "AVAILABLE" | "CLAIMED" | "DELAYED" | "BLOCKED" | "DEAD" | "COMPLETED";
 
 export interface JobFilter {
   /** Default: `AVAILABLE`. */

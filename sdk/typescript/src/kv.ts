@@ -5,24 +5,12 @@ import { hasReason, mayHaveApplied, OutcomeUnknown, Unavailable } from "./errors
 import { OPEN_PATH } from "./session.js";
 import { ATTEMPT_TIMEOUT } from "./transport.js";
 import * as validate from "./validate.js";
+import type { KeyValue, Value } from "./values.js";
 import { KeyWatch, type KeyEvent, type KeyRange } from "./watch.js";
-import { base64, int64, toKeyValue, type Kv } from "./wire.js";
+import { base64, int64, toKeyValue, type Response } from "./wire.js";
 
 const PAGE_SIZE = 500;
 const ABSENT = { target: "CREATE", create_revision: 0n };
-
-/** A string is stored as UTF-8. */
-export type Value = string | Uint8Array;
-
-/** A key with its value. */
-export interface KeyValue {
-  readonly key: string;
-  /** The value as UTF-8 text. */
-  readonly value: string;
-  readonly bytes: Uint8Array;
-  /** Revision at which the key was last modified. */
-  readonly revision: bigint;
-}
 
 export interface PutOptions {
   /** Time in milliseconds after which the key expires, whether or not the client lives. Default: never. */
@@ -37,15 +25,6 @@ export interface WatchOptions extends SignalOptions {
 }
 
 const PUT_RULES = { ttl: validate.millis(1) };
-
-/** @internal */
-export interface Response {
-  header?: { revision?: string; cluster_id?: string };
-  kvs?: Kv[];
-  more?: boolean;
-  deleted?: string;
-  succeeded?: boolean;
-}
 
 /** @internal */
 export function keyField(key: string): { key: string } {

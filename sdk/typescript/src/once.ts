@@ -1,20 +1,21 @@
 // Run-once tasks.
 
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
-import { Compacted, Invalid } from "./errors.js";
+import { Compacted, Invalid, messageOf } from "./errors.js";
 import type { Grant } from "./grant.js";
 import { acquireHold, Hold, runUnder } from "./hold.js";
-import { keyField, prefixRange, type KeyValue, type Response, type Value } from "./kv.js";
+import { keyField, prefixRange } from "./kv.js";
+import { toJson } from "./payload.js";
 import * as validate from "./validate.js";
+import type { KeyValue } from "./values.js";
 import { KeyWatch } from "./watch.js";
-import { base64, int64, toKeyValue } from "./wire.js";
+import { base64, int64, toKeyValue, type Response } from "./wire.js";
 
 /** The stored result of a task. */
 export type OnceResult = Pick<KeyValue, "value" | "bytes">;
 
-/** Performs a task, and returns the result to store. Default: an empty result. */
-// eslint-disable-next-line @typescript-eslint/no-invalid-void-type -- A task need not have a return statement.
-export type OnceTask = (hold: Hold) => Value | void | PromiseLike<Value | void>;
+/** Performs a task, and returns the result to store: a string, a `Uint8Array`, or a value to encode as JSON. Default: an empty result. */
+export type OnceTask = (hold: Hold) => unknown;
 
 /** A task that completes once across all processes. */
 export class Once {
@@ -48,9 +49,16 @@ export class Once {
       hold.check();
       if (stored) return stored;
       const returned = (await task(hold)) ?? "";
-      validate.content(returned, "result");
-      const data = base64(returned);
-      await grant.surrender(this.#core, "/v1/once/complete", { once: this.name, data });
+      const complete = (data: string) => grant.surrender(this.#core, "/v1/once/complete", { once: this.name, data });
+      let data: string;
+      try {
+        data = encodeResult(returned);
+      } catch (cause) {
+        // The task has succeeded, so it must not run again.
+        await complete("");
+        throw new Invalid(`task ${validate.show(this.name)} has completed with an empty result: ${messageOf(cause)}`, { cause });
+      }
+      await complete(data);
       return toResult(toKeyValue({ value: data }));
     });
   }
@@ -90,6 +98,11 @@ export class Once {
     }
     return null;
   }
+}
+
+function encodeResult(result: unknown): string {
+  if (typeof result === "string") validate.text(result, "result");
+  return base64(typeof result === "string" || result instanceof Uint8Array ? result : toJson(result, "result"));
 }
 
 function toResult({ value, bytes }: KeyValue): OnceResult {

@@ -1,11 +1,15 @@
 // The encodings of payloads and outputs.
 
 import { Invalid, messageOf } from "./errors.js";
-import type { Value } from "./kv.js";
+import { parse, stringify } from "./json.js";
 import * as validate from "./validate.js";
+import type { Value } from "./values.js";
 import * as wire from "./wire.js";
 
-/** How a queue converts payloads and outputs: any JSON value, a string, or a `Uint8Array`. */
+/**
+ * How a queue converts payloads and outputs: any JSON value, a string, or a `Uint8Array`. In JSON, an integer beyond
+ * `Number.MAX_SAFE_INTEGER` is a `bigint`.
+ */
 export type Encoding = "json" | "text" | "bytes";
 
 const UTF8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -22,16 +26,17 @@ export function decodePayload(bytes: Uint8Array, encoding: Encoding, owner: stri
   if (encoding === "bytes") return bytes;
   try {
     const text = UTF8.decode(bytes);
-    return encoding === "json" ? JSON.parse(text) : text;
+    return encoding === "json" ? parse(text) : text;
   } catch (cause) {
     throw new Invalid(`the ${field} of ${owner} does not have the encoding "${encoding}": ${messageOf(cause)}`, { cause });
   }
 }
 
-function toJson(payload: unknown, field: string): string {
+/** @internal */
+export function toJson(payload: unknown, field: string): string {
   try {
     if (payload instanceof Uint8Array) throw new Error('use the encoding "bytes" for binary data');
-    const json = JSON.stringify(payload) as string | undefined;
+    const json = stringify(payload);
     if (json === undefined) throw new Error("must be a JSON value");
     return json;
   } catch (cause) {

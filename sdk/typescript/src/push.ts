@@ -37,6 +37,13 @@ export interface NewJob<T> extends PushOptions {
   payload: T;
 }
 
+export interface Pushed {
+  /** ID of the new job, or of the existing one. */
+  id: string;
+  /** Whether no job was added, because one with the same key exists. */
+  existed: boolean;
+}
+
 /** Edits the headers of a job that is being pushed, synchronously and in the caller's context. An error aborts the push. */
 export type PushMiddleware = (queue: string, headers: Record<string, string>) => unknown;
 
@@ -104,4 +111,14 @@ export function encodeJob(
 /** @internal Returns the name of an option of `jobs` that needs the capability `job-options`, if there is one. */
 export function gatedOption(jobs: readonly EncodedJob[]): string | undefined {
   return GATED.find(([field]) => jobs.some((job) => job[field] !== undefined))?.[1];
+}
+
+/** @internal Returns the names under which a push is ordered among others. A queue's name contains no slash. */
+export function orderNames(queue: string, jobs: readonly EncodedJob[]): Set<string> {
+  const names = new Set<string>();
+  for (const { group, key } of jobs) {
+    if (group) names.add(`${queue}/group/${group}`);
+    if (key) names.add(`${queue}/key/${key}`);
+  }
+  return names;
 }

@@ -4,25 +4,28 @@ import { pushInParts } from "./bulk.js";
 import { requireJobOptions } from "./capability.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { JobInfo } from "./job.js";
-import { JobDead, JobStatus, lookUp, waitForEnd, type JobFilter, type JobState } from "./job-status.js";
+import { JobDead, JobStatus, lookUp, waitForEnd, type JobFilter } from "./job-status.js";
 import { encodePayload, type Encoding } from "./payload.js";
-import { encodeJob, gatedOption, PUSH_RULES, type EncodedJob, type NewJob, type PushOptions } from "./push.js";
+import {
+  encodeJob,
+  gatedOption,
+  orderNames,
+  PUSH_RULES,
+  type EncodedJob,
+  type NewJob,
+  type Pushed,
+  type PushOptions,
+} from "./push.js";
 import { Schedule, type ScheduleMessage, type ScheduleOptions } from "./schedule.js";
-import { POLL_WAIT, type CallOptions } from "./transport.js";
+import type { CallOptions } from "./transport.js";
 import * as validate from "./validate.js";
+import type { JobState } from "./values.js";
 import type * as wire from "./wire.js";
 import { Route, Worker, type Handler, type RouteOptions, type WorkerOptions } from "./worker.js";
 
 export interface QueueOptions {
   /** Default: `json`. */
   encoding?: Encoding | undefined;
-}
-
-export interface Pushed {
-  /** ID of the new job, or of the existing one. */
-  id: string;
-  /** Whether no job was added, because one with the same key exists. */
-  existed: boolean;
 }
 
 /** Numbers of jobs by state, and of idle workers. */
@@ -73,6 +76,8 @@ export interface QueueInfo {
 /** Changes to a policy. Null restores a setting's default. */
 export type QueuePolicyChanges = { [Setting in keyof QueuePolicy]?: number | null | undefined };
 
+/** Time for a purge, to which the server responds only after it has deleted every batch. */
+const PURGE_WAIT = 20_000;
 const STATE = validate.oneOf("AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED");
 const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; needsJobOptions?: true }> = {
   attempts: { field: "attempts", rule: validate.integer(1) },
@@ -106,12 +111,11 @@ export class Queue<T> {
     this.encoding = options.encoding ?? "json";
   }
 
-  /** Enqueues a job, once even if the request is retried. */
+  /** Enqueues a job, once even if the request is retried. Pushes that share a group or a key take effect in the order of the calls. */
   async push(payload: T, options: PushOptions = {}): Promise<Pushed> {
     validate.options(options, PUSH_RULES);
     const job = this.#encode({ payload, ...options });
-    await this.#checkOptions([job]);
-    return toPushed(await this.#write("push", job));
+    return toPushed(await this.#pushInOrder([job], () => this.#write("push", job)));
   }
 
   /**
@@ -122,11 +126,9 @@ export class Queue<T> {
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
     validate.listOf((job) => validate.options(job as NewJob<T>, { ...PUSH_RULES, payload: () => undefined }))(jobs, "jobs");
     const encoded = jobs.map((job) => this.#encode(job));
-    await this.#checkOptions(encoded);
-    return pushInParts(encoded, async (part, onDoubt) => {
-      const response = await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: part }, { onDoubt });
-      return response.jobs?.map(toPushed) ?? [];
-    });
+    const pushPart = async (part: object[]): Promise<Pushed[]> =>
+      (await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: part })).jobs?.map(toPushed) ?? [];
+    return this.#pushInOrder(encoded, () => pushInParts(encoded, pushPart));
   }
 
   /** Starts a worker that calls `handler` for each job. */
@@ -203,8 +205,7 @@ export class Queue<T> {
     // To the server, an empty list means the default.
     if (states?.length === 0) return 0;
     await this.#checkStates(states ?? []);
-    // The server responds only after it has deleted every batch.
-    return Number((await this.#write<{ purged?: string }>("purge", { states }, { wait: POLL_WAIT })).purged ?? 0);
+    return Number((await this.#write<{ purged?: string }>("purge", { states }, { wait: PURGE_WAIT })).purged ?? 0);
   }
 
   /** Changes the given settings, and returns the stored policy. */
@@ -302,9 +303,12 @@ export class Queue<T> {
     return encodeJob(this, job, this.#core.settings.pushMiddleware);
   }
 
-  async #checkOptions(jobs: readonly EncodedJob[]): Promise<void> {
-    const option = gatedOption(jobs);
-    if (option) await requireJobOptions(this.#core, `the option ${option}`);
+  #pushInOrder<Result>(jobs: readonly EncodedJob[], send: () => Promise<Result>): Promise<Result> {
+    return this.#core.pushOrder.run(orderNames(this.name, jobs), async () => {
+      const option = gatedOption(jobs);
+      if (option) await requireJobOptions(this.#core, `the option ${option}`);
+      return send();
+    });
   }
 
   async #checkStates(states: readonly JobState[]): Promise<void> {

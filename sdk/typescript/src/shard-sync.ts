@@ -6,7 +6,7 @@ import type { Core } from "./core.js";
 import { Conflict, isPermanent, Lost, messageOf, NotFound, QuotaExceeded } from "./errors.js";
 import { DEADLINE_CHECK_INTERVAL, RETRY_PAUSE, type Session } from "./session.js";
 import { Ownership, remaining, type Extension, type ListedShard } from "./shard.js";
-import { ATTEMPT_TIMEOUT } from "./transport.js";
+import { ATTEMPT_TIMEOUT, POLL_WAIT } from "./transport.js";
 import { show } from "./validate.js";
 import { displayText } from "./wire.js";
 
@@ -91,7 +91,7 @@ export class ShardSync {
   async #sync(): Promise<void> {
     const { session } = this;
     const { ttl } = this.core.settings;
-    const [signals, wait] = [[session.ended, this.#done.signal], Math.ceil(ttl / 3)];
+    const [signals, wait] = [[session.ended, this.#done.signal], Math.min(Math.ceil(ttl / 3), POLL_WAIT)];
     let [sent, version] = [new Stopwatch(), "0"];
     const onSend = (): void => void (sent = new Stopwatch());
     const options = { timeout: Infinity, signals, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), onSend };

@@ -6,9 +6,9 @@ import type { Core } from "./core.js";
 import { Handoff, Lost } from "./errors.js";
 import { Grant } from "./grant.js";
 import { Hold, type Write } from "./hold.js";
-import type { Value } from "./kv.js";
 import type { Session } from "./session.js";
 import { show } from "./validate.js";
+import type { Value } from "./values.js";
 import { int64 } from "./wire.js";
 
 /** @internal The message `OwnedShard`. */

@@ -5,12 +5,17 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { after, onAbort, type Cleanup } from "./async.js";
 import { Stopwatch } from "./clock.js";
 import type { Lost } from "./errors.js";
-import type { Session } from "./session.js";
 
 const scope = new AsyncLocalStorage<{ tenures: readonly Tenure[]; isDetached: boolean; skipped?: Tenure }>();
 
+/** @internal The part of a session that a tenure depends on. */
+export interface Lifetime {
+  remaining(): number;
+  isAlive(): boolean;
+}
+
 /** @internal A hold, a claim or a shard ownership. It is lost when a tenure that encloses it is lost. */
-export abstract class Tenure {
+export abstract class Tenure<S extends Lifetime = Lifetime> {
   /** Whether a worker runs the work. Deadlock detection does not look beyond a handler. */
   readonly isHandler: boolean = false;
   /** Whether the tenure's callback or handler is in progress. */
@@ -24,7 +29,7 @@ export abstract class Tenure {
   #isEnded = false;
   #limit: { age: Stopwatch; ms: number; exceed: () => void; cancel: Cleanup } | undefined;
 
-  constructor(readonly session: Session) {}
+  constructor(readonly session: S) {}
 
   /** Reads the clock, and returns the first loss among `tenures`. A dismissal or a normal release is not a loss. */
   static lossOf(tenures: readonly Tenure[]): Lost | undefined {

@@ -4,11 +4,22 @@ import { randomUUID } from "node:crypto";
 import { debuglog } from "node:util";
 
 import { inOrder } from "./addresses.js";
-import { after, foreground, race, sleep, Slots, throwIfAborted, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import {
+  after,
+  foreground,
+  isAborted,
+  race,
+  sleep,
+  Slots,
+  throwIfAborted,
+  TIMED_OUT,
+  type Cleanup,
+  type Signals,
+} from "./async.js";
 import { BATCH_REFUSALS, BATCHED_LENGTH_MAX, BATCHED_PATHS, Batcher, encodeBatch, resultAt } from "./batch.js";
 import { now } from "./clock.js";
 import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange } from "./endpoint.js";
-import { Closed, hasReason, OutcomeUnknown, serverError, Unavailable } from "./errors.js";
+import { Closed, hasReason, OutcomeUnknown, precedesDeduplication, serverError, Unavailable } from "./errors.js";
 import type { Settings } from "./settings.js";
 import type { StandbyRequest } from "./standby.js";
 import { base64, encode } from "./wire.js";
@@ -31,8 +42,8 @@ const FAILBACK_DELAY = 15_000;
 const UNBATCHED_PERIOD = 60_000;
 /** Interval between the keepalives of a stream, except for a session with a short TTL. */
 export const KEEPALIVE_INTERVAL = 10_000;
-/** Time for which a member holds a long poll. */
-export const POLL_WAIT = 20_000;
+/** Time for which a member holds a long poll. By default, Envoy ends a response after 15 s. */
+export const POLL_WAIT = 10_000;
 
 export interface CallOptions {
   /** Time for all attempts. Default: the client's `commandTimeout`, plus `wait`. */
@@ -82,6 +93,13 @@ export function backoff(round: number): number {
 
 function authorization(token: string | undefined): Record<string, string> {
   return token ? { Authorization: token } : {};
+}
+
+/** Whether an attempt that has failed with `error` may have taken effect. */
+function mayBeApplied(error: unknown): boolean {
+  return error instanceof Refusal
+    ? !["UNAVAILABLE", "OVERLOADED"].includes(error.reason)
+    : error instanceof Failure && error.mayBeSent;
 }
 
 /** The state of one call across its attempts. */
@@ -193,8 +211,18 @@ export class Transport {
   }
 
   /** Makes a unary call that takes effect once, however often it is retried. */
-  write<T extends object>(path: string, body: object, options: CallOptions = {}): Promise<T> {
-    return this.call(path, body, { requestId: randomUUID(), ...options });
+  async write<T extends object>(path: string, body: object, options: CallOptions = {}): Promise<T> {
+    let doubts = 0;
+    const onDoubt = (): void => {
+      doubts++;
+      options.onDoubt?.();
+    };
+    try {
+      return await this.call<T>(path, body, { requestId: randomUUID(), ...options, onDoubt });
+    } catch (cause) {
+      if (doubts === 0 || !precedesDeduplication(cause)) throw cause;
+      throw new OutcomeUnknown(`${path} may or may not have taken effect: ${cause.message}`, { reason: cause.reason, cause });
+    }
   }
 
   /** Yields a stream's responses, and reopens it whenever it ends. `timeout` applies only until the first response. */
@@ -307,18 +335,20 @@ export class Transport {
     try {
       while (entry.state !== "alone") {
         const remaining = entry.state === "queued" ? this.#postpone(call) : call.remaining();
-        if (remaining <= 0) {
-          // The batch goes on for its other calls.
-          if (entry.state === "batched") call.noteDoubt();
-          throw this.#giveUp(call);
-        }
+        if (remaining <= 0) break;
         const outcome = await race(entry.promise, call.signals, remaining);
         if (outcome !== TIMED_OUT) return outcome;
       }
-      return await entry.promise;
+      if (entry.state === "alone") return await entry.promise;
+    } catch {
+      // One of the call's signals has aborted.
     } finally {
       batcher.withdraw(entry);
     }
+    // The request goes on without its caller.
+    if (entry.state !== "queued") call.noteDoubt();
+    throwIfAborted(call.signals);
+    throw this.#giveUp(call);
   }
 
   /** Makes one attempt of each call, in one request. Never rejects. */
@@ -375,7 +405,9 @@ export class Transport {
         if (movedBack?.aborted) continue;
         options.onBreak?.(error);
         if (isOpen) call = this.#start(path, body, { ...options, timeout: Infinity });
-        await this.#recover(call, attempt, error);
+        // A proxy may end every response after some time. If the member is down, the next attempt fails over.
+        if (isOpen && error instanceof Failure && error.kind === "broken") throwIfAborted(call.signals);
+        else await this.#recover(call, attempt, error);
         if (options.isSingleAttempt) throw this.unavailable(path);
         // Bounds the rate of reconnects if streams end right after their first response, and spreads those of many clients.
         if (isOpen) await sleep(BACKOFF_MIN + Math.random() * REOPEN_JITTER, call.signals);
@@ -463,6 +495,7 @@ export class Transport {
 
   /** Handles a failed attempt: throws if the error is final, and otherwise fails over and backs off as needed. */
   async #recover(call: Call, attempt: Attempt, error: unknown): Promise<void> {
+    if (isAborted(call.signals) && mayBeApplied(error)) call.noteDoubt();
     throwIfAborted(call.signals);
     if (error instanceof Refusal) this.#onRefusal(call, attempt, error);
     else if (error instanceof Failure) this.#onFailure(call, attempt, error);

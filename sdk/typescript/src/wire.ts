@@ -1,8 +1,7 @@
 // The JSON form of the messages that several modules share. 64-bit integers are strings, and default values are omitted.
 
 import { Lost, type LostCode } from "./errors.js";
-import type { JobState } from "./job-status.js";
-import type { KeyValue } from "./kv.js";
+import type { JobState, KeyValue } from "./values.js";
 
 export interface LostMessage {
   code?: LostCode;
@@ -37,6 +36,15 @@ export interface Kv {
   key?: string;
   value?: string;
   mod_revision?: string;
+}
+
+/** A response of etcd's key-value calls. */
+export interface Response {
+  header?: { revision?: string; cluster_id?: string };
+  kvs?: Kv[];
+  more?: boolean;
+  deleted?: string;
+  succeeded?: boolean;
 }
 
 export interface Content {

@@ -3,11 +3,12 @@
 import { randomUUID } from "node:crypto";
 
 import { after, Deferred, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
-import { Attempt, START_WITHIN, type Host, type Source, type Terms } from "./attempt.js";
+import { Attempt, START_WITHIN, type Host, type Source } from "./attempt.js";
 import { requireJobOptions } from "./capability.js";
+import type { Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { Invalid, isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
+import { Busy, Invalid, isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
 import type { Job } from "./job.js";
 import { Outbox } from "./outbox.js";
 import { paced } from "./pacing.js";
@@ -206,6 +207,8 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const unsubscribe = onAbort(stopSignals, () => this.#beginStop());
     const restoreSignals = this.#options.handleSignals ? onTermination(() => this.#terminate()) : undefined;
     const signals = [this.#stopping.signal];
+    const checkHealth = (): Busy | undefined => this.#checkHealth();
+    this.#core.healthChecks.add(checkHealth);
     try {
       while (!isAborted(signals)) {
         try {
@@ -223,6 +226,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       this.#beginStop();
       await Promise.all(this.#running.values());
       this.#isDone = true;
+      this.#core.healthChecks.delete(checkHealth);
       restoreSignals?.();
       this.#graceTimers.forEach((cancel) => cancel());
     }
@@ -231,6 +235,12 @@ export class Worker<T = unknown> implements AsyncDisposable {
       this.#report(loss);
       throw loss;
     }
+  }
+
+  #checkHealth(): Busy | undefined {
+    if ([...this.#running.keys()].filter(({ isHung }) => isHung).length < this.#concurrency) return undefined;
+    const cause = "their handlers ignore a time limit or a cancellation; restart the process";
+    return new Busy(`all slots of the worker of queue ${validate.show(this.#weights[0]?.queue)} are hung: ${cause}`);
   }
 
   get #concurrency(): number {

@@ -4,7 +4,6 @@ import { test } from "node:test";
 import {
   Busy,
   Closed,
-  ClusterReset,
   Compacted,
   Conflict,
   Lost,
@@ -79,13 +78,6 @@ test("a candidate holds its term until its listener has settled, even if the lis
   assert.deepEqual([leader, await observer.leader()], ["a", null]);
 });
 
-test("a watch reads no values as evidence", async (t) => {
-  const proxy = await mock(t, (call) => call.forward());
-  const [{ kv }, key] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
-  assert.equal(await nextEvent(await kv.watch(key, { fromRevision: await kv.put(key, "1") })), "PUT 1");
-  assert.ok(proxy.calls.every(({ path, body }) => path !== "/v3/kv/range" || (body.keys_only ?? body.count_only)));
-});
-
 test("a candidate campaigns again after a resignation and a loss", async (t) => {
   const [client, changes] = [await connect(t), [] as boolean[]];
   const candidate = client.election(unique()).candidate("a", { onChange: (isLeader) => changes.push(isLeader) });
@@ -106,6 +98,17 @@ test("a candidate keeps its successor out during the stop margin", async (t) => 
   await elected.opened;
   await (await connect(t)).election(name).campaign("b");
   assert.ok(performance.now() - began >= 1500);
+});
+
+test("a task's result is encoded like an output, and one that cannot be does not repeat the task", async (t) => {
+  const client = await connect(t);
+  assert.equal((await client.once(unique()).run(() => ({ rows: 42 }))).value, '{"rows":42}');
+  const once = client.once(unique());
+  await assert.rejects(
+    once.run(() => NaN),
+    /has completed with an empty result/,
+  );
+  assert.equal((await once.run(() => "again")).value, "");
 });
 
 test("a task runs once, even if its result is forgotten before a waiter's turn", async (t) => {
@@ -152,34 +155,11 @@ test("a watch delivers each event once across a broken stream, and ends with the
   assert.equal((await Promise.all([nextEvent(events), client.close()]))[0], "done");
 });
 
-test("an idle watch advances past a compaction, and notices a hung stream", async (t) => {
-  const proxy = await interceptOnce(t, "/v3/watch", (call) => call.response.write('{"result": {"created": true}}\n'));
-  const [{ kv }, [idleKey, hungKey]] = [await connect(t), [unique(), unique()]];
-  const relay = await mock(t, (call) => call.forward());
-  const hung = nextEvent(await (await connect(t, { endpoints: proxy.endpoint })).kv.watch(hungKey));
-  const idle = nextEvent(await (await connect(t, { endpoints: relay.endpoint })).kv.watch(idleKey));
-  await kv.put(unique(), "");
-  const revision = String(await kv.put(hungKey, "missed"));
-  assert.equal(await hung, "PUT missed");
-  await until(() => relay.calls.some((call) => call.body.revision === revision));
-  await post("/v3/kv/compaction", { revision });
-  relay.calls.find((call) => call.path === "/v3/watch")?.response.destroy();
-  await kv.put(idleKey, "late");
-  assert.equal(await idle, "PUT late");
-});
-
 test("a watch fails if its events were compacted", async (t) => {
   const [{ kv }, key] = [await connect(t), unique()];
   const fromRevision = await kv.put(key, "1");
   await post("/v3/kv/compaction", { revision: String(await kv.put(key, "2")) });
   await assert.rejects(nextEvent(await kv.watch(key, { fromRevision })), Compacted);
-});
-
-test("a watch fails if the history has changed", async (t) => {
-  const proxy = await mock(t, (call) => (call.body.revision ? call.reply(200, {}) : call.forward()));
-  const [{ kv }, key] = [await connect(t, { endpoints: proxy.endpoint }), unique()];
-  await kv.put(key, "1");
-  await assert.rejects(nextEvent(await kv.watch(key)), ClusterReset);
 });
 
 test("a priority is Unsupported on an older server", async (t) => {

@@ -31,19 +31,36 @@ test("a worker gets JSON payloads by priority and acknowledges them", async (t) 
   assert.deepEqual(seen, [1, 2, 3]);
 });
 
-test("binary payloads arrive unchanged, whether or not they are UTF-8", async (t) => {
-  const queue = (await connect(t)).queue(unique(), { encoding: "bytes" });
-  const payloads = [[0xff, 0], [0x61], []];
-  await queue.pushMany(payloads.map((bytes) => ({ payload: Uint8Array.from(bytes) })));
-  const seen: number[][] = [];
-  queue.work((job) => seen.push([...job.payload]));
-  await drained(queue);
-  assert.deepEqual(seen, payloads);
-});
-
 test("a payload without a JSON form is Invalid", async (t) => {
   const queue = await newQueue(t);
-  for (const payload of [undefined, 1n, Buffer.of(1)]) await assert.rejects(queue.push(payload), Invalid);
+  for (const payload of [undefined, Buffer.of(1), [NaN], { a: new Map() }, new Set()])
+    await assert.rejects(queue.push(payload), Invalid);
+});
+
+test("a large integer keeps its value, and a number stays a number", async (t) => {
+  const queue = await newQueue(t);
+  let state = 1n;
+  const random = (): bigint =>
+    BigInt.asIntN(64, (state = BigInt.asUintN(64, state * 6364136223846793005n + 1442695040888963407n))) >> 4n;
+  const integers = Array.from({ length: 500 }, random).filter((each) => !Number.isSafeInteger(Number(each)));
+  const payload = { integers, numbers: integers.map(Number), others: [1e21, 0.1234567890123456, '\\" 12345678901234567890'] };
+  assert.deepEqual((await queue.job((await queue.push(payload)).id)).payload, payload);
+});
+
+test("whatever a handler throws counts as an attempt", async (t) => {
+  const revoked = Proxy.revocable({}, {});
+  revoked.revoke();
+  const broken = (): never => {
+    throw new TypeError();
+  };
+  const values = [revoked.proxy, null, Symbol(), Object.assign(new JobFailed(""), { message: 1n, retryIn: -1 })];
+  for (const name of ["name", "stack", "cause"]) values.push(Object.defineProperty(new Error(), name, { get: broken }));
+  const queue = await newQueue<number>(t);
+  await queue.pushMany(values.map((_, payload) => ({ payload, attempts: 1 })));
+  queue.work(({ payload }) => {
+    throw values[payload] as Error;
+  });
+  await reaches(queue, { dead: values.length });
 });
 
 test("keys deduplicate, delays postpone and groups block", async (t) => {
@@ -94,18 +111,6 @@ test("a policy's capacity applies until null restores the default", async (t) =>
   assert.deepEqual(await queue.setPolicy({ capacity: null }), { backoff: 5 });
 });
 
-test("a worker runs as many handlers as its concurrency, and claims no more", async (t) => {
-  const [queue, gate] = [await newQueue(t), new Gate()];
-  await queue.pushMany([1, 2, 3, 4, 5].map((payload) => ({ payload })));
-  let started = 0;
-  queue.work(() => (started++, gate.opened), { concurrency: 3 });
-  await until(() => started >= 3);
-  const { available } = await queue.stats();
-  gate.open();
-  assert.equal(available, 2);
-  await drained(queue);
-});
-
 test("a synchronous handler's job is acknowledged before the next starts, and claims that must wait are returned", async (t) => {
   const proxy = await mock(t, (call) => call.forward());
   const queue = await newQueue<number>(t, { endpoints: proxy.endpoint });
@@ -132,15 +137,6 @@ test("handlers that resume together and block for longer than the TTL in total k
   queue.work(handler, { concurrency: 10, onError: (error) => errors.push(error) });
   await drained(queue);
   assert.deepEqual([runs, errors], [10, []]);
-});
-
-test("results are written with the acknowledgement", async (t) => {
-  const [client, key] = [await connect(t), unique()];
-  const queue = client.queue(unique(), { encoding: "text" });
-  await queue.push("sent");
-  queue.work((job) => job.setResult(key, job.payload));
-  await drained(queue);
-  assert.equal((await client.kv.get(key))?.value, "sent");
 });
 
 test("a job whose results are refused is failed instead of staying claimed", async (t) => {

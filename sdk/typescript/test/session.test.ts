@@ -96,9 +96,12 @@ test("a waiter outlasts an outage that is longer than the TTL and the call timeo
 });
 
 test("after a failover, the session's stream reopens only once the endpoint has served a renewal", async (t) => {
-  const [first, second] = [await mock(t, (call) => call.forward()), await mock(t, (call) => call.forward())];
+  let isDown = false;
+  const first = await mock(t, (call) => (isDown ? call.response.destroy() : call.forward()));
+  const second = await mock(t, (call) => call.forward());
   await (await connect(t, { endpoints: [first.endpoint, second.endpoint], ttl: 4000 })).locks.acquire(unique());
   await until(() => first.calls.some((call) => call.path === WATCH && call.response.headersSent));
+  isDown = true;
   first.calls.find((call) => call.path === WATCH)?.response.destroy();
   await until(() => second.calls.some((call) => call.path === WATCH));
   assert.equal(second.calls[0]?.path, RENEW);

@@ -1,6 +1,9 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { once } from "node:events";
+import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { createServer } from "node:https";
 import { createRequire } from "node:module";
+import type { AddressInfo } from "node:net";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
@@ -166,4 +169,17 @@ test("mutual TLS", async (t) => {
   await t.test("rejects a key that does not match", () =>
     assert.rejects(lockWith({ key: path("server.key") }), { name: "Invalid", message: /mismatch/ }),
   );
+});
+
+test("a new connection presents the certificate again instead of resuming a TLS session", async (t) => {
+  const path = await certificates(t);
+  const resumed: boolean[] = [];
+  const files = { cert: await readFile(path("server.pem")), key: await readFile(path("server.key")) };
+  const member = createServer(files, (_, response) => response.setHeader("Connection", "close").end("{}"));
+  member.on("secureConnection", (socket) => resumed.push(socket.isSessionReused()));
+  await once(member.listen(0, "127.0.0.1"), "listening");
+  t.after(() => member.close());
+  const { kv } = await connect(t, { endpoints: `127.0.0.1:${(member.address() as AddressInfo).port}`, cacert: path("ca.pem") });
+  for (const key of ["a", "b", "c"]) await kv.get(key);
+  assert.deepEqual(resumed, [false, false, false]);
 });

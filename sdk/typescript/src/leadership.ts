@@ -1,0 +1,47 @@
+// A term as the leader, and the options of a campaign for it.
+
+import type { Core } from "./core.js";
+import type { Grant } from "./grant.js";
+import { Hold, type HoldOptions } from "./hold.js";
+import type { Participant } from "./inspection.js";
+import * as validate from "./validate.js";
+
+/** Options of a campaign for one term. */
+export interface CampaignOptions extends HoldOptions {
+  /** From 0 (elected first) to 65535. Candidates without a priority are elected before all others. */
+  priority?: number | undefined;
+}
+
+/** Options of a candidate that campaigns repeatedly. `signal` stops it, and `maxHold` limits each term. */
+export type RunOptions = Omit<CampaignOptions, "timeout">;
+
+/** One term as the leader. */
+export class Leadership extends Hold {
+  readonly #core: Core;
+  readonly #grant: Grant;
+
+  /** @internal */
+  constructor(core: Core, grant: Grant) {
+    super(core, grant);
+    this.#core = core;
+    this.#grant = grant;
+  }
+
+  /**
+   * Transfers the leadership to a waiter that has a priority, given by `Election.status` or by its value. Stop the leader's work first.
+   * Success releases the hold. After `Conflict`, the caller still leads, unless `check` throws. After `OutcomeUnknown`, the hold is lost.
+   */
+  async handOver(to: Participant | string): Promise<void> {
+    const isParticipant = validate.isObject(to) && typeof to.session === "bigint";
+    if (!isParticipant)
+      validate.rule("a candidate's value, or a waiter from status()", (value) => typeof value === "string")(to, "successor");
+    const successor = typeof to === "string" ? { value: to } : { session: to.session };
+    await this.#grant.surrender(this.#core, "/v1/hand-over", { election: this.name, ...successor });
+    await this.release();
+  }
+
+  /** Gives up the leadership. Same as `release`. */
+  resign(): Promise<void> {
+    return this.release();
+  }
+}
