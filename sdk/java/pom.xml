@@ -26,6 +26,8 @@
   </modules>
 
   <properties>
+    <!-- The tags of the tests that need another JDK. sdk/check-runtimes runs them. -->
+    <tests.excluded>jdk21</tests.excluded>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
     <maven.compiler.release>17</maven.compiler.release>
   </properties>
@@ -67,6 +69,7 @@
           <version>3.5.3</version>
           <configuration>
             <argLine>-XX:+UseSerialGC -XX:TieredStopAtLevel=1</argLine>
+            <excludedGroups>${tests.excluded}</excludedGroups>
             <redirectTestOutputToFile>true</redirectTestOutputToFile>
             <systemPropertyVariables>
               <junit.jupiter.execution.timeout.default>2m</junit.jupiter.execution.timeout.default>

@@ -13,6 +13,7 @@
   <properties>
     <module.name>baton.boot</module.name>
     <spring-boot.version>3.5.6</spring-boot.version>
+    <spring-boot-health.version>4.0.10</spring-boot-health.version>
   </properties>
 
   <dependencies>
@@ -31,6 +32,19 @@
       <artifactId>spring-boot-actuator-autoconfigure</artifactId>
       <version>${spring-boot.version}</version>
       <optional>true</optional>
+    </dependency>
+    <!-- Spring Boot 4 has its health indicators here. The module is only compiled against. -->
+    <dependency>
+      <groupId>org.springframework.boot</groupId>
+      <artifactId>spring-boot-health</artifactId>
+      <version>${spring-boot-health.version}</version>
+      <scope>provided</scope>
+      <exclusions>
+        <exclusion>
+          <groupId>*</groupId>
+          <artifactId>*</artifactId>
+        </exclusion>
+      </exclusions>
     </dependency>
     <!-- The compiler reads the annotations of Actuator's classes. -->
     <dependency>
@@ -83,6 +97,12 @@
             <!-- The processor does not claim its annotations. -->
             <arg>-Xlint:-processing</arg>
           </compilerArgs>
+        </configuration>
+      </plugin>
+      <plugin>
+        <artifactId>maven-surefire-plugin</artifactId>
+        <configuration>
+          <classpathDependencyExcludes>org.springframework.boot:spring-boot-health</classpathDependencyExcludes>
         </configuration>
       </plugin>
     </plugins>

@@ -13,6 +13,9 @@ final class Attempt {
     /** Timeout of the check for an extended time limit, and the least time left that counts as an extension. */
     private static final long EXTENSION_TIMEOUT = Clock.millis(1000);
 
+    /** Time that a handler has to return after its time limit or the cancellation of its job. */
+    private static final long HUNG_AFTER = Clock.millis(2000);
+
     final Job job;
     /** Completes when the outcome has been reported. A handler that is past its time limit may still run. */
     final CompletableFuture<Void> settled = new CompletableFuture<>();
@@ -49,6 +52,11 @@ final class Attempt {
         } finally {
             settled.join();
         }
+    }
+
+    /** Returns whether the handler ignores its time limit or the cancellation of its job. */
+    boolean isHung() {
+        return handlerThread != null && job.revoked.get() <= Clock.now() - HUNG_AFTER;
     }
 
     /** Waits until the handler may start. Returns false if the job must be returned instead. */
@@ -103,7 +111,7 @@ final class Attempt {
             job.check();
             handler.handle(job);
             return null;
-        } catch (Exception | Error e) {
+        } catch (Throwable e) {
             return e;
         } finally {
             job.endWork();

@@ -41,6 +41,11 @@ public class BatonException extends RuntimeException {
                 || this instanceof ClosedException);
     }
 
+    /** Returns whether this can end a retry before a member looks up its ID, which leaves earlier attempts open. */
+    boolean precedesDeduplication() {
+        return isPermanent() || this instanceof QuotaExceededException;
+    }
+
     /** Returns whether a background task should give up, because a retry would fail in the same way. */
     boolean isPermanent() {
         return this instanceof InvalidException

@@ -34,10 +34,7 @@ final class BulkPush {
                 transport.run(call).list("jobs", Json.class).forEach(job -> pushed.add(JobQueue.Pushed.from(job)));
             } catch (BatonException e) {
                 boolean isWhole = part.size() == jobs.size();
-                if (isWhole
-                        && !call.uncertain
-                        && isTooLarge(e)
-                        && split(jobs, 0).size() > 1) {
+                if (isWhole && isTooLarge(e) && split(jobs, 0).size() > 1) {
                     return run(transport, queue, jobs, 0);
                 } else if (pushed.isEmpty()) {
                     throw e;

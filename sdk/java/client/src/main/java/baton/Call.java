@@ -2,7 +2,6 @@ package baton;
 
 import java.net.InetAddress;
 import java.util.UUID;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
@@ -10,6 +9,9 @@ import java.util.function.Predicate;
 
 /** One request with all of its attempts. Other threads may only cancel, break off, wake or batch it. */
 final class Call {
+    /** The longest wait of one request. By default, Envoy ends a response after 15 s. */
+    static final long POLL_MILLIS = 10_000;
+
     /** Decides which connections a call may use. */
     enum Lane {
         /** A short call, which waits for its turn in a {@link CallQueue}. */
@@ -72,6 +74,7 @@ final class Call {
     long messages;
 
     private volatile boolean cancelled;
+    private final Waiters waiters = new Waiters();
     private volatile Thread parked;
     private Connection connection;
     private boolean brokenOff;
@@ -176,14 +179,11 @@ final class Call {
     }
 
     /** Like {@link #pause(long)}, but also ends once {@code done} holds. Call {@link #wake} when that may be so. */
-    synchronized void pause(long nanos, BooleanSupplier done) throws InterruptedException {
-        long end = Math.min(Clock.after(nanos), deadline);
-        while (!cancelled && !done.getAsBoolean() && Clock.until(end) > 0) {
-            TimeUnit.NANOSECONDS.timedWait(this, Clock.until(end));
-        }
+    void pause(long nanos, BooleanSupplier done) throws InterruptedException {
+        waiters.await(Math.min(Clock.after(nanos), deadline), () -> cancelled || done.getAsBoolean());
     }
 
-    synchronized void wake() {
-        notifyAll();
+    void wake() {
+        waiters.wake();
     }
 }

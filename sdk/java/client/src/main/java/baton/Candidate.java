@@ -5,7 +5,6 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
 
 /** A running campaign that survives outages and losses. See {@link Election#run} and {@link Election#candidate}. */
@@ -19,7 +18,7 @@ public final class Candidate implements AutoCloseable {
 
     private final Task task;
     private final Consumer<Boolean> onChange;
-    private final Object changed = new Object();
+    private final Waiters waiters = new Waiters();
     private volatile Hold term;
     /** The last term whose work has returned and whose release has been attempted. */
     private volatile Hold served;
@@ -54,7 +53,7 @@ public final class Candidate implements AutoCloseable {
                 continue;
             }
             try {
-                wakeWaiters();
+                waiters.wake();
                 if (task.isStopping()) {
                     term.release(Transport.SHORT);
                 } else if (!serve(term, lead)) {
@@ -62,7 +61,7 @@ public final class Candidate implements AutoCloseable {
                 }
             } finally {
                 served = term;
-                wakeWaiters();
+                waiters.wake();
             }
         }
     }
@@ -87,12 +86,6 @@ public final class Candidate implements AutoCloseable {
         if (loss != null
                 && (loss.code() == LostException.Code.RENEWAL_FAILED || loss.code() == LostException.Code.TIME_LIMIT)) {
             task.pause(leadership.session.stopMargin);
-        }
-    }
-
-    private void wakeWaiters() {
-        synchronized (changed) {
-            changed.notifyAll();
         }
     }
 
@@ -161,11 +154,7 @@ public final class Candidate implements AutoCloseable {
             } else if (Clock.until(deadline) <= 0) {
                 throw new BusyException("the candidate does not lead after the timeout");
             }
-            synchronized (changed) {
-                if (term == current) {
-                    TimeUnit.NANOSECONDS.timedWait(changed, Math.min(POLL_INTERVAL, Clock.until(deadline)));
-                }
-            }
+            waiters.await(Math.min(Clock.after(POLL_INTERVAL), deadline), () -> term != current);
         }
     }
 
@@ -179,11 +168,7 @@ public final class Candidate implements AutoCloseable {
             return;
         }
         current.dismiss(RESIGNING);
-        synchronized (changed) {
-            while (term == current && served != current && !task.isCurrentThread()) {
-                changed.wait();
-            }
-        }
+        waiters.await(Clock.NEVER, () -> term != current || served == current || task.isCurrentThread());
     }
 
     /**

@@ -4,8 +4,10 @@ import java.time.Duration;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
+import java.util.function.Supplier;
 
 /** The state that all objects of one client share. */
 final class Context {
@@ -14,6 +16,9 @@ final class Context {
     final Transport transport;
     final StateTracker states;
     final Shutdown shutdown = new Shutdown(this);
+    final CallOrder pushOrder = new CallOrder();
+    /** Each returns an error while a worker is unhealthy. */
+    final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();
 
     private final ReentrantLock opening = new ReentrantLock();
     private volatile Session session;
@@ -113,12 +118,16 @@ final class Context {
         }
         SessionState state = state();
         return switch (state) {
-            case CONNECTED -> new Health(state, Clock.left(session.deadline()), Optional.empty());
+            case CONNECTED -> new Health(state, Clock.left(session.deadline()), checkWorkers());
             case AT_RISK -> new Health(state, Clock.left(session.deadline()), Optional.of(transport.unavailable("")));
             case CLOSED -> new Health(state, Duration.ZERO, Optional.of(new ClosedException("the client is closed")));
             default ->
                 new Health(state, Duration.ZERO, Optional.of(failure != null ? failure : transport.unavailable("")));
         };
+    }
+
+    private Optional<BatonException> checkWorkers() {
+        return healthChecks.stream().flatMap(check -> check.get().stream()).findFirst();
     }
 
     private synchronized void checkSessionsOpen() {

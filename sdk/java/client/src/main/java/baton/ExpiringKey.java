@@ -2,6 +2,7 @@ package baton;
 
 import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.locks.ReentrantLock;
 
 /**
  * A key with a lease of its own, which nothing renews. Its methods never affect a key that another client has created
@@ -11,6 +12,9 @@ public final class ExpiringKey {
     private final Context context;
     private final String key;
     private final byte[] value;
+    /** Serializes the changes. It is held during calls, where a monitor would pin a virtual thread. */
+    private final ReentrantLock lock = new ReentrantLock();
+
     private long lease;
     private long createRevision;
 
@@ -21,12 +25,17 @@ public final class ExpiringKey {
     }
 
     /** Makes the key expire {@code ttl} from now, which may be earlier than before. Returns false if it is gone. */
-    public synchronized boolean expireIn(Duration ttl) {
-        long revision = put(ttl, List.of(isOurs()));
-        if (createRevision == 0) {
-            createRevision = revision;
+    public boolean expireIn(Duration ttl) {
+        lock.lock();
+        try {
+            long revision = put(ttl, List.of(isOurs()));
+            if (createRevision == 0) {
+                createRevision = revision;
+            }
+            return revision != 0;
+        } finally {
+            lock.unlock();
         }
-        return revision != 0;
     }
 
     /** Writes the key with a new lease, and returns the revision, or 0 if a condition does not hold. */
@@ -76,11 +85,16 @@ public final class ExpiringKey {
     }
 
     /** Deletes the key. Returns false if it was already gone. */
-    public synchronized boolean delete() {
-        Json response =
-                context.transport.write("/v3/kv/txn", new Writes().delete(key).onlyIf(isOurs()));
-        Session.revoke(context.transport, lease);
-        return response.flag("succeeded");
+    public boolean delete() {
+        lock.lock();
+        try {
+            Json response = context.transport.write(
+                    "/v3/kv/txn", new Writes().delete(key).onlyIf(isOurs()));
+            Session.revoke(context.transport, lease);
+            return response.flag("succeeded");
+        } finally {
+            lock.unlock();
+        }
     }
 
     private Json isOurs() {

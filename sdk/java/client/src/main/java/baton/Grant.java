@@ -11,6 +11,8 @@ public abstract sealed class Grant permits Hold, Job {
     final Scope scope;
     /** Guards the state of this class and its subclasses. */
     final Object monitor = new Object();
+    /** The threads that wait for a change of that state. */
+    final Waiters waiters = new Waiters();
 
     /** Whether a call of this client is ending the grant, or has ended it. The server reports that as a loss. */
     volatile boolean surrendered;
@@ -165,7 +167,7 @@ public abstract sealed class Grant permits Hold, Job {
             if (loss == null && !ended) {
                 loss = cause;
                 interruptWork();
-                monitor.notifyAll();
+                waiters.wake();
             }
             signal = loss == null || ended || whenLostQueued ? null : whenLost;
         }
@@ -199,18 +201,14 @@ public abstract sealed class Grant permits Hold, Job {
         synchronized (monitor) {
             boolean first = !ended;
             ended = true;
-            monitor.notifyAll();
+            waiters.wake();
             return first;
         }
     }
 
     /** Waits until this grant is lost or has ended. */
     final void awaitEnd() throws InterruptedException {
-        synchronized (monitor) {
-            while (loss == null && !ended) {
-                monitor.wait();
-            }
-        }
+        waiters.await(Clock.NEVER, () -> knownLoss() != null || hasEnded());
     }
 
     /** Makes this grant depend on the calling thread's scopes, and enclose what the thread acquires next. */

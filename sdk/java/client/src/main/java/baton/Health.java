@@ -11,8 +11,8 @@ import java.util.Optional;
  * @param error why the client is not healthy, or empty if it is
  */
 public record Health(SessionState state, Duration timeLeft, Optional<BatonException> error) {
-    /** Returns whether the session is {@link SessionState#CONNECTED}. */
+    /** Returns whether the session is {@link SessionState#CONNECTED}, and no worker has only hung handlers. */
     public boolean healthy() {
-        return state == SessionState.CONNECTED;
+        return state == SessionState.CONNECTED && error.isEmpty();
     }
 }

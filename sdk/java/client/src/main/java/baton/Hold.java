@@ -7,7 +7,6 @@ import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
-import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 
 /** An acquired lock, permit or leadership. Close it to release it; a loss alone releases nothing. */
@@ -434,7 +433,7 @@ public final class Hold extends Grant implements AutoCloseable {
                 draining = status.flag("draining");
             }
             streamed |= fromStream;
-            monitor.notifyAll();
+            waiters.wake();
         }
         if (fromStream && !status.text("warning").equals(warning)) {
             warning = status.text("warning");
@@ -453,16 +452,16 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** Waits until the hold is granted or lost, and returns false if the deadline passes first. */
     boolean awaitGrant(long deadline) throws InterruptedException {
+        return waiters.await(deadline, this::isDecided);
+    }
+
+    private boolean isDecided() {
         synchronized (monitor) {
-            while (!granted && knownLoss() == null) {
-                if (exceedsLimit) {
-                    throw new ConflictException("cannot acquire " + this + ": the permits exceed its limit");
-                } else if (Clock.until(deadline) <= 0) {
-                    return false;
-                }
-                TimeUnit.NANOSECONDS.timedWait(monitor, Clock.until(deadline));
+            boolean decided = granted || knownLoss() != null;
+            if (!decided && exceedsLimit) {
+                throw new ConflictException("cannot acquire " + this + ": the permits exceed its limit");
             }
-            return true;
+            return decided;
         }
     }
 

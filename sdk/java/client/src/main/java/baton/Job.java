@@ -9,6 +9,7 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** A job that a worker has claimed. A loss interrupts its handler. */
 public final class Job extends Grant {
@@ -20,6 +21,9 @@ public final class Job extends Grant {
 
     /** Set when the attempt begins to report its outcome. */
     final AtomicBoolean settling = new AtomicBoolean();
+
+    /** When the job was cancelled or has reached its time limit. */
+    final AtomicLong revoked = new AtomicLong(Clock.NEVER);
 
     private final Session.Member member = new Session.Member() {
         @Override
@@ -73,13 +77,14 @@ public final class Job extends Grant {
     /**
      * Decodes a JSON payload, as {@link Content#json} does.
      *
-     * @throws JobFailedException if the payload does not match the type, which dead-letters the job
+     * @throws JobFailedException if the payload is not JSON, which dead-letters the job, or does not fit the type. The
+     *     job is then retried, because a newer worker may understand it.
      */
     public <T> T json(Class<T> type) {
         try {
             return JsonValues.decode(text(), type);
         } catch (InvalidException e) {
-            throw JobFailedException.permanent(e.getMessage());
+            throw new JobFailedException(e.getMessage(), !JsonValues.isValid(text()), null);
         }
     }
 
@@ -193,12 +198,12 @@ public final class Job extends Grant {
 
     /** Makes the session report a loss to this job, and stay open until {@link #detach}. */
     void attach() {
-        session.claims.add(token(), this::lose);
+        session.claims.add(claimKey(), this::revoke);
         session.add(member);
     }
 
     void detach() {
-        session.claims.remove(token());
+        session.claims.remove(claimKey());
         session.remove(member);
         finish();
     }
@@ -219,7 +224,11 @@ public final class Job extends Grant {
 
     /** Returns a request that names this claim. */
     Json claim() {
-        return Json.of("queue", queue()).with("id", id()).with("fencing_token", token());
+        return claimKey().toRequest();
+    }
+
+    private Claims.Key claimKey() {
+        return new Claims.Key(queue(), id(), token());
     }
 
     /** Returns the limit for FailJob, or 0 for the policy's. A worker's 1 would override the job's own limit. */
@@ -260,6 +269,12 @@ public final class Job extends Grant {
 
     @Override
     void exceedLimit() {
-        lose(overdue());
+        revoke(overdue());
+    }
+
+    /** Signals a loss after which the handler cannot succeed. */
+    private void revoke(LostException cause) {
+        revoked.compareAndSet(Clock.NEVER, Clock.now());
+        lose(cause);
     }
 }

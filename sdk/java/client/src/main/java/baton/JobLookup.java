@@ -8,7 +8,7 @@ import java.util.stream.Stream;
 
 /** Reads the status of a queue's jobs. */
 final class JobLookup {
-    private static final long POLL_WAIT = Clock.millis(20_000);
+    private static final long POLL_WAIT = Clock.millis(Call.POLL_MILLIS);
 
     private final Context context;
     private final String queue;

@@ -62,7 +62,9 @@ final class JobOutcome {
     Result fail(Throwable cause) {
         BatonException error = send("/v1/queue/fail", failure(cause));
         worker.report(job, cause);
-        report(error);
+        if (error != null) {
+            refused(error, false);
+        }
         return new Result(Hook.Outcome.ERROR, cause);
     }
 
@@ -95,17 +97,21 @@ final class JobOutcome {
     }
 
     private Json failure(Throwable cause) {
-        String reason = cause instanceof JobFailedException ? String.valueOf(cause.getMessage()) : cause.toString();
-        Json request = job.claim().with("reason", Arguments.description(reason)).with("attempts", job.attemptLimit());
+        Json request = job.claim().with("reason", Threads.describe(cause)).with("attempts", job.attemptLimit());
         if (cause instanceof JobFailedException chosen) {
-            request.with("retry_ms", chosen.retryMillis).with("attempts", chosen.retryMillis == null ? 1 : null);
+            request.with("reason", Arguments.description(String.valueOf(chosen.getMessage())));
+            request.with("retry_ms", chosen.retryMillis).with("attempts", chosen.permanent ? 1 : null);
         }
         return request.with("stack_trace", job.terms.hasJobOptions() ? stackTrace(cause) : null);
     }
 
     private static String stackTrace(Throwable cause) {
         StringWriter out = new StringWriter();
-        cause.printStackTrace(new PrintWriter(out));
+        try {
+            cause.printStackTrace(new PrintWriter(out));
+        } catch (Throwable e) {
+            out.append("cannot print the stack trace: ").append(Threads.describe(e));
+        }
         StringBuffer trace = out.getBuffer();
         if (trace.length() > MAX_TRACE_LENGTH) {
             trace.replace(MAX_TRACE_LENGTH / 2, trace.length() - MAX_TRACE_LENGTH / 2, "\n...\n");

@@ -10,7 +10,6 @@ final class JobPoller {
     static final int MAX_BATCH = 60;
 
     private static final int DEFAULT_ATTEMPTS = 25;
-    private static final long POLL_MILLIS = 20_000;
     private static final long MISS_PAUSE = Clock.millis(25);
     private static final int MAX_MISSES = 8;
 
@@ -107,7 +106,7 @@ final class JobPoller {
             return List.of();
         }
         // The first call claims nothing, because the other fields depend on its response.
-        return terms == null ? claim(name, 0, 0) : claim(name, free, POLL_MILLIS);
+        return terms == null ? claim(name, 0, 0) : claim(name, free, Call.POLL_MILLIS);
     }
 
     private void stopCombining() {
@@ -176,8 +175,9 @@ final class JobPoller {
                 .map(route -> Json.of("queue", route.getKey())
                         .with("weight", route.getValue().weight()))
                 .toList();
-        Call call = new Call("/v1/queue/select", Json.of("queues", queues).with("wait_ms", POLL_MILLIS), Clock.NEVER);
-        return context.transport.run(task.track(call.longPoll(Clock.millis(POLL_MILLIS))));
+        Call call =
+                new Call("/v1/queue/select", Json.of("queues", queues).with("wait_ms", Call.POLL_MILLIS), Clock.NEVER);
+        return context.transport.run(task.track(call.longPoll(Clock.millis(Call.POLL_MILLIS))));
     }
 
     /** Claims jobs, and starts an attempt for each. */

@@ -4,9 +4,12 @@ import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayList;
+import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.Set;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /** A job queue with at-least-once delivery. A queue needs no prior creation. */
@@ -90,9 +93,10 @@ public final class JobQueue {
         return push(NewJob.of(payload));
     }
 
-    /** Pushes a job. */
+    /** Pushes a job. A client's pushes that share a group or a key take effect in the order of the calls. */
     public Pushed push(NewJob job) {
-        return Pushed.from(context.transport.write("/v1/queue/push", encode(job).with("queue", name)));
+        Json request = encode(job).with("queue", name);
+        return pushInOrder(List.of(request), () -> Pushed.from(context.transport.write("/v1/queue/push", request)));
     }
 
     /**
@@ -103,14 +107,29 @@ public final class JobQueue {
      * @throws PartlyPushedException if a part other than the first fails
      */
     public List<Pushed> pushMany(List<NewJob> jobs) {
-        return BulkPush.run(
-                context.transport, name, jobs.stream().map(this::encode).toList());
+        List<Json> encoded = jobs.stream().map(this::encode).toList();
+        return pushInOrder(encoded, () -> BulkPush.run(context.transport, name, encoded));
     }
 
     private Json encode(NewJob job) {
-        Json encoded = job.encode(context, name, Map.of());
-        NewJob.gatedField(encoded).ifPresent(field -> context.requireJobOptions("the job option " + field));
-        return encoded;
+        return job.encode(context, name, Map.of());
+    }
+
+    /** Sends jobs after the earlier pushes that share a group or a key with them. A queue's name contains no slash. */
+    private <T> T pushInOrder(List<Json> jobs, Supplier<T> send) {
+        Set<String> names = new HashSet<>();
+        for (Json job : jobs) {
+            Stream.of("group", "key")
+                    .filter(field -> !job.text(field).isEmpty())
+                    .forEach(field -> names.add(name + "/" + field + "/" + job.text(field)));
+        }
+        return context.pushOrder.run(names, context.settings.timeout, () -> {
+            jobs.stream()
+                    .flatMap(job -> NewJob.gatedField(job).stream())
+                    .findFirst()
+                    .ifPresent(field -> context.requireJobOptions("the job option " + field));
+            return send.get();
+        });
     }
 
     /**

@@ -29,6 +29,11 @@ final class Json {
         return this;
     }
 
+    /** Sets a field of a parsed object. A null counts as absent, but keeps its name for an application's map. */
+    void put(String name, Object value) {
+        fields.put(name, value);
+    }
+
     Json without(String name) {
         fields.remove(name);
         return this;
@@ -50,23 +55,27 @@ final class Json {
     }
 
     boolean has(String name) {
-        return fields.containsKey(name);
+        return fields.get(name) != null;
     }
 
     Object raw(String name) {
         return fields.get(name);
     }
 
+    private Object valueOr(String name, Object fallback) {
+        return has(name) ? fields.get(name) : fallback;
+    }
+
     String text(String name) {
-        return cast(name, fields.getOrDefault(name, ""), String.class);
+        return cast(name, valueOr(name, ""), String.class);
     }
 
     boolean flag(String name) {
-        return cast(name, fields.getOrDefault(name, false), Boolean.class);
+        return cast(name, valueOr(name, false), Boolean.class);
     }
 
     long number(String name) {
-        Object value = fields.getOrDefault(name, 0);
+        Object value = valueOr(name, 0);
         try {
             return Long.parseLong(value.toString());
         } catch (NumberFormatException e) {
@@ -113,11 +122,11 @@ final class Json {
     }
 
     Json object(String name) {
-        return cast(name, fields.getOrDefault(name, new Json()), Json.class);
+        return cast(name, valueOr(name, new Json()), Json.class);
     }
 
     <T> List<T> list(String name, Class<T> type) {
-        List<?> items = cast(name, fields.getOrDefault(name, List.of()), List.class);
+        List<?> items = cast(name, valueOr(name, List.of()), List.class);
         return items.stream().map(item -> cast(name, item, type)).toList();
     }
 

@@ -70,7 +70,7 @@ final class JsonParser {
                 expect("\"");
                 String name = string();
                 expect(":");
-                object.with(name, value(depth));
+                object.put(name, value(depth));
             } while (accept(","));
             expect("}");
         }

@@ -125,6 +125,15 @@ final class JsonValues {
         }
     }
 
+    static boolean isValid(String text) {
+        try {
+            JsonParser.parseValue(text);
+            return true;
+        } catch (ProtocolException e) {
+            return false;
+        }
+    }
+
     private static Object fromTree(Object tree, Type type, String path) {
         Type raw = type instanceof ParameterizedType generic ? generic.getRawType() : type;
         if (!(raw instanceof Class<?> target)) {

@@ -2,63 +2,57 @@ package baton;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.ArrayDeque;
-import java.util.Deque;
 import java.util.List;
 import java.util.Optional;
+import java.util.Queue;
+import java.util.concurrent.Future;
+import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeUnit;
-import java.util.function.Predicate;
-import java.util.function.UnaryOperator;
 
 /** The changes of keys, in order and exactly once. The watch outlasts any outage, and fails rather than skip events. */
 public final class KeyWatch implements AutoCloseable {
     /**
-     * The silence after which a second, short stream asks for progress. The first stream cannot ask, because a proxy
-     * may forward only complete requests, and it must stay open, because a compaction spares only open streams.
+     * The silence after which the stream is reopened. A member sends a progress notification about every 2 s. One of an
+     * earlier release responds only to the progress request that opens each stream.
      */
-    static final long PROBE_INTERVAL = Clock.millis(5000);
+    static final long SILENCE_TIMEOUT = Clock.millis(6000);
 
-    /** The server's default interval of progress notifications. */
-    private static final long PROGRESS_INTERVAL = Clock.millis(600_000);
+    /** Keeps the transport from taking the silence of such a member for its failure. */
+    private static final long KEEPALIVE_INTERVAL = Clock.millis(600_000);
     /** The number of unread events at which the stream is suspended. */
     private static final int BUFFER_SIZE = 1000;
 
-    private final Transport transport;
+    private final Context context;
     private final Json keys;
     private final String name;
-    private final long probeInterval;
-    private final History history;
+    private final long silenceTimeout;
     private final Task follower;
-    private final Task prober;
-    private final Object monitor = new Object();
-    private final Deque<KeyEvent> events = new ArrayDeque<>();
+    private final Waiters waiters = new Waiters();
+    private final Queue<KeyEvent> events = new LinkedBlockingQueue<>();
+    private volatile BatonException failure;
+
+    // Once the follower has started, only it uses the remaining fields.
     /** The revision up to which all events have been received. */
-    private volatile long position;
+    private long position;
+    /** The highest revision that the cluster is known to have reached. */
+    private long reached;
 
-    private volatile long heard = Clock.now();
-    /** The stream that was opened after the last verification of the history, or null between streams. */
-    private volatile Call stream;
+    private String cluster = "";
+    /** Empty if the cluster's release does not report one. */
+    private String incarnation = "";
 
-    private BatonException failure;
+    private Future<?> silenceTimer;
 
     /** Starts at {@code fromRevision}, or for 0 at the next revision. */
-    KeyWatch(Context context, Json keys, long fromRevision, long probeInterval) {
+    KeyWatch(Context context, Json keys, long fromRevision, long silenceTimeout) {
+        this.context = context;
         this.keys = keys;
-        this.probeInterval = probeInterval;
-        transport = context.transport;
+        this.silenceTimeout = silenceTimeout;
         name = "the watch of \"" + new KeyValue(keys).key() + "\"";
         follower = new Task(context, "key-watch");
-        prober = new Task(context, "key-probe");
-        history = new History(keys, range(follower));
-        position = fromRevision == 0 ? history.reached() : fromRevision - 1;
-        prober.start(() -> repeat(prober, this::probe), new Context.Stoppable(this::stop, prober::join));
-        try {
-            follower.start(() -> repeat(follower, this::follow), new Context.Stoppable(this::stop, follower::join));
-        } catch (RuntimeException | Error e) {
-            stop();
-            throw e;
-        }
+        verify();
+        position = fromRevision == 0 ? reached : fromRevision - 1;
+        follower.start(this::run, new Context.Stoppable(this::stop, follower::join));
     }
 
     /**
@@ -78,121 +72,80 @@ public final class KeyWatch implements AutoCloseable {
     }
 
     private Optional<KeyEvent> next(long deadline) throws InterruptedException {
-        synchronized (monitor) {
-            while (true) {
-                if (failure == null && follower.isStopping()) {
-                    throw new ClosedException(name + " is closed");
-                } else if (!events.isEmpty()) {
-                    monitor.notifyAll();
-                    return Optional.of(events.remove());
-                } else if (failure != null) {
-                    throw failure;
-                } else if (Clock.until(deadline) <= 0) {
-                    return Optional.empty();
-                }
-                TimeUnit.NANOSECONDS.timedWait(monitor, Clock.until(deadline));
+        while (waiters.await(deadline, () -> !events.isEmpty() || follower.isStopping())) {
+            // The failure is read first, because it comes after the last event.
+            boolean isStopping = follower.isStopping();
+            BatonException cause = failure;
+            if (isStopping && cause == null) {
+                throw new ClosedException(name + " is closed");
+            }
+            KeyEvent event = events.poll();
+            if (event != null) {
+                waiters.wake();
+                return Optional.of(event);
+            } else if (cause != null) {
+                throw cause;
             }
         }
+        return Optional.empty();
     }
 
-    private void repeat(Task task, Task.Body step) {
-        while (!task.isStopping()) {
+    private void run() {
+        while (!follower.isStopping()) {
             try {
-                step.run();
+                waiters.await(Clock.NEVER, () -> events.size() <= BUFFER_SIZE / 2 || follower.isStopping());
+                follow();
             } catch (BatonException e) {
-                Threads.LOG.log(Level.DEBUG, () -> name + " is retrying: " + e.getMessage());
-                task.pause(Clock.millis(ThreadLocalRandom.current().nextLong(100, 400)));
+                if (e.isPermanent() || e instanceof ConflictException) {
+                    failure = e;
+                    stop();
+                } else {
+                    Threads.LOG.log(Level.DEBUG, () -> name + " is retrying: " + e.getMessage());
+                    follower.pause(Clock.millis(ThreadLocalRandom.current().nextLong(100, 400)));
+                }
             } catch (Exception | Error e) {
                 Threads.LOG.log(Level.ERROR, name + " has failed, and is restarted", e);
-                task.pause();
+                follower.pause();
             }
         }
     }
 
-    /** Follows the keys until the buffer is full or the stream breaks. */
-    private void follow() throws InterruptedException {
-        synchronized (monitor) {
-            while (events.size() > BUFFER_SIZE / 2 && !follower.isStopping()) {
-                monitor.wait();
-            }
-        }
+    /** Follows the keys until the buffer is full, or the stream is silent or breaks. */
+    private void follow() {
+        Json create = keys.copy().with("start_revision", position + 1).with("progress_notify", true);
+        Json request = Json.of("create_request", create);
+        Call stream = context.transport.newCall("/v3/watch", request);
+        stream.stream(KEEPALIVE_INTERVAL, message -> receive(stream, message));
+        stream.body = Arguments.utf8(request + "\n{\"progress_request\":{}}");
+        // The transport would reopen the stream at its old position.
+        stream.onBreak = cause -> stream.cancel();
         try {
-            String cause = history.contradiction(range(follower));
-            if (cause != null) {
-                throw new ClusterResetException(
-                        name + " cannot continue, because the cluster was reset or restored: " + cause);
-            }
-            heard = Clock.now();
-            stream = newStream("", message -> {
-                synchronized (monitor) {
-                    apply(message);
-                    return events.size() < BUFFER_SIZE;
-                }
-            });
-            transport.run(follower.track(stream));
-        } catch (BatonException e) {
-            if (!e.isPermanent() && !(e instanceof ConflictException)) {
-                throw e;
-            }
-            synchronized (monitor) {
-                failure = e;
-                stop();
-            }
+            context.transport.run(follower.track(stream));
         } finally {
-            synchronized (monitor) {
-                stream = null;
-            }
+            cancelSilenceTimer();
         }
     }
 
-    /** Advances an idle watch. If the member hangs, the probe's failover also breaks the open stream. */
-    private void probe() {
-        Call open = stream;
-        long remaining = Clock.until(heard + probeInterval);
-        if (remaining > 0 || open == null) {
-            prober.pause(remaining > 0 ? remaining : probeInterval);
-            return;
+    /** Returns whether to read more. */
+    private boolean receive(Call stream, Json message) {
+        cancelSilenceTimer();
+        // Verifying after the stream has opened leaves no time for an unnoticed reset.
+        if (message.flag("created")) {
+            verify();
+            follower.track(stream);
         }
-        heard = Clock.now();
-        Call call = newStream("\n{\"progress_request\":{}}", message -> {
-            synchronized (monitor) {
-                if (isOpen(open) && apply(message)) {
-                    // The open stream has missed events.
-                    open.cancel();
-                }
-                // The server ignores a progress request until the store has reached the start revision.
-                return message.flag("created")
-                        && position < message.object("header").number("revision");
-            }
-        });
-        call.streamDeadline = Clock.after(PROBE_INTERVAL);
-        transport.run(prober.track(call));
-        History.Evidence sample = history.resample(position, range(prober));
-        synchronized (monitor) {
-            if (isOpen(open)) {
-                history.noteSample(sample);
-            }
+        apply(message);
+        silenceTimer = context.threads.schedule(silenceTimeout, stream::cancel);
+        return events.size() < BUFFER_SIZE;
+    }
+
+    private void cancelSilenceTimer() {
+        if (silenceTimer != null) {
+            silenceTimer.cancel(false);
         }
     }
 
-    /** Once a stream has broken, a response may come from a cluster with another history. */
-    private boolean isOpen(Call expected) {
-        return stream == expected && !expected.isCancelled();
-    }
-
-    /** Returns a stream that fails instead of reconnecting, because the history must be verified first. */
-    private Call newStream(String trailer, Predicate<Json> handler) {
-        Json request = Json.of(
-                "create_request",
-                keys.copy().with("start_revision", position + 1).with("progress_notify", true));
-        Call call = transport.newCall("/v3/watch", request).stream(PROGRESS_INTERVAL, handler);
-        call.body = Arguments.utf8(request + trailer);
-        call.onBreak = cause -> call.cancel();
-        return call;
-    }
-
-    /** Records a message of either stream, and returns whether it had new events. The caller holds the monitor. */
-    private boolean apply(Json message) {
+    private void apply(Json message) {
         if (message.number("compact_revision") != 0) {
             throw new CompactedException(name + " cannot continue: revision " + (position + 1)
                     + " has been compacted, and the oldest is " + message.number("compact_revision"));
@@ -201,38 +154,49 @@ public final class KeyWatch implements AutoCloseable {
             throw BatonException.of(
                     name + " was cancelled: " + cause, cause.contains("PermissionDenied") ? "PERMISSION_DENIED" : "");
         }
-        heard = Clock.now();
         long revision = message.object("header").number("revision");
-        history.noteRevision(revision);
+        reached = Math.max(reached, revision);
         List<Json> received = message.list("events", Json.class);
         if (received.isEmpty() && !message.flag("created")) {
             position = Math.max(position, revision);
         }
-        List<KeyEvent> fresh = received.stream()
-                .map(event -> new KeyEvent(event.choice("type", KeyEvent.Type.PUT), new KeyValue(event.object("kv"))))
-                .filter(event -> event.kv().revision() > position)
-                .toList();
-        if (fresh.isEmpty()) {
-            return false;
+        for (Json event : received) {
+            KeyValue kv = new KeyValue(event.object("kv"));
+            events.add(new KeyEvent(event.choice("type", KeyEvent.Type.PUT), kv));
+            position = kv.revision();
         }
-        KeyEvent last = fresh.get(fresh.size() - 1);
-        history.noteEvent(last.kv().stored, last.type() == KeyEvent.Type.PUT);
-        events.addAll(fresh);
-        position = last.kv().revision();
-        monitor.notifyAll();
-        return true;
+        waiters.wake();
     }
 
-    private UnaryOperator<Json> range(Task task) {
-        return request -> transport.run(task.track(transport.newCall("/v3/kv/range", request)));
+    /** Records the cluster's identity, and throws if the cluster lacks the history that the watch has seen. */
+    private void verify() {
+        String reported = read("/v1/capabilities", new Json()).text("cluster_incarnation");
+        Json header = read("/v3/kv/range", Json.of("key", keys.raw("key")).with("count_only", true))
+                .object("header");
+        if (!reported.isEmpty() && !incarnation.isEmpty() && !reported.equals(incarnation)) {
+            throw reset("its incarnation has changed");
+        } else if (reached > 0 && !header.text("cluster_id").equals(cluster)) {
+            throw reset("its ID has changed");
+        } else if (header.number("revision") < reached) {
+            throw reset("its revision went back from " + reached + " to " + header.number("revision"));
+        }
+        cluster = header.text("cluster_id");
+        incarnation = reported.isEmpty() ? incarnation : reported;
+        reached = header.number("revision");
+    }
+
+    private ClusterResetException reset(String cause) {
+        return new ClusterResetException(
+                name + " cannot continue, because the cluster was reset or restored: " + cause);
+    }
+
+    private Json read(String path, Json request) {
+        return context.transport.run(follower.track(context.transport.newCall(path, request)));
     }
 
     private void stop() {
-        synchronized (monitor) {
-            follower.stop();
-            prober.stop();
-            monitor.notifyAll();
-        }
+        follower.stop();
+        waiters.wake();
     }
 
     /** Stops the watch. A waiting {@link #take} throws {@link ClosedException}. */
@@ -240,6 +204,5 @@ public final class KeyWatch implements AutoCloseable {
     public void close() {
         stop();
         follower.join();
-        prober.join();
     }
 }

@@ -113,7 +113,7 @@ public final class Keys {
     }
 
     private KeyWatch watchRange(Json keys, long fromRevision) {
-        return new KeyWatch(context, keys, fromRevision, KeyWatch.PROBE_INTERVAL);
+        return new KeyWatch(context, keys, fromRevision, KeyWatch.SILENCE_TIMEOUT);
     }
 
     private static Json prefixRange(String prefix) {

@@ -2,6 +2,7 @@ package baton;
 
 import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.locks.ReentrantLock;
 
 /**
  * A presence in a group or a service. After a lost session, it is restored by itself. It ends if another client
@@ -9,7 +10,8 @@ import java.util.concurrent.CompletableFuture;
  */
 public sealed class Membership implements AutoCloseable permits Registration {
     final Context context;
-    final Object monitor = new Object();
+    /** Serializes the changes. It is held during calls, where a monitor would pin a virtual thread. */
+    final ReentrantLock lock = new ReentrantLock();
 
     private final String description;
     private final CompletableFuture<LostException> lost = new CompletableFuture<>();
@@ -27,7 +29,8 @@ public sealed class Membership implements AutoCloseable permits Registration {
 
     /** Acquires under a new ID and then releases the old one, so that other clients see no gap. */
     final Hold publish(Json updated) {
-        synchronized (monitor) {
+        lock.lock();
+        try {
             Hold previous = hold;
             if (wasReplaced()) {
                 throw previous.knownLoss().about(previous);
@@ -49,6 +52,8 @@ public sealed class Membership implements AutoCloseable permits Registration {
                 previous.release(Transport.SHORT);
             }
             return next;
+        } finally {
+            lock.unlock();
         }
     }
 
@@ -71,7 +76,8 @@ public sealed class Membership implements AutoCloseable permits Registration {
     }
 
     private void recover(Hold ended) {
-        synchronized (monitor) {
+        lock.lock();
+        try {
             if (closed || hold != ended) {
                 return;
             }
@@ -88,6 +94,8 @@ public sealed class Membership implements AutoCloseable permits Registration {
                 }
             }
             closed = true;
+        } finally {
+            lock.unlock();
         }
         context.threads.complete(lost, ended.knownLoss().about(ended));
     }
@@ -100,9 +108,12 @@ public sealed class Membership implements AutoCloseable permits Registration {
     /** Leaves the group or the service. */
     @Override
     public final void close() {
-        synchronized (monitor) {
+        lock.lock();
+        try {
             closed = true;
             hold.release(context.settings.timeout);
+        } finally {
+            lock.unlock();
         }
     }
 }

@@ -4,9 +4,6 @@ import java.time.Duration;
 
 /** A cluster-wide rate limiter. All clients of one limiter should use the same limit, period and burst. */
 public final class RateLimiter {
-    /** Longest wait of one request. It is shorter than the usual timeouts of proxies. */
-    private static final long POLL_MILLIS = 20_000;
-
     private final Transport transport;
     private final Json request;
 
@@ -48,8 +45,8 @@ public final class RateLimiter {
             if (Clock.millis(retryAfter) > Clock.until(deadline)) {
                 return false;
             }
-            Thread.sleep(Math.max(0, retryAfter - POLL_MILLIS / 2));
-            Call call = poll(Math.max(0, Math.min(POLL_MILLIS, Clock.until(deadline) / 1_000_000)));
+            Thread.sleep(Math.max(0, retryAfter - Call.POLL_MILLIS / 2));
+            Call call = poll(Math.max(0, Math.min(Call.POLL_MILLIS, Clock.until(deadline) / 1_000_000)));
             call.deadline = Math.max(call.deadline, deadline);
             response = transport.runInterruptibly(call);
         }

@@ -19,16 +19,22 @@ public final class Registration extends Membership {
      * @throws LostException if another client has replaced or removed the registration
      */
     public void update(Instance updated) {
-        synchronized (monitor) {
+        lock.lock();
+        try {
             publishInstance(updated);
             instance = updated;
+        } finally {
+            lock.unlock();
         }
     }
 
     /** Sets the status to {@link Instance.Status#DRAINING}. */
     public void drain() {
-        synchronized (monitor) {
+        lock.lock();
+        try {
             update(instance.withStatus(Instance.Status.DRAINING));
+        } finally {
+            lock.unlock();
         }
     }
 

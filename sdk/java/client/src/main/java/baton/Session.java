@@ -223,10 +223,8 @@ final class Session {
         return true;
     }
 
-    private void giveBack(Json claim) {
-        Json request = Json.of("queue", claim.text("queue"))
-                .with("id", claim.text("id"))
-                .with("fencing_token", claim.number("fencing_token"));
+    private void giveBack(Claims.Key claim) {
+        Json request = claim.toRequest();
         try {
             run(transport.newCall("/v1/queue/return", request).write());
         } catch (BatonException e) {

@@ -117,12 +117,7 @@ public final class Shard {
     }
 
     boolean awaitStop(long until) throws InterruptedException {
-        synchronized (hold.monitor) {
-            while (!isStopping() && Clock.until(until) > 0) {
-                TimeUnit.NANOSECONDS.timedWait(hold.monitor, Clock.until(until));
-            }
-            return isStopping();
-        }
+        return hold.waiters.await(until, this::isStopping);
     }
 
     /** Returns a future that completes with the cause of a loss, like {@link Grant#whenLost}. */
@@ -154,7 +149,7 @@ public final class Shard {
     void handOff() {
         synchronized (hold.monitor) {
             handoff = true;
-            hold.monitor.notifyAll();
+            hold.waiters.wake();
         }
     }
 

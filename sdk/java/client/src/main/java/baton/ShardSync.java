@@ -101,8 +101,9 @@ final class ShardSync {
     private synchronized Call nextPoll(String version) {
         long ttl = context.settings.ttl;
         Json request = request().with("worker", worker).with("version", version);
-        Json waiting = request.copy().with("wait_ms", TimeUnit.NANOSECONDS.toMillis(ttl / 3));
-        poll = new Call("/v1/shards/sync", waiting, Clock.NEVER).longPoll(ttl / 3);
+        long wait = Math.min(ttl / 3, Clock.millis(Call.POLL_MILLIS));
+        Json waiting = request.copy().with("wait_ms", TimeUnit.NANOSECONDS.toMillis(wait));
+        poll = new Call("/v1/shards/sync", waiting, Clock.NEVER).longPoll(wait);
         // A retry does not wait, because the deadline is approaching.
         poll.retryBody = request;
         poll.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));

@@ -148,12 +148,8 @@ public final class ShardWorker implements AutoCloseable {
     }
 
     private static LostException awaitLoss(Hold hold) throws InterruptedException {
-        synchronized (hold.monitor) {
-            while (hold.knownLoss() == null) {
-                hold.monitor.wait();
-            }
-            return hold.knownLoss();
-        }
+        hold.waiters.await(Clock.NEVER, () -> hold.knownLoss() != null);
+        return hold.knownLoss();
     }
 
     /** Joins the group through any outage. Returns false once the worker is stopping. */
@@ -277,7 +273,7 @@ public final class ShardWorker implements AutoCloseable {
                     shard.id(), RESTART_DELAY_MIN, (last, min) -> Math.min(2 * last, RESTART_DELAY_MAX)));
             Threads.uninterruptibly(() -> shard.awaitStop(until));
         }
-        return thrown == null ? "the handler returned early" : thrown.toString();
+        return thrown == null ? "the handler returned early" : Threads.describe(thrown);
     }
 
     /** Returns what the handler has thrown, or null. */

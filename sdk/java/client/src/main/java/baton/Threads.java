@@ -131,6 +131,15 @@ final class Threads {
                 && threads.stream().noneMatch(Threads::isExiting));
     }
 
+    /** Returns the class and the message of an application's exception, whose methods may throw. */
+    static String describe(Throwable error) {
+        try {
+            return Arguments.description(error.toString());
+        } catch (Throwable e) {
+            return error.getClass().getName() + ", whose message cannot be printed";
+        }
+    }
+
     static boolean isExiting(Thread thread) {
         return Stream.of(thread.getStackTrace())
                 .anyMatch(frame -> frame.getClassName().equals("java.lang.Runtime")

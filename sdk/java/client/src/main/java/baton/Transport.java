@@ -125,6 +125,13 @@ final class Transport {
                     throw retries.giveUp();
                 }
             }
+        } catch (BatonException e) {
+            if (call.requestId != null && call.uncertain && e.precedesDeduplication()) {
+                throw new OutcomeUnknownException(
+                        "the write to " + call.path + " may or may not have taken effect: " + e.getMessage(),
+                        e.reason());
+            }
+            throw e;
         } finally {
             running.remove(call);
         }
@@ -382,6 +389,12 @@ final class Transport {
                 boolean timedOut = e instanceof SocketTimeoutException;
                 if (timedOut && call.messages > messages && Clock.until(call.deadline) <= 0) {
                     // The caller's timeout has ended a healthy stream.
+                    return null;
+                }
+                if (!timedOut && call.messages > messages) {
+                    // A proxy may end every response after some time. If the member is down, the next attempt fails
+                    // over.
+                    delay = BACKOFF_MIN;
                     return null;
                 }
                 timeouts += timedOut ? 1 : 0;

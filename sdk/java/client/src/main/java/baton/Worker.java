@@ -8,6 +8,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
+import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ExecutionException;
@@ -15,6 +16,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 
 /**
  * Claims and runs the jobs of one or more queues. It survives outages and lost sessions, and stops by itself only if
@@ -208,12 +210,23 @@ public final class Worker implements AutoCloseable {
     }
 
     private void work() {
+        Supplier<Optional<BatonException>> healthCheck = this::checkHealth;
+        context.healthChecks.add(healthCheck);
         try {
             task.supervise(poller::run);
         } finally {
+            context.healthChecks.remove(healthCheck);
             stop();
             drain();
         }
+    }
+
+    private Optional<BatonException> checkHealth() {
+        if (attempts().stream().filter(Attempt::isHung).count() < concurrency) {
+            return Optional.empty();
+        }
+        return Optional.of(new BusyException("all slots of " + this
+                + " are hung: their handlers ignore a time limit or a cancellation; restart the process"));
     }
 
     private void workUntilExit() {

@@ -10,10 +10,13 @@ import org.junit.jupiter.api.Test;
 class ClaimsTest {
     private final Claims claims = new Claims();
 
+    private static Claims.Key key(long token) {
+        return new Claims.Key("q", "job", token);
+    }
+
     private static Json report(long revision, long... tokens) {
-        List<Json> jobs = Arrays.stream(tokens)
-                .mapToObj(token -> Json.of("fencing_token", token))
-                .toList();
+        List<Json> jobs =
+                Arrays.stream(tokens).mapToObj(token -> key(token).toRequest()).toList();
         return Json.of("revision", revision).with("jobs", jobs);
     }
 
@@ -21,17 +24,16 @@ class ClaimsTest {
     void anUnknownClaimIsAStrayOnceThePollsThatCouldExplainItHaveEnded() {
         long first = claims.beginPoll();
         assertEquals(0, claims.reconcile(report(9, 5, 6)).size());
-        claims.add(5, loss -> {});
+        claims.add(key(5), loss -> {});
         claims.endPoll(first);
         claims.beginPoll();
-        assertEquals(
-                "[{\"fencing_token\":\"6\"}]", claims.reconcile(report(9, 5, 6)).toString());
+        assertEquals(List.of(key(6)), claims.reconcile(report(9, 5, 6)));
     }
 
     @Test
     void aReportThatIsOlderThanAClaimDoesNotEndIt() {
         List<LostException> losses = new ArrayList<>();
-        claims.add(5, losses::add);
+        claims.add(key(5), losses::add);
         claims.reconcile(report(4));
         assertEquals(0, losses.size());
         claims.reconcile(report(5));

@@ -1,5 +1,6 @@
 package baton.driver;
 
+import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.HexFormat;
@@ -35,6 +36,11 @@ record Command(Map<String, String> fields) {
         return fields.get(name);
     }
 
+    /** Decodes a payload, which has one character per byte. */
+    byte[] payload() {
+        return text("payload").getBytes(StandardCharsets.ISO_8859_1);
+    }
+
     int number(String name) {
         return Integer.parseInt(text(name));
     }
@@ -64,7 +70,8 @@ record Command(Map<String, String> fields) {
         String name = error instanceof InterruptedException
                 ? "Cancelled"
                 : error.getClass().getSimpleName().replace("Exception", "");
-        emit(event, "error", name, "message", String.valueOf(error.getMessage()));
+        String message = error instanceof Jobs.UnprintableException ? "" : String.valueOf(error.getMessage());
+        emit(event, "error", name, "message", message);
     }
 
     private static String encode(Object value) {

@@ -6,6 +6,8 @@ import baton.DistributedLock;
 import baton.Grant;
 import baton.Hold;
 import baton.Job;
+import baton.KeyValue;
+import baton.KeyWatch;
 import baton.Shard;
 import baton.ShardConfig;
 import baton.ShardOwners;
@@ -27,6 +29,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Supplier;
 
 /** Executes the conformance runner's commands through the public API. The protocol is in sdk/conformance. */
 public final class Driver {
@@ -43,8 +46,8 @@ public final class Driver {
     private static final class FailedException extends RuntimeException {
         private static final long serialVersionUID = 1L;
 
-        FailedException() {
-            super("boom");
+        FailedException(String message) {
+            super(message);
         }
     }
 
@@ -79,13 +82,26 @@ public final class Driver {
             case "stats" -> command.emit("done", "tasks", Thread.activeCount());
             case "shard_of" ->
                 command.emit("done", "shard", ShardOwners.shardOf(command.text("key"), command.number("count")));
-            case "owner_of" -> new Thread(() -> findOwner(command)).start();
+            case "owner_of" -> respond(command, () -> findOwner(command));
+            case "push" -> respond(command, () -> Jobs.push(client, command));
             case "nest" -> work(command).inbox().add(command);
             case "finish" -> complete(command, () -> work(command).inbox().add(command));
             case "cancel" ->
                 complete(command, () -> cancellation(command.number("target")).complete(null));
             default -> new Thread(() -> complete(command, () -> execute(command.text("op"), command))).start();
         }
+    }
+
+    /** Runs a call whose {@code done} event has fields. */
+    private static void respond(Command command, Supplier<Object[]> call) {
+        Runnable step = () -> {
+            try {
+                command.emit("done", call.get());
+            } catch (BatonException e) {
+                command.emitError("done", e);
+            }
+        };
+        new Thread(step).start();
     }
 
     private static void complete(Command command, Step step) {
@@ -119,13 +135,17 @@ public final class Driver {
             case "observe" -> observe(command);
             case "config" ->
                 keepOpen(client.config(command.text("prefix"), values -> command.emit("config", "values", values)));
-            case "push" -> client.queue(command.text("queue")).push(command.text("payload"));
+            case "watch" -> watch(command);
             case "work" -> runWorker(command);
             case "shards" -> runShardWorker(command);
             case "close" -> {
                 client.close();
                 closed.complete(null);
             }
+            case "health" ->
+                client.health().error().ifPresent(error -> {
+                    throw error;
+                });
             case "fork" -> fork(command.flag("linger"));
             default -> throw new IllegalArgumentException("unknown op " + op);
         }
@@ -176,15 +196,26 @@ public final class Driver {
         keepOpen(watch);
     }
 
+    private void watch(Command command) throws InterruptedException {
+        try (KeyWatch watch = client.kv().watchPrefix(command.text("prefix"), command.number("revision"))) {
+            while (true) {
+                KeyValue kv = watch.take().kv();
+                command.emit("change", "key", kv.key(), "value", kv.text(), "revision", Long.toString(kv.revision()));
+            }
+        }
+    }
+
     private void keepOpen(Watch<?> watch) {
         closed.join();
         watch.close();
     }
 
     private void runWorker(Command command) throws InterruptedException, ExecutionException {
-        Worker worker = client.queue(command.text("queue"))
-                .worker()
-                .concurrency(command.number("concurrency"))
+        Worker.Builder builder = client.worker();
+        for (String queue : command.text("queue").split(",")) {
+            builder.queue(queue, 1);
+        }
+        Worker worker = builder.concurrency(command.number("concurrency"))
                 .grace(command.millis("grace_ms").orElseThrow())
                 .onError(error -> command.emitError("error", error))
                 .start(job -> perform(command, job));
@@ -224,21 +255,16 @@ public final class Driver {
         }
     }
 
-    private void findOwner(Command command) {
-        try {
-            Object[] fields = client.shards(command.text("group"))
-                    .ownerOf(command.text("key"))
-                    .map(owner -> new Object[] {
-                        "shard", owner.shard(),
-                        "worker", owner.worker(),
-                        "address", owner.address(),
-                        "token", Long.toString(owner.token())
-                    })
-                    .orElse(new Object[0]);
-            command.emit("done", fields);
-        } catch (BatonException e) {
-            command.emitError("done", e);
-        }
+    private Object[] findOwner(Command command) {
+        return client.shards(command.text("group"))
+                .ownerOf(command.text("key"))
+                .map(owner -> new Object[] {
+                    "shard", owner.shard(),
+                    "worker", owner.worker(),
+                    "address", owner.address(),
+                    "token", Long.toString(owner.token())
+                })
+                .orElse(new Object[0]);
     }
 
     private static void fork(boolean linger) throws IOException, InterruptedException {
@@ -251,7 +277,7 @@ public final class Driver {
 
     private Work begin(Command command, Grant grant) {
         return grant instanceof Job job
-                ? begin(command, job, job.token(), "payload", job.text(), "attempt", job.attempt())
+                ? begin(command, job, job.token(), Jobs.describe(job))
                 : begin(command, grant, grant.token());
     }
 
@@ -288,8 +314,11 @@ public final class Driver {
                 signalled = true;
             }
         }
+        if (work.subject() instanceof Job job) {
+            Jobs.conclude(job, next);
+        }
         switch (next.text("outcome")) {
-            case "fail" -> throw new FailedException();
+            case "fail" -> throw new FailedException(Jobs.message(next));
             case "rethrow" -> throw failedPuts.get(work.number());
             case "stop" -> throw new InterruptedException();
             default -> {}

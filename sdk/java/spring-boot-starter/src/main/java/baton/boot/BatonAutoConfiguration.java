@@ -4,24 +4,20 @@ import baton.Client;
 import baton.Hook;
 import baton.PushMiddleware;
 import baton.Worker;
-import java.util.Map;
 import org.springframework.beans.factory.ObjectProvider;
-import org.springframework.boot.actuate.autoconfigure.health.ConditionalOnEnabledHealthIndicator;
-import org.springframework.boot.actuate.health.CompositeHealthContributor;
-import org.springframework.boot.actuate.health.HealthContributor;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
-import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
-import org.springframework.context.annotation.Configuration;
+import org.springframework.context.annotation.Import;
 import org.springframework.util.StringUtils;
 
 /** Provides a {@link Client} from the {@code baton.*} properties, and orders its shutdown. */
 @AutoConfiguration
 @EnableConfigurationProperties(BatonProperties.class)
+@Import({Boot3Health.class, Boot4Health.class})
 public class BatonAutoConfiguration {
     BatonAutoConfiguration() {}
 
@@ -47,18 +43,5 @@ public class BatonAutoConfiguration {
     @Bean
     ShutdownOrder batonShutdownOrder(ConfigurableApplicationContext context) {
         return new ShutdownOrder(context);
-    }
-
-    @Configuration(proxyBeanMethods = false)
-    @ConditionalOnClass(ConditionalOnEnabledHealthIndicator.class)
-    static class Actuator {
-        @Bean
-        @ConditionalOnEnabledHealthIndicator("baton")
-        @ConditionalOnMissingBean(name = "batonHealthIndicator")
-        HealthContributor batonHealthIndicator(Map<String, Client> clients) {
-            return clients.size() == 1
-                    ? new BatonHealthIndicator(clients.values().iterator().next())
-                    : CompositeHealthContributor.fromMap(clients, BatonHealthIndicator::new);
-        }
     }
 }

@@ -10,23 +10,40 @@ import java.util.stream.Stream;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
 import org.springframework.boot.web.context.WebServerGracefulShutdownLifecycle;
+import org.springframework.context.ApplicationListener;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
+import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.scheduling.TaskScheduler;
 
 /**
  * Orders a context's shutdown: candidates and workers stop while the web server drains, then the executors finish, then
  * the client closes, and then the beans that do not depend on any of these are destroyed.
  */
-final class ShutdownOrder implements SmartLifecycle {
+final class ShutdownOrder implements SmartLifecycle, ApplicationListener<ContextClosedEvent> {
     private static final String FIRST_DESTROYED = ShutdownOrder.class.getName() + ".first";
 
     private final ConfigurableApplicationContext context;
     private final ConfigurableListableBeanFactory beans;
+    /** Replaces the context's {@code isClosed}, which Spring Boot 3.3 lacks. */
+    private volatile boolean closing;
 
     ShutdownOrder(ConfigurableApplicationContext context) {
         this.context = context;
         beans = context.getBeanFactory();
+    }
+
+    @Override
+    public void onApplicationEvent(ContextClosedEvent event) {
+        // A parent also gets the events of its children.
+        if (event.getApplicationContext() == context) {
+            closing = true;
+        }
+    }
+
+    @Override
+    public boolean supportsAsyncExecution() {
+        return false;
     }
 
     @Override
@@ -51,15 +68,15 @@ final class ShutdownOrder implements SmartLifecycle {
     @Override
     public void stop(Runnable done) {
         // A context that is only stopped can be restarted, but a candidate or worker cannot.
-        if (!context.isClosed()) {
+        if (!closing) {
             done.run();
             return;
         }
         orderDestruction();
-        CompletableFuture<?>[] closing = singletons(Candidate.class, Worker.class, ShardWorker.class)
+        CompletableFuture<?>[] stopping = singletons(Candidate.class, Worker.class, ShardWorker.class)
                 .map(name -> closeInBackground(name, beans.getBean(name, AutoCloseable.class)))
                 .toArray(CompletableFuture<?>[]::new);
-        CompletableFuture.allOf(closing).whenComplete((result, failure) -> done.run());
+        CompletableFuture.allOf(stopping).whenComplete((result, failure) -> done.run());
     }
 
     /**

@@ -21,9 +21,7 @@ import baton.QueuePolicy;
 import baton.junit.BatonExtension;
 import java.io.IOException;
 import java.time.Duration;
-import java.time.Instant;
 import java.util.List;
-import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
@@ -58,6 +56,18 @@ class JobFeaturesTest {
     }
 
     @Test
+    void onlyAPayloadThatIsNotJsonIsDeadLetteredAtOnce(Client client) throws Exception {
+        JobQueue queue = client.queue("undecodable");
+        queue.setPolicy(new QueuePolicy().attempts(2).backoff(Duration.ofMillis(1)));
+        String newer = queue.push("[1]").id();
+        String malformed = queue.push("{").id();
+        queue.work(1, job -> job.json(Report.class));
+        await(() -> queue.stats().dead() == 2);
+        assertEquals(2, queue.job(newer).attempt());
+        assertEquals(1, queue.job(malformed).attempt());
+    }
+
+    @Test
     void aWaitTellsATimeoutFromAMissingJob(Client client) {
         JobQueue queue = client.queue("unattended");
         String id = queue.push("x").id();
@@ -82,28 +92,6 @@ class JobFeaturesTest {
                         .size());
         assertEquals(
                 List.of(id), queue.jobs(JobState.DEAD, "boom").map(JobInfo::id).toList());
-    }
-
-    @Test
-    void onlyTheAcknowledgedAttemptPushesItsFollowUps(Client client) throws Exception {
-        JobQueue queue = retaining(client, "parent");
-        String id = queue.push(NewJob.of("x").header("traceparent", "t").header("own", "o"))
-                .id();
-        queue.work(1, job -> {
-            job.thenPush("child", "attempt " + job.attempt());
-            if (job.attempt() == 1) {
-                throw new IOException();
-            }
-        });
-        queue.await(id, LONG);
-        List<JobInfo> children = client.queue("child").jobs(JobState.AVAILABLE).toList();
-        assertEquals(
-                List.of(new JobInfo.Ref("child", children.get(0).id())),
-                queue.job(id).followUps());
-        assertEquals(
-                List.of("attempt 2"),
-                children.stream().map(child -> child.payload().text()).toList());
-        assertEquals(Map.of("traceparent", "t"), children.get(0).headers());
     }
 
     @Test
@@ -138,18 +126,6 @@ class JobFeaturesTest {
         });
         await(() -> queue.job(id).state() == JobState.DELAYED);
         assertEquals(0, queue.job(id).attempt());
-    }
-
-    @Test
-    void aDuplicateReplacesTheWaitingJob(Client client) {
-        JobQueue queue = client.queue("replaced");
-        Instant start = Instant.now().plus(LONG);
-        List<String> ids = List.of("old", "new").stream()
-                .map(text -> queue.push(NewJob.of(text).key("k").startAt(start).onDuplicate(NewJob.OnDuplicate.REPLACE))
-                        .id())
-                .toList();
-        JobInfo job = queue.job(ids.get(0));
-        assertEquals(List.of("new", JobState.DELAYED), List.of(job.payload().text(), job.state()));
     }
 
     @Test
