@@ -128,6 +128,11 @@ class Cluster:
         expect("error" not in response, f"cannot {call} {name or 'the cluster'}: {response.get('error')}")
         self.api.disconnect()
 
+    async def programs(self) -> list[Path]:
+        """Returns the executable of each member, through /proc."""
+        status = await post(f"{self._control_url}/status", {})
+        return [Path(f"/proc/{member['pid']}/exe") for member in status["members"]]
+
     async def reset(self) -> None:
         """Deletes all data, and creates the users again."""
         await self.control("reset", None)

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from .api import Json
 from .history import Span
 from .system import Process
-from .waiting import Changes, Failure, expect, now
+from .waiting import Changes, expect, now
 
 
 @dataclass(frozen=True)
@@ -32,9 +32,12 @@ class Event:
 class Driver:
     """A running driver process."""
 
-    def __init__(self, name: str, process: Process, spans: list[Span], log: Callable[[str], None]) -> None:
+    def __init__(
+        self, name: str, process: Process, stdin: asyncio.WriteTransport, spans: list[Span], log: Callable[[str], None]
+    ) -> None:
         self.name = name
         self.process = process
+        self._stdin = stdin
         self.spans = spans
         self._log = log
         self._commands: list[Command] = []
@@ -76,13 +79,8 @@ class Driver:
         self._commands.append(command)
         line = json.dumps({"id": command.id, **command.fields})
         self._log(f"{self.name} > {line}")
-        stdin = self.process.child.stdin
-        assert stdin
-        try:
-            stdin.write(f"{line}\n".encode())
-            stdin.flush()
-        except BrokenPipeError:
-            raise Failure(f"{self.name} exited; see {self.process.log}") from None
+        expect(not self._stdin.is_closing(), f"{self.name} exited; see {self.process.log}")
+        self._stdin.write(f"{line}\n".encode())
         return command
 
     async def hold(self, name: str, **fields: object) -> "Work":
@@ -104,6 +102,8 @@ class Command:
         self.sent = now()
         self.works: list[Work] = []
         self.result: Event | None = None
+        #: Called with each work that starts.
+        self.on_start: Callable[[Work], None] = lambda _: None
         self._events: list[Event] = []
 
     def __str__(self) -> str:
@@ -116,6 +116,7 @@ class Command:
         self._events.append(event)
         if event.kind == "started":
             self.works.append(Work(self, event))
+            self.on_start(self.works[-1])
         elif event.kind in ("signal", "lost"):
             work = {work.number: work for work in self.works}[event.fields["work"]]
             work.signal = work.signal or event
@@ -163,6 +164,8 @@ class Work:
         self.token = int(started.fields["token"])
         self.payload: str | None = started.fields.get("payload")
         self.attempt: int | None = started.fields.get("attempt")
+        self.job: str = started.fields.get("job", "")
+        self.last_error: str = started.fields.get("last_error", "")
         self.shard: str = started.fields.get("shard", "")
         self.signal: Event | None = None
         #: For a shard, the signal of a loss as opposed to a handoff.
@@ -172,7 +175,7 @@ class Work:
         if self.shard:
             resource = f"{command.fields['group']} shard {self.shard}"
         else:
-            resource = command.fields.get("name") or f"{command.fields['queue']} job {self.payload}"
+            resource = command.fields.get("name") or f"job {self.job}"
         self.span = Span(resource, self.driver.name, self.token, command.sent, started.received)
         self.driver.spans.append(self.span)
 
@@ -207,9 +210,9 @@ class Work:
         assert self.signal
         return self.signal
 
-    def finish(self, outcome: str = "ok") -> Command:
+    def finish(self, outcome: str = "ok", **fields: object) -> Command:
         self.ended = True
-        return self.send("finish", outcome=outcome)
+        return self.send("finish", outcome=outcome, **fields)
 
     async def leave(self, *errors: str | None) -> None:
         """Ends a lock block, and expects one of `errors`, or success."""

@@ -15,6 +15,8 @@ from .waiting import now
 class _Link:
     client: asyncio.StreamWriter
     member: asyncio.StreamWriter | None = None
+    is_dead: bool = False
+    is_streaming: bool = False
 
 
 class Proxy:
@@ -65,6 +67,18 @@ class Proxy:
             if link.member:
                 link.member.transport.abort()
 
+    def silence_connections(self) -> None:
+        """Discards the bytes of the open connections, as a firewall does that has forgotten them. New connections work."""
+        for link in self._links:
+            link.is_dead = True
+
+    def cut_streams(self) -> int:
+        """Closes the connections that carry a session's stream, as a proxy does at its timeout. Returns their number."""
+        streams = [link for link in self._links if link.is_streaming]
+        for link in streams:
+            _abort(link)
+        return len(streams)
+
     def resume(self) -> None:
         """Forwards again, beginning with the bytes that were held back."""
         self._flowing.set()
@@ -110,17 +124,20 @@ class Proxy:
         except OSError:
             _abort(link)
             return
-        await asyncio.gather(self._copy(requests, link.member, inspect=False), self._copy(responses, link.client, inspect=True))
+        await asyncio.gather(self._copy(link, requests, link.member), self._copy(link, responses, link.client))
 
-    async def _copy(self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, *, inspect: bool) -> None:
+    async def _copy(self, link: _Link, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
             while data := await source.read(1 << 16):
                 await self._flowing.wait()
+                if link.is_dead:
+                    continue
+                link.is_streaming = link.is_streaming or data.startswith(b"POST /v1/session/watch")
                 if self.drops_logins and data.startswith(b"POST /v3/auth/authenticate"):
                     self.dropped_logins += 1
                     await source.read()
                     break
-                if inspect and self._has_taken_effect and await self._has_taken_effect():
+                if sink is link.client and self._has_taken_effect and await self._has_taken_effect():
                     self._has_taken_effect = None
                     self.has_swallowed = True
                     self.reset()
@@ -128,7 +145,8 @@ class Proxy:
                 sink.write(data)
                 await sink.drain()
         await self._flowing.wait()
-        sink.close()
+        if not link.is_dead:
+            sink.close()
 
 
 def _abort(link: _Link) -> None:

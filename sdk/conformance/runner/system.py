@@ -51,6 +51,12 @@ class Process:
         self.pid = self.child.pid
         self.log = log
         self._output: asyncio.ReadTransport | None = None
+        self._input: asyncio.WriteTransport | None = None
+
+    async def input(self) -> asyncio.WriteTransport:
+        """Returns the stdin of a `piped` process. A write never blocks, even if the process is suspended."""
+        self._input, _ = await asyncio.get_running_loop().connect_write_pipe(asyncio.Protocol, self.child.stdin)
+        return self._input
 
     async def output(self) -> asyncio.StreamReader:
         """Returns the stdout of a `piped` process."""
@@ -81,9 +87,10 @@ class Process:
             self.child.wait()
         if self._output:
             self._output.close()
-        if self.child.stdin:
-            with contextlib.suppress(BrokenPipeError):
-                self.child.stdin.close()
+        if self._input:
+            self._input.close()
+        elif self.child.stdin:
+            self.child.stdin.close()
 
     def threads(self) -> int:
         return len(os.listdir(f"/proc/{self.pid}/task"))

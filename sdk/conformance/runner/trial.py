@@ -19,6 +19,7 @@ from .waiting import PATIENCE, Failure, expect, now, until
 #: The session TTL of cases that do not wait for an expiry. A hold that was left behind outlasts the runner's patience, so an
 #: expiry cannot hide it.
 LONG_TTL = 3 * int(PATIENCE)
+_LOG_LINE_MAX = 1000
 
 
 class Cpus:
@@ -106,7 +107,11 @@ class Trial:
         self._tasks: list[asyncio.Task[None]] = []
 
     def log(self, text: str) -> None:
-        self.timeline.append(f"{now() - self._began:8.3f} {text}")
+        self.timeline.append(f"{self.elapsed(now()):8.3f} {text[:_LOG_LINE_MAX]}")
+
+    def elapsed(self, time: float) -> float:
+        """Converts a reading of the clock to the seconds of the timeline."""
+        return time - self._began
 
     def name(self, kind: str, suffix: str = "a") -> str:
         """Returns the name of a lock, election, queue or shard group that belongs to this trial."""
@@ -128,20 +133,25 @@ class Trial:
         (self.directory / "timeline.log").write_text("\n".join(self.timeline) + "\n")
 
     async def spawn(
-        self, *, ttl: int = LONG_TTL, via: Sequence[int] = (), env: Mapping[str, str] = {}, wrapper: Sequence[str] = ()
+        self,
+        *,
+        ttl: int = LONG_TTL,
+        via: Sequence[int] = (),
+        env: Mapping[str, str] = {},
+        wrapper: Sequence[str] = (),
+        language: Language | None = None,
     ) -> Driver:
         """Starts a driver that connects to the ports `via`, or to all members, and has not used its client yet."""
         self._drivers += 1
-        name = f"{self.language.name}-{self._drivers}"
+        language = language or self.language
+        name = f"{language.name}-{self._drivers}"
         settings = self.cluster.client_settings(via or self.cluster.ports, "BATON")
         # Most cases aim their faults at the first endpoint.
         settings["BATON_ENDPOINT_ORDER"] = "listed"
         settings |= {"BATON_TTL": f"{ttl}s", "BATON_COMMAND_TIMEOUT": f"{PATIENCE / 2:.0f}s", **env}
-        process = Process(
-            [*wrapper, self.language.program, *self.language.arguments], self.directory / f"{name}.log", settings, piped=True
-        )
+        process = Process([*wrapper, language.program, *language.arguments], self.directory / f"{name}.log", settings, piped=True)
         self.cleanup.callback(process.close)
-        driver = Driver(name, process, self.spans, self.log)
+        driver = Driver(name, process, await process.input(), self.spans, self.log)
         self.background(driver.read_events())
         await driver.ready()
         return driver

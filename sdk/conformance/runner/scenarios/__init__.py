@@ -1,7 +1,7 @@
 """The scenarios. Importing a module registers its cases."""
 
 from ..case import CASES
-from . import connecting, elections, jobs, locks, loss, nesting, outages, process, recovery, shards, shutdown, time_skew
+from . import connecting, elections, jobs, locks, loss, nesting, outages, process, recovery, shards, shutdown, time_skew, watches
 
 __all__ = [
     "ALL_CASES",
@@ -17,6 +17,7 @@ __all__ = [
     "shards",
     "shutdown",
     "time_skew",
+    "watches",
 ]
 
 ALL_CASES = sorted(CASES, key=lambda case: case.scenario)

@@ -6,10 +6,12 @@ import signal
 from ..case import case
 from ..driver import Command, Driver, Work
 from ..trial import Trial
-from ..waiting import expect
+from ..waiting import expect, until
 from .loss import VIGIL
 
 GRACE = 3
+#: Seconds after which a handler that must stop counts as hung.
+HUNG_AFTER = 2
 
 
 def _worker(driver: Driver, queue: str, concurrency: int = 1) -> Command:
@@ -25,42 +27,33 @@ async def _delivery(worker: Command, count: int, payload: str, attempt: int) -> 
     return job
 
 
-@case(20, quick=True)
-async def handler_fails(t: Trial) -> None:
-    """A failed job keeps its reason and backs off while other jobs run, and is dead-lettered after its last attempt."""
-    queue = t.name("queue")
-    hour = 3_600_000
-    await t.api.call("/v1/queue/policy", {"queue": queue, "policy": {"attempts": 2, "backoff_ms": hour, "backoff_max_ms": hour}})
-    driver = await t.driver()
-    await driver.push(queue, "bad", "good")
-    worker = _worker(driver, queue)
-    (await _delivery(worker, 1, "bad", 1)).finish("fail")
-    (await _delivery(worker, 2, "good", 1)).finish()
-    await t.jobs_become(queue, delayed=1)
-    failed = (await t.api.call("/v1/queue/jobs", {"queue": queue, "state": "DELAYED"}))["jobs"][0]["job"]
-    expect("boom" in failed.get("last_error", ""), f"the job in backoff does not have the handler's error: {failed}")
-
-    await t.api.call("/v1/queue/run-now", {"queue": queue, "ids": [failed["id"]]})
-    (await _delivery(worker, 3, "bad", 2)).finish("fail")
-    await t.jobs_become(queue, dead=1)
-    dead = (await t.api.call("/v1/queue/dead", {"queue": queue}))["jobs"][0]["job"]
-    expect("boom" in dead.get("last_error", ""), f"the dead job does not have the handler's error: {dead}")
-
-
-@case(21, seconds=30)
-async def long_job(t: Trial) -> None:
-    """A job that lasts three TTLs runs once."""
+@case(20, quick=True, seconds=10)
+async def hung_worker(t: Trial) -> None:
+    """A client is unhealthy while all slots of a worker have handlers that ignore their time limit or cancellation."""
+    if t.language.grpc:
+        t.notes.append("the library has no health check, and drops a handler that does not stop")
+        return
     queue = t.name("queue")
     driver = await t.driver(ttl=t.ttl)
-    await driver.push(queue, "long")
-    # The idle slot would receive a second delivery.
     worker = _worker(driver, queue, concurrency=2)
-    job = await _delivery(worker, 1, "long", 1)
-    await asyncio.sleep(3 * t.ttl)
-    await job.expect_safe("after three TTLs")
-    job.finish()
-    await t.jobs_become(queue)
-    expect(len(worker.works) == 1, f"the job ran {len(worker.works)} times")
+
+    async def is_hung() -> bool:
+        return "hung" in (await driver.send("health").done()).message
+
+    async def is_healthy() -> bool:
+        return not (await driver.send("health").done()).error
+
+    await t.api.call("/v1/queue/push", {"queue": queue, "text": "overdue", "time_limit_ms": 500, "attempts": 1})
+    overdue = await _delivery(worker, 1, "overdue", 1)
+    await driver.push(queue, "cancelled")
+    cancelled = await _delivery(worker, 2, "cancelled", 1)
+    await overdue.signalled()
+    await asyncio.sleep(HUNG_AFTER + 1)
+    expect(not await is_hung(), "the worker counts as hung while one of its handlers is healthy")
+    await t.api.call("/v1/queue/cancel", {"queue": queue, "ids": [cancelled.job]})
+    await until("the health check to report the hung worker", is_hung)
+    overdue.finish("stop")
+    await until("the client to be healthy again", is_healthy)
 
 
 @case(21, quick=True, seconds=20)

@@ -7,7 +7,7 @@ from functools import partial
 
 from .. import nginx
 from ..case import case
-from ..cluster import MEMBERS, ClusterOptions
+from ..cluster import MEMBERS, USER, ClusterOptions
 from ..driver import Command, Driver, Work
 from ..rival import Rival
 from ..system import free_port
@@ -126,6 +126,57 @@ async def default_nginx(t: Trial) -> None:
         await positions.finish()
         # A buffered stream would deliver the grant late.
         t.within(1, positions.waiter.works[0].span.started - released, "the grant to the waiter")
+
+
+@case(10, quick=True)
+async def stream_timeout(t: Trial) -> None:
+    """A proxy that ends the session's stream, as Envoy does after 15 s, causes no failover and delays no grant."""
+    if t.language.grpc:
+        t.notes.append("speaks gRPC, which a proxy must be configured for")
+        return
+    first, second = (t.closed_port(terminate_tls=True) for _ in range(2))
+    await asyncio.gather(first.listen(), second.listen())
+    positions = await Positions.take(t, await t.driver(via=[first.port, second.port]))
+
+    async def cut() -> int:
+        return first.cut_streams() or second.cut_streams()
+
+    # A loaded machine can cause a failover before the cut.
+    has_failed_over = second.first_accepted is not None
+    async with t.measuring():
+        await until("the session's stream", cut)
+        released = now()
+        await positions.finish()
+    t.within(1, positions.waiter.works[0].span.started - released, "the grant to the waiter")
+    expect(has_failed_over or second.first_accepted is None or not t.group.timed, "the client has failed over")
+
+
+@case(14, quick=True, cluster=ClusterOptions(token_ttl=3600))
+async def refused_retry(t: Trial) -> None:
+    """A push whose response is lost and whose retry is denied reports an unknown outcome."""
+    queue = t.name("queue")
+    driver, proxy = await t.proxied(terminate_tls=True)
+
+    async def is_pushed() -> bool:
+        if has_job := bool(await t.jobs(queue)):
+            # Takes effect after the proxy's reset, and holds the retry back.
+            asyncio.get_running_loop().call_soon(proxy.cut_off)
+        return has_job
+
+    async def has_swallowed() -> bool:
+        return proxy.has_swallowed
+
+    await t.together("push", partial(asyncio.sleep, 0))
+    proxy.swallow_response(is_pushed)
+    push = driver.send("push", queue=queue, payload="job")
+    await until("the loss of the response", has_swallowed)
+    await t.together("revoke the role", partial(_revoke_role, t))
+    proxy.reset()
+    await push.ends_with("OutcomeUnknown")
+
+
+async def _revoke_role(t: Trial) -> None:
+    await t.api.call("/v3/auth/user/revoke", {"name": USER, "role": USER})
 
 
 @case(14, quick=True)

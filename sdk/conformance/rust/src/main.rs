@@ -1,6 +1,7 @@
 //! The conformance driver for `baton-recipes`. `sdk/conformance/README.md` describes the protocol.
 
 mod connection;
+mod jobs;
 mod protocol;
 mod work;
 
@@ -10,6 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
+use baton_client::Watch;
 use baton_recipes::{ActiveJob, Config, Error, LeaderEvent, MutexGuard, Settled};
 use baton_recipes::{LossReason, Session, ShardConfig, ShardGroup, shard_of};
 use futures_util::StreamExt;
@@ -95,13 +97,13 @@ impl Driver {
                     guard.release().await?;
                 }
             }
-            Command::Finish { work, outcome } => {
+            Command::Finish { work, ending } => {
                 // The library may already have dropped the work.
                 let _ = self
                     .works
                     .get(work)
                     .instructions
-                    .send(Instruction::Finish(outcome));
+                    .send(Instruction::Finish(ending));
             }
             Command::Check { work, stall_ms } => {
                 #[allow(
@@ -148,13 +150,9 @@ impl Driver {
                 }
             }
             Command::Observe { name } => self.observe(id, name).await?,
-            Command::Push { queue, payload } => {
-                self.connection
-                    .session()
-                    .await?
-                    .queue(queue)?
-                    .push(payload)
-                    .await?;
+            Command::Watch { prefix, revision } => self.watch(id, prefix, revision).await?,
+            Command::Push(push) => {
+                return Ok(jobs::push(&self.connection.session().await?, push).await?);
             }
             Command::Work {
                 queue,
@@ -249,10 +247,10 @@ impl Driver {
                 .works
                 .start(id, Held::Lock(leadership.grant().clone()), None);
             async {
-                match work.run(false).await {
+                match work.run(false).await.outcome {
                     Outcome::Fail => ControlFlow::Break(Failure::new("Failed", "boom")),
                     // `lead` never sees an error: the application decides whether to continue.
-                    Outcome::Ok | Outcome::Stop | Outcome::Rethrow => ControlFlow::Continue(()),
+                    _ => ControlFlow::Continue(()),
                 }
             }
         };
@@ -278,7 +276,7 @@ impl Driver {
         };
         // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs a guard, which `close`
         // does not wait for.
-        let outcome = if lock.blind || lock.nests || self.connection.close_timeout.is_some() {
+        let ending = if lock.blind || lock.nests || self.connection.close_timeout.is_some() {
             match mutex.run(body).await {
                 // The library has one error for a waiter and a holder whose session was closed.
                 Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
@@ -306,13 +304,31 @@ impl Driver {
                 guard = acquire => guard?,
                 () = self.cancelled(id) => return Err(Failure::new("Cancelled", "the future was dropped")),
             };
-            let outcome = body(guard.grant().clone()).await;
+            let ending = body(guard.grant().clone()).await;
             guard.release().await?;
-            outcome
+            ending
         };
-        match outcome {
-            Outcome::Fail | Outcome::Rethrow => Err(Failure::new("Failed", "boom")),
+        match ending.outcome {
             Outcome::Ok | Outcome::Stop => Ok(()),
+            _ => Err(Failure::new("Failed", "boom")),
+        }
+    }
+
+    async fn watch(&self, id: u64, prefix: String, revision: i64) -> Result<(), Failure> {
+        let failure = |error| Failure::new("Other", error);
+        let client = self.connection.client()?;
+        let watcher = client.watch(Watch::prefix(prefix).from(revision)).await;
+        let mut watcher = watcher.map_err(failure)?;
+        loop {
+            let events = watcher.next().await.map_err(failure)?.events;
+            for pair in events.iter().filter_map(|event| event.kv.as_ref()) {
+                let fields = json!({
+                    "key": String::from_utf8_lossy(&pair.key),
+                    "value": String::from_utf8_lossy(&pair.value),
+                    "revision": pair.mod_revision.to_string(),
+                });
+                emit(Some(id), "change", fields);
+            }
         }
     }
 
@@ -335,20 +351,14 @@ impl Driver {
     async fn work(
         &self,
         id: u64,
-        queue: &str,
+        queues: &str,
         concurrency: usize,
         grace_ms: u64,
     ) -> Result<(), Failure> {
         let works = self.works.clone();
         let handler = move |job: ActiveJob| {
-            let work = works.start(id, Held::Job(job), None);
-            async {
-                match work.run(false).await {
-                    Outcome::Ok => Ok(()),
-                    Outcome::Fail | Outcome::Rethrow => Err("boom"),
-                    Outcome::Stop => Err("stopped"),
-                }
-            }
+            let work = works.start(id, Held::Job(job.clone()), None);
+            async move { jobs::conclude(&job, work.run(false).await) }
         };
         let report = move |_: &baton_recipes::Job, settled: &Settled| match settled {
             Settled::Lost(reason) => emit(Some(id), "error", Failure::new("Lost", reason).fields()),
@@ -357,7 +367,11 @@ impl Driver {
         };
         let handler = &handler;
         let worker = |session: Session| async move {
-            let worker = session.queue(queue)?.worker();
+            let mut names = queues.split(',');
+            let mut worker = session.queue(names.next().unwrap_or_default())?.worker();
+            for name in names {
+                worker = worker.add_queue(&session.queue(name)?, 1);
+            }
             let worker = worker
                 .concurrency(concurrency)
                 .grace(Duration::from_millis(grace_ms));
@@ -379,9 +393,9 @@ impl Driver {
         let handler = move |shard| {
             let work = works.start(id, Held::Shard(shard), None);
             async {
-                match work.run(false).await {
+                match work.run(false).await.outcome {
                     Outcome::Ok | Outcome::Stop => Ok(()),
-                    Outcome::Fail | Outcome::Rethrow => Err("boom"),
+                    _ => Err("boom"),
                 }
             }
         };

@@ -25,7 +25,8 @@ pub enum Command {
     },
     Finish {
         work: usize,
-        outcome: Outcome,
+        #[serde(flatten)]
+        ending: Ending,
     },
     Check {
         work: usize,
@@ -52,10 +53,11 @@ pub enum Command {
     Config {
         prefix: String,
     },
-    Push {
-        queue: String,
-        payload: String,
+    Watch {
+        prefix: String,
+        revision: i64,
     },
+    Push(Push),
     Work {
         queue: String,
         concurrency: usize,
@@ -96,11 +98,38 @@ pub struct Lock {
     pub nests: bool,
 }
 
+#[derive(Deserialize)]
+pub struct Push {
+    pub queue: String,
+    pub payload: String,
+    pub group: Option<String>,
+    pub key: Option<String>,
+    #[serde(default)]
+    pub replace: bool,
+    pub attempts: Option<u32>,
+}
+
+/// The fields of `finish`.
+#[derive(Deserialize)]
+pub struct Ending {
+    pub outcome: Outcome,
+    pub message: Option<String>,
+    #[serde(default)]
+    pub echo: bool,
+    pub key: Option<String>,
+    pub value: Option<String>,
+    pub queue: Option<String>,
+    pub payload: Option<String>,
+}
+
 #[derive(Clone, Copy, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Outcome {
     Ok,
     Fail,
+    Permanent,
+    Postpone,
+    Unprintable,
     Stop,
     Rethrow,
 }
@@ -143,6 +172,16 @@ impl From<Error> for Failure {
         };
         Self::new(name, error)
     }
+}
+
+/// Decodes a payload, which has one character per byte.
+pub fn to_bytes(payload: &str) -> Vec<u8> {
+    payload.chars().map(|byte| byte as u8).collect()
+}
+
+/// Encodes a payload with one character per byte.
+pub fn from_bytes(payload: &[u8]) -> String {
+    payload.iter().copied().map(char::from).collect()
 }
 
 /// Writes an event. `id` is the command that caused it.

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::protocol::{Outcome, emit};
+use crate::protocol::{Ending, emit, from_bytes};
 
 /// The resource that a work item holds.
 #[derive(Clone)]
@@ -20,7 +20,7 @@ pub enum Held {
 }
 
 pub enum Instruction {
-    Finish(Outcome),
+    Finish(Ending),
     Nest(BoxFuture<'static, ()>),
 }
 
@@ -55,8 +55,10 @@ impl Works {
             Held::Job(job) => json!({
                 "work": number,
                 "token": job.token().get().to_string(),
-                "payload": String::from_utf8_lossy(job.payload()),
+                "job": job.id().to_string(),
+                "payload": from_bytes(job.payload()),
                 "attempt": job.attempt(),
+                "last_error": job.last_error().unwrap_or_default(),
             }),
             Held::Shard(shard) => json!({
                 "work": number,
@@ -118,7 +120,7 @@ pub struct Work {
 
 impl Work {
     /// Runs until `finish`. Unless it is `blind`, reports the signal to stop and keeps running.
-    pub async fn run(mut self, blind: bool) -> Outcome {
+    pub async fn run(mut self, blind: bool) -> Ending {
         self.is_running = true;
         let (mut subscribed, mut reports_loss) = (!blind, true);
         loop {
@@ -136,9 +138,9 @@ impl Work {
                 instruction = self.instructions.recv() => instruction,
             };
             match instruction {
-                Some(Instruction::Finish(outcome)) => {
+                Some(Instruction::Finish(ending)) => {
                     self.is_running = false;
-                    return outcome;
+                    return ending;
                 }
                 Some(Instruction::Nest(nested)) => nested.await,
                 None => pending().await,

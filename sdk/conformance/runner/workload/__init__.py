@@ -1,0 +1,1 @@
+"""A random application that all drivers run together, and its oracle."""

@@ -1,0 +1,81 @@
+"""The state of a run: its clients, their tasks, and the first violation."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+
+from ..driver import Command, Driver, Work
+from ..languages import Language
+from ..trial import Trial
+from ..waiting import PATIENCE, now
+from .claims import Claim, require
+from .settings import Settings
+
+#: Seconds between two looks at something that no event announces.
+TICK = 0.25
+
+
+@dataclass(eq=False)
+class Client:
+    """One driver process. Another one of the same language replaces it when it is closed or killed."""
+
+    language: Language
+    driver: Driver
+    is_closing: bool = False
+    is_killed: bool = False
+    #: The commands that run until the client is closed.
+    loops: list[Command] = field(default_factory=list)
+    tasks: set[asyncio.Task[None]] = field(default_factory=set)
+
+
+class App:
+    def __init__(self, trial: Trial, settings: Settings) -> None:
+        self.trial = trial
+        self.settings = settings
+        self.clients: list[Client] = []
+        #: Ends with the first exception of any task.
+        self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        #: Whether the busy phase has ended, so that no new work begins.
+        self.is_draining = False
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    @property
+    def open_clients(self) -> list[Client]:
+        return [client for client in self.clients if not client.is_closing]
+
+    def spawn(self, coroutine: Coroutine[None, None, None], client: Client | None = None) -> asyncio.Task[None]:
+        """Starts a task. That of a client is cancelled if the client is killed."""
+        task = asyncio.create_task(coroutine)
+        for tasks in (self._tasks, *([client.tasks] if client else [])):
+            tasks.add(task)
+            task.add_done_callback(tasks.discard)
+        task.add_done_callback(self._reap)
+        return task
+
+    def _reap(self, task: asyncio.Task[None]) -> None:
+        if not task.cancelled() and (error := task.exception()) and not self.failure.done():
+            self.failure.set_exception(error)
+
+    def cancel_tasks(self) -> None:
+        for task in self._tasks:
+            task.cancel()
+
+    async def until(self, what: str, condition: Callable[[], object], claim: Claim = Claim.PROGRESS) -> None:
+        deadline = now() + PATIENCE
+        while not condition():
+            require(now() < deadline, claim, f"waited {PATIENCE:.0f} s for {what}")
+            await asyncio.sleep(TICK / 5)
+
+    def judge_result(self, client: Client, command: Command, *expected: str) -> None:
+        """Requires a command to have succeeded, unless it has an `expected` error, a crash or a close excuses it."""
+        assert command.result
+        is_excused = not self.settings.is_strict or (client.is_closing and command.result.error in ("Closed", "Lost"))
+        evidence = [(command.sent, f"{command} is sent: {command.fields!r:.200}"), (command.result.received, str(command.result))]
+        is_expected = command.result.error in (None, *expected)
+        require(is_expected or is_excused, Claim.HOLDS, f"{command} ended with {command.result}", evidence)
+
+    async def confirm(self, work: Work) -> None:
+        """Checks a hold, which gives the history its evidence of overlaps."""
+        is_safe = await work.is_safe()
+        evidence = [(work.span.started, f"{work.span} starts"), (now(), "check() has returned")]
+        require(is_safe or not self.settings.is_strict, Claim.HOLDS, f"{work.span} has lost {work.span.resource}", evidence)

@@ -1,0 +1,36 @@
+"""The claims of the oracle."""
+
+import enum
+from collections.abc import Iterable
+
+from ..waiting import Failure
+
+
+class Claim(enum.StrEnum):
+    STARTS = "A job starts exactly as often as its outcomes require."
+    OUTCOME = "Every attempt ends with a recorded outcome."
+    NOT_LOST = "A job whose push has succeeded is not lost."
+    EFFECTS = "The results and follow-ups of a job take effect once, with its acknowledgement."
+    NO_EFFECT = "A call that reports an error other than OutcomeUnknown has had no effect."
+    ORDER = "Jobs that share a group or a key run one at a time, in the order of their pushes."
+    VALUES = "Every value arrives unchanged."
+    SLOTS = "A worker uses all of its slots while jobs are available, and no more."
+    CANCELLATION = "A cancelled job ends, and its handler is signalled."
+    HOLDS = "Without a crash, no hold is lost and no call fails."
+    EXCLUSION = "Holders do not overlap, and their tokens grow."
+    WATCH = "A watch yields every change once, in order."
+    PROGRESS = "Every client keeps running, and every call ends."
+
+
+class Violation(Failure):
+    """A claim does not hold. `evidence` has the events that show it, each with its time."""
+
+    def __init__(self, claim: Claim, problem: str, evidence: Iterable[tuple[float, str]] = ()) -> None:
+        super().__init__(problem)
+        self.claim = claim
+        self.evidence = sorted(evidence)
+
+
+def require(condition: object, claim: Claim, problem: str, evidence: Iterable[tuple[float, str]] = ()) -> None:
+    if not condition:
+        raise Violation(claim, problem, evidence)

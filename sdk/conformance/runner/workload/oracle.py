@@ -1,0 +1,166 @@
+"""The history of each job, and the judges of that history. Nothing here does IO.
+
+Under faults, a job may start again, but the other claims still hold. As in `history`, an event has the time that favours the SDK.
+"""
+
+import base64
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from ..api import Json
+from .claims import Claim, require
+from .plan import JobPlan, Link, Outcome
+
+#: The server truncates an error, and an SDK may put the type's name in front.
+_ERROR_PREFIX = 200
+
+
+@dataclass
+class Start:
+    """One call of a handler."""
+
+    worker: str
+    job_id: str
+    token: int
+    attempt: int
+    last_error: str
+    payload: bytes
+    received: float
+    #: When the runner told the handler to end, and how.
+    finished: float | None = None
+    outcome: Outcome | None = None
+
+
+@dataclass
+class Job:
+    plan: JobPlan
+    #: For a follow-up, the job that pushes it.
+    parent: "Job | None" = None
+    link: Link = Link.NOTHING
+    #: The `done` event of the push, once there is one. A push whose client was killed has the error `OutcomeUnknown`.
+    pushed: Json | None = None
+    starts: list[Start] = field(default_factory=list)
+    is_cancelled: bool = False
+    #: The server's record at the end of the run, if it has one.
+    stored: Json | None = None
+    events: list[tuple[float, str]] = field(default_factory=list)
+
+    def __str__(self) -> str:
+        return f"job {self.plan.number} of {self.plan.queue}"
+
+    def note(self, time: float, text: str) -> None:
+        self.events.append((time, f"{self}: {text}"))
+
+    def require(self, condition: object, claim: Claim, problem: str, *others: "Job") -> None:
+        if not condition:
+            require(False, claim, f"{self} {problem}", [event for job in (self, *others) for event in job.events])
+
+    @property
+    def job_id(self) -> str:
+        return self.starts[0].job_id if self.starts else str((self.pushed or {}).get("job", ""))
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return (self.pushed or {}).get("error") == "OutcomeUnknown"
+
+    @property
+    def is_accepted(self) -> bool:
+        """Whether a push has added the job or replaced a payload with it."""
+        if not self.pushed or self.pushed.get("error"):
+            return False
+        return self.link == Link.REPLACED_KEY or not self.pushed.get("existed")
+
+    @property
+    def is_completed(self) -> bool:
+        return (self.stored or {}).get("state") == "COMPLETED"
+
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the job must start again as soon as a worker has a slot for it, in a run without faults."""
+        if self.link == Link.REPLACED_KEY or self.plan.cancel_after is not None:
+            return False
+        is_pushed = self.parent.has_ended(Outcome.OK) if self.parent else self.is_accepted
+        return is_pushed and all(start.outcome for start in self.starts) and len(self.starts) < len(self.plan.outcomes)
+
+    def has_ended(self, outcome: Outcome) -> bool:
+        return any(start.outcome == outcome for start in self.starts)
+
+    def outcome_of(self, start: Start) -> Outcome:
+        return self.plan.outcomes[min(self.starts.index(start), len(self.plan.outcomes) - 1)]
+
+
+def judge_start(job: Job, *, is_strict: bool) -> None:
+    """Judges the latest start of a job."""
+    *earlier, start = job.starts
+    job.require(
+        start.payload == job.plan.payload, Claim.VALUES, f"arrived as {start.payload!r:.200}, not {job.plan.payload!r:.200}"
+    )
+    job.require(start.job_id == job.job_id, Claim.EFFECTS if job.parent else Claim.STARTS, "exists twice")
+    job.require(start.attempt <= (job.plan.attempts or start.attempt), Claim.STARTS, "has exceeded its attempts")
+    if job.parent:
+        job.require(job.parent.has_ended(Outcome.OK), Claim.EFFECTS, "started before its parent had succeeded", job.parent)
+    if not is_strict:
+        return
+    job.require(all(each.outcome for each in earlier), Claim.STARTS, "started again while it was running")
+    job.require(len(job.starts) <= len(job.plan.outcomes), Claim.STARTS, "started again after its last outcome")
+    failures = sum(each.outcome != Outcome.POSTPONE for each in earlier)
+    job.require(start.attempt == failures + 1, Claim.OUTCOME, f"started as attempt {start.attempt} after {failures} failures")
+    if earlier and earlier[-1].outcome == Outcome.FAIL:
+        _judge_error(job, start.last_error)
+
+
+def _judge_error(job: Job, error: str) -> None:
+    text = job.plan.text[:_ERROR_PREFIX]
+    job.require(text in error, Claim.VALUES, f"has the error {error!r:.200}, not {text!r}")
+
+
+def judge_end(job: Job, *, is_strict: bool) -> None:
+    """Judges a job once all queues are empty."""
+    plan, stored = job.plan, job.stored or {}
+    exists = job.parent.is_completed if job.parent else job.is_accepted or (job.is_in_doubt and bool(job.starts))
+    if not exists:
+        claim = Claim.EFFECTS if job.parent else Claim.NO_EFFECT
+        job.require(not job.starts, claim, "ran although it was not pushed", *filter(None, [job.parent]))
+        return
+    if job.is_cancelled:
+        job.require(not stored, Claim.CANCELLATION, f"is {stored.get('state')} after its cancellation")
+        return
+    # A later push may have replaced the payload, even after a crash of its worker.
+    if job.link == Link.REPLACED_KEY and not (is_strict and job.starts):
+        return
+    job.require(stored, Claim.EFFECTS if job.parent else Claim.NOT_LOST, "is neither completed nor dead-lettered")
+    if is_strict:
+        job.require(len(job.starts) == len(plan.outcomes), Claim.STARTS, f"is {stored['state']} without all of its outcomes")
+        job.require(job.is_completed == job.has_ended(Outcome.OK), Claim.OUTCOME, f"is {stored['state']}")
+        if plan.outcomes[-1] in (Outcome.FAIL, Outcome.PERMANENT):
+            _judge_error(job, stored["job"].get("last_error", ""))
+    if not job.is_completed:
+        is_exhausted = stored["job"].get("attempt") == plan.attempts
+        job.require(is_exhausted or job.has_ended(Outcome.PERMANENT), Claim.NOT_LOST, "was dead-lettered with attempts left")
+        return
+    job.require(job.has_ended(Outcome.OK), Claim.NOT_LOST, "is completed although no handler has succeeded")
+    if plan.is_json:
+        output = stored.get("output", {})
+        text = output["text"] if "text" in output else base64.b64decode(output.get("data", "")).decode()
+        is_equal = text and json.loads(text) == json.loads(plan.payload)
+        job.require(is_equal, Claim.VALUES, f"had the payload {plan.payload!r:.200}, which its handler saw as {text!r:.200}")
+
+
+def judge_order(jobs: Sequence[Job], *, is_strict: bool) -> None:
+    """Judges the jobs that share a group or a key, given in the order of their pushes."""
+    # A push without a response can take effect after later ones.
+    certain = [job for job in jobs if not job.is_in_doubt]
+    for earlier, later in pairwise(job for job in certain if job.starts):
+        last, first = max(earlier.starts, key=lambda start: start.token), min(later.starts, key=lambda start: start.token)
+        later.require(last.token < first.token, Claim.ORDER, f"was claimed before {earlier} had ended", earlier)
+        has_waited = last.finished is not None and last.finished < first.received
+        later.require(has_waited or not is_strict, Claim.ORDER, f"started while {earlier} was running", earlier)
+    succeeded = [job for job in jobs if job.pushed and not job.pushed.get("error")]
+    if succeeded and len(certain) == len(jobs):
+        first_job, last_job = succeeded[0], succeeded[-1]
+        first_job.require(not (first_job.pushed or {}).get("existed"), Claim.ORDER, "was overtaken by a later push", *jobs)
+        last_job.require(
+            last_job.starts or last_job.link != Link.REPLACED_KEY, Claim.ORDER, "has the last payload, but never ran", *jobs
+        )

@@ -1,0 +1,130 @@
+"""Generates the jobs of a run from its seed."""
+
+import enum
+from dataclasses import dataclass, field, replace
+
+from . import values
+from .settings import Avoid, Settings
+
+QUEUES = ("queue.a", "queue.b", "queue.c")
+#: The jobs that are pushed before any worker may claim one, and those that are pushed during the busy phase.
+_BACKLOG_JOBS = 200
+_LATER_JOBS = 200
+
+
+class Outcome(enum.StrEnum):
+    """The ways in which a handler ends, by their names in the driver protocol."""
+
+    OK = "ok"
+    FAIL = "fail"
+    UNPRINTABLE = "unprintable"
+    POSTPONE = "postpone"
+    PERMANENT = "permanent"
+
+
+class Link(enum.Enum):
+    """What the jobs of a burst share."""
+
+    NOTHING = enum.auto()
+    GROUP = enum.auto()
+    KEY = enum.auto()
+    #: A key, with pushes that replace the waiting job.
+    REPLACED_KEY = enum.auto()
+
+
+@dataclass(frozen=True)
+class JobPlan:
+    number: int
+    queue: str
+    payload: bytes
+    #: The outcome of each start. The last one ends the job.
+    outcomes: tuple[Outcome, ...] = (Outcome.OK,)
+    #: Duration of the first start. Later ones are short.
+    seconds: float = 0
+    #: The text of the handler's error, and the value of its result key.
+    text: str = ""
+    has_result: bool = False
+    follow_up: "JobPlan | None" = None
+    #: Seconds after its push at which the job is cancelled. Its handler runs until it is signalled.
+    cancel_after: float | None = None
+    #: Whether the handler runs until all slots of all workers are busy.
+    fills_slot: bool = False
+
+    @property
+    def is_json(self) -> bool:
+        return self.payload.startswith(b"{")
+
+    @property
+    def attempts(self) -> int | None:
+        """The job's own limit, if it ends by reaching one."""
+        if self.outcomes[-1] in (Outcome.OK, Outcome.PERMANENT):
+            return None
+        return sum(outcome != Outcome.POSTPONE for outcome in self.outcomes)
+
+
+@dataclass(frozen=True)
+class Burst:
+    """Pushes that one client makes at once."""
+
+    #: Seconds into the busy phase, or 0 for the backlog.
+    at: float
+    link: Link
+    #: The group or key.
+    name: str
+    jobs: list[JobPlan] = field(default_factory=list)
+
+
+class Generator:
+    def __init__(self, settings: Settings) -> None:
+        self._settings = settings
+        self._rng = settings.random("jobs")
+        self._count = 0
+
+    def bursts(self) -> list[Burst]:
+        bursts = []
+        while self._count < _BACKLOG_JOBS * self._settings.scale:
+            bursts.append(self._burst(0))
+        while self._count < (_BACKLOG_JOBS + _LATER_JOBS) * self._settings.scale:
+            bursts.append(self._burst(self._rng.uniform(0.01, self._settings.seconds)))
+        return bursts
+
+    def simple(self, queue: str, *, fills_slot: bool) -> JobPlan:
+        self._count += 1
+        return JobPlan(self._count, queue, f"{self._count}:".encode(), fills_slot=fills_slot)
+
+    def _burst(self, at: float) -> Burst:
+        rng = self._rng
+        link = rng.choices(list(Link), (5, 2, 1, 1))[0]
+        queue = rng.choice(QUEUES)
+        burst = Burst(at, link, f"{self._count} {rng.choice(('plain', 'a:b', 'Köln', '%00'))}")
+        for _ in range(rng.randint(2, 12)):
+            # A large push is sent alone, so a small one can overtake it.
+            burst.jobs.append(self._job(queue, link, is_large=rng.random() < 0.1, may_be_long=at == 0))
+        return burst
+
+    def _job(self, queue: str, link: Link, *, is_large: bool = False, may_be_long: bool = False) -> JobPlan:
+        rng = self._rng
+        self._count += 1
+        number = self._count
+        payload = values.payload(rng, number, self._settings.avoid, is_large=is_large)
+        seconds = rng.choice((0, 0, rng.uniform(0, 0.3)))
+        if link == Link.REPLACED_KEY:
+            return JobPlan(number, queue, payload, seconds=seconds)
+        if link == Link.NOTHING and rng.random() < 0.05:
+            return JobPlan(number, queue, payload, cancel_after=rng.uniform(0, 3))
+        if link == Link.NOTHING and may_be_long and rng.random() < 0.4:
+            seconds = rng.uniform(9, 13)
+        follow_up = self._follow_up() if rng.random() < 0.15 else None
+        outcomes, text = self._outcomes(), rng.choice(values.TEXTS) * rng.choice((1, 1, 200))
+        return JobPlan(number, queue, payload, outcomes, seconds, text, rng.random() < 0.15, follow_up)
+
+    def _follow_up(self) -> JobPlan:
+        """Returns a job without push options, which the drivers cannot give a follow-up."""
+        job = self._job(self._rng.choice(QUEUES), Link.GROUP)
+        return replace(job, outcomes=(*job.outcomes, Outcome.OK)) if job.attempts else job
+
+    def _outcomes(self) -> tuple[Outcome, ...]:
+        rng = self._rng
+        failures = [Outcome.FAIL] + [Outcome.UNPRINTABLE] * (Avoid.UNPRINTABLE_ERRORS not in self._settings.avoid)
+        retries = rng.choices([*failures, Outcome.POSTPONE], k=rng.choices((0, 1, 3), (15, 4, 1))[0])
+        return (*retries, rng.choices((Outcome.OK, Outcome.PERMANENT, rng.choice(failures)), (18, 1, 1))[0])

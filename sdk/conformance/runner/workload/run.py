@@ -1,0 +1,140 @@
+"""One run, from the start of the clients to the verdict."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Coroutine, Sequence
+
+from ..history import violations
+from ..languages import Language
+from ..trial import Trial
+from . import faults
+from .app import TICK, App, Client
+from .claims import Claim, require
+from .holds import Holds
+from .jobs import Jobs, result_key
+from .plan import QUEUES
+from .settings import Faults, Settings
+from .watches import Watches, judge_puts
+
+#: The clients that close during the busy phase, for each unit of `Settings.scale`.
+_CLOSES = 2
+
+
+class Run:
+    def __init__(self, trial: Trial, settings: Settings, languages: Sequence[Language]) -> None:
+        self._app = App(trial, settings)
+        self._languages = languages
+        self._jobs, self._holds, self._watches = Jobs(self._app), Holds(self._app), Watches(self._app)
+
+    async def perform(self) -> str:
+        """Raises the first violation, or returns a summary."""
+        app = self._app
+        try:
+            await asyncio.wait([app.spawn(self._phases()), app.failure], return_when=asyncio.FIRST_COMPLETED)
+            if app.failure.done():
+                app.failure.result()
+        finally:
+            app.cancel_tasks()
+        jobs, spans = self._jobs.all.values(), app.trial.spans
+        holds = sum(not span.resource.startswith("job ") for span in spans)
+        return f"{len(jobs)} jobs, {len(spans) - holds} starts, {holds} holds, {len(app.clients)} clients"
+
+    async def _phases(self) -> None:
+        app, jobs = self._app, self._jobs
+        await jobs.prepare()
+        # All start at once, and join in a fixed order.
+        for client in await asyncio.gather(*map(self._start_client, self._languages)):
+            self._join(client)
+        app.spawn(self._supervise())
+        await jobs.push_backlog()
+        await jobs.begin()
+        disturbances = [app.spawn(each) for each in self._disturbances()]
+        await asyncio.sleep(app.settings.seconds)
+        app.is_draining = True
+        await asyncio.wait(disturbances)
+        await jobs.drain()
+        await jobs.fill_slots()
+        await self._holds.await_all_shards()
+        await self._judge()
+
+    def _disturbances(self) -> list[Coroutine[None, None, None]]:
+        app = self._app
+        closes = [self._close_one(index) for index in range(_CLOSES * app.settings.scale)]
+        if app.settings.faults == Faults.RESTARTS:
+            return [*closes, faults.restart_members(app)]
+        if app.settings.faults == Faults.CRASHES:
+            return [*closes, faults.crash_members(app), faults.crash_clients(app, self._kill)]
+        return closes
+
+    async def _start_client(self, language: Language) -> Client:
+        env = {"BATON_ENDPOINT_ORDER": "random"}
+        driver = await self._app.trial.spawn(ttl=self._app.settings.ttl, env=env, language=language)
+        return Client(language, driver)
+
+    def _join(self, client: Client) -> None:
+        self._app.clients.append(client)
+        self._jobs.start_workers(client)
+        self._holds.start(client)
+        self._watches.start(client)
+
+    async def _supervise(self) -> None:
+        while True:
+            for client in self._app.open_clients:
+                process = client.driver.process
+                require(not process.has_exited(), Claim.PROGRESS, f"{client.driver.name} has exited; see {process.log}")
+                for loop in client.loops:
+                    require(not loop.result, Claim.PROGRESS, f"{loop} ended with {loop.result}")
+            await asyncio.sleep(TICK)
+
+    async def _close_one(self, index: int) -> None:
+        app, rng = self._app, self._app.settings.random(f"close {index}")
+        await asyncio.sleep(rng.uniform(0, app.settings.seconds))
+        await app.until("an open client", lambda: app.open_clients)
+        client = rng.choice(app.open_clients)
+        pushes = app.spawn(self._jobs.push_simple(client, QUEUES * 3))
+        await asyncio.sleep(rng.uniform(0, 0.03))
+        if not client.is_closing:
+            await asyncio.gather(self._close(client), self._replace(client))
+        await pushes
+
+    def _close(self, client: Client) -> asyncio.Task[None]:
+        async def close() -> None:
+            command = client.driver.send("close")
+            await command.done()
+            self._app.judge_result(client, command)
+            for loop in client.loops:
+                # Rust's shard worker has a session of its own.
+                if client.language.grpc and not loop.result:
+                    loop.cancel()
+                await loop.done()
+                self._app.judge_result(client, loop)
+            await self._app.until(f"the work of {client.driver.name} to end", lambda: not client.tasks)
+
+        client.is_closing = True
+        return self._app.spawn(close())
+
+    async def _kill(self, client: Client) -> None:
+        client.is_closing = client.is_killed = True
+        for task in client.tasks:
+            task.cancel()
+        for loop in client.loops:
+            loop.on_start = lambda _: None
+        client.driver.process.close()
+        await self._replace(client)
+
+    async def _replace(self, client: Client) -> None:
+        self._join(await self._start_client(client.language))
+
+    async def _judge(self) -> None:
+        await self._jobs.judge()
+        await self._holds.await_writes()
+        history = await self._watches.history()
+        await self._watches.judge(history)
+        await asyncio.gather(*map(self._close, self._app.open_clients))
+        judge_puts(self._holds.puts, history)
+        results = Counter((change.key, change.value) for change in history)
+        for job in self._jobs.all.values():
+            count = results[result_key(job), job.plan.text]
+            job.require(count == (job.plan.has_result and job.is_completed), Claim.EFFECTS, f"has written its result {count} times")
+        for problem in violations(self._app.trial.spans):
+            require(False, Claim.EXCLUSION, problem)

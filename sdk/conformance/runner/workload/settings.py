@@ -1,0 +1,52 @@
+"""The parameters of one run."""
+
+import enum
+import random
+from dataclasses import dataclass
+
+
+class Faults(enum.StrEnum):
+    NONE = "none"
+    #: A rolling restart, which no application should notice.
+    RESTARTS = "restarts"
+    #: Crashes, pauses and partitions of members and clients, which can cost sessions.
+    CRASHES = "crashes"
+
+
+class Avoid(enum.StrEnum):
+    """The inputs that a released SDK is known to mishandle."""
+
+    JAVA_CONCURRENCY = "java-concurrency"
+    LARGE_INTEGERS = "large-integers"
+    NULL_MEMBERS = "null-members"
+    OVERLAPPING_PUSHES = "overlapping-pushes"
+    PUSHES_DURING_CLOSE = "pushes-during-close"
+    UNPRINTABLE_ERRORS = "unprintable-errors"
+
+
+@dataclass(frozen=True)
+class Settings:
+    seed: int
+    faults: Faults = Faults.NONE
+    avoid: frozenset[Avoid] = frozenset()
+    #: Multiplies the number of jobs and the time over which they are pushed.
+    scale: int = 1
+
+    @property
+    def is_strict(self) -> bool:
+        """Whether nothing excuses a repeated job, a lost hold or a failed call."""
+        return self.faults != Faults.CRASHES
+
+    @property
+    def seconds(self) -> float:
+        """Duration of the busy phase."""
+        return 12.0 * self.scale
+
+    @property
+    def ttl(self) -> int:
+        """The session TTL. A long job outlasts two of the session's keepalives, and a crash outlasts the session."""
+        return 12 if self.is_strict else 5
+
+    def random(self, purpose: str) -> random.Random:
+        """Returns an independent stream, so that timing in one part of the application does not change another."""
+        return random.Random(f"{self.seed} {purpose}")

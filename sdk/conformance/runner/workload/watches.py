@@ -1,0 +1,99 @@
+"""Every client's watch, and the judges of the writes that it must see."""
+
+import base64
+import contextlib
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from itertools import pairwise, zip_longest
+from typing import NamedTuple
+
+from ..cluster import DATA_PREFIX
+from ..driver import Command
+from ..history import Span
+from .app import App, Client
+from .claims import Claim, require
+
+_END_KEY = f"{DATA_PREFIX}end"
+
+
+class Change(NamedTuple):
+    revision: int
+    key: str
+    value: str
+
+
+@dataclass
+class Put:
+    """A fenced write. Its value is unique."""
+
+    key: str
+    value: str
+    hold: Span
+    error: str | None = "OutcomeUnknown"
+
+
+def _encode(text: str) -> str:
+    return base64.b64encode(text.encode()).decode()
+
+
+def _decode(text: str) -> str:
+    return base64.b64decode(text).decode()
+
+
+def _changes(watch: Command) -> list[Change]:
+    return [Change(int(event.fields["revision"]), event.fields["key"], event.fields["value"]) for event in watch.events("change")]
+
+
+class Watches:
+    def __init__(self, app: App) -> None:
+        self._app = app
+        self._watches: dict[Client, Command] = {}
+
+    def start(self, client: Client) -> None:
+        self._watches[client] = client.driver.send("watch", prefix=DATA_PREFIX, revision=1)
+
+    async def history(self) -> list[Change]:
+        """Marks the end of the run, and returns all changes until then."""
+        api, changes = self._app.trial.api, []
+        await api.call("/v3/kv/put", {"key": _encode(_END_KEY)})
+        keys = {"key": _encode(DATA_PREFIX), "range_end": _encode(f"{DATA_PREFIX[:-1]}0"), "start_revision": 1}
+        async with contextlib.aclosing(api.stream("/v3/watch", {"create_request": keys})) as stream:
+            async for message in stream:
+                for kv in (event["kv"] for event in message.get("events", ())):
+                    changes.append(Change(int(kv["mod_revision"]), _decode(kv["key"]), _decode(kv.get("value", ""))))
+                    if changes[-1].key == _END_KEY:
+                        return changes
+        raise OSError("the runner's own watch has failed")
+
+    async def judge(self, history: Sequence[Change]) -> None:
+        for client, watch in self._watches.items():
+            if not client.is_closing:
+                await self._await_end(watch)
+            seen = _changes(watch)
+            expected = history[: len(seen)] if client.is_closing else history
+            for got, wanted in zip_longest(seen, expected):
+                require(got == wanted, Claim.WATCH, f"{watch} yielded {got!r:.200} instead of {wanted!r:.200}")
+
+    async def _await_end(self, watch: Command) -> None:
+        def has_ended() -> object:
+            return watch.result or any(change.key == _END_KEY for change in _changes(watch)[-1:])
+
+        await self._app.until(f"{watch} to reach the last change", has_ended, Claim.WATCH)
+        require(not watch.result, Claim.WATCH, f"{watch} ended with {watch.result}")
+
+
+def judge_puts(puts: Iterable[Put], history: Sequence[Change]) -> None:
+    counts = Counter((change.key, change.value) for change in history)
+    revisions = {(change.key, change.value): change.revision for change in history}
+    applied = []
+    for put in puts:
+        count = counts[put.key, put.value]
+        allowed = {None: (1,), "OutcomeUnknown": (0, 1)}.get(put.error, (0,))
+        problem = f"the write of {put.value!r} by {put.hold} ended with {put.error or 'success'}, and was applied {count} times"
+        require(count in allowed, Claim.NO_EFFECT if put.error else Claim.VALUES, problem)
+        if count:
+            applied.append((put.hold.resource, revisions[put.key, put.value], put.hold.token))
+    for (resource, _, token), (next_resource, revision, next_token) in pairwise(sorted(applied)):
+        problem = f"token {next_token} wrote under {resource} at revision {revision}, after token {token}"
+        require(resource != next_resource or token <= next_token, Claim.EXCLUSION, problem)

@@ -1,0 +1,67 @@
+//! Pushes, and the outcomes of job handlers.
+
+use std::fmt;
+use std::time::Duration;
+
+use baton_client::Put;
+use baton_recipes::{ActiveJob, Error, NewJob, OnDuplicate, Session, Verdict};
+use serde_json::{Value, json};
+
+use crate::protocol::{Ending, Outcome, Push, to_bytes};
+
+const POSTPONE_DELAY: Duration = Duration::from_millis(50);
+
+/// The error of a handler. Without a message, printing it fails.
+pub struct HandlerError(Option<String>);
+
+impl fmt::Display for HandlerError {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(self.0.as_ref().ok_or(fmt::Error)?)
+    }
+}
+
+impl From<Error> for HandlerError {
+    fn from(error: Error) -> Self {
+        Self(Some(error.to_string()))
+    }
+}
+
+/// Returns the fields of the `done` event.
+pub async fn push(session: &Session, push: Push) -> Result<Value, Error> {
+    let mut job = NewJob::new(to_bytes(&push.payload));
+    if let Some(group) = push.group {
+        job = job.group(group);
+    }
+    if let Some(key) = push.key {
+        job = job.key(key);
+    }
+    if let Some(attempts) = push.attempts {
+        job = job.attempts(attempts);
+    }
+    if push.replace {
+        job = job.on_duplicate(OnDuplicate::Replace);
+    }
+    let pushed = &session.queue(push.queue)?.push_all([job]).await?[0];
+    Ok(json!({"job": pushed.id.to_string(), "existed": !pushed.is_new}))
+}
+
+/// Ends a handler as `finish` asks.
+pub fn conclude(job: &ActiveJob, ending: Ending) -> Result<Verdict, HandlerError> {
+    if ending.echo {
+        job.set_output(job.json::<Value>()?.to_string())?;
+    }
+    if let Some((queue, payload)) = ending.queue.zip(ending.payload) {
+        job.then_push(&queue, to_bytes(&payload))?;
+    }
+    let message = ending.message.unwrap_or_else(|| "boom".to_owned());
+    match ending.outcome {
+        Outcome::Ok => Ok(match ending.key.zip(ending.value) {
+            Some((key, value)) => Verdict::AckWith(vec![Put::new(key, value).into()]),
+            None => Verdict::Ack,
+        }),
+        Outcome::Permanent => Ok(Verdict::Bury(message)),
+        Outcome::Postpone => Ok(Verdict::Postpone(POSTPONE_DELAY)),
+        Outcome::Unprintable => Err(HandlerError(None)),
+        Outcome::Fail | Outcome::Rethrow | Outcome::Stop => Err(HandlerError(Some(message))),
+    }
+}
