@@ -5,7 +5,7 @@
 inputs() {
     local libraries=(client proto recipes snapshot trust shims Cargo.lock 'LICENSE-*')
     case $1 in
-    simulation | campaign) set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':(exclude,glob)*.md' ;;
+    simulation | campaign) set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':!.ci' ':(exclude,glob)*.md' ;;
     .ci/check-api) set -- "${libraries[@]}" ;;
     packaging/check-crates) set -- "${libraries[@]}" packaging/check-crates ;;
     generated_code) set -- proto ;;
@@ -44,7 +44,7 @@ hash_inputs() (
     {
         echo "$1"
         describe_machine
-        git ls-files --stage -- .ci .cargo .config '*Cargo.toml'
+        git ls-files --stage -- .ci ':!.ci/extended' .cargo .config '*Cargo.toml'
         git ls-files --stage -- "${pathspecs[@]}"
         [ "$1" != mutant_trials ] || mutant_sites
     } | sha256sum | cut -c -32
