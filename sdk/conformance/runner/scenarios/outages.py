@@ -170,13 +170,14 @@ async def refused_retry(t: Trial) -> None:
     proxy.swallow_response(is_pushed)
     push = driver.send("push", queue=queue, payload="job")
     await until("the loss of the response", has_swallowed)
-    await t.together("revoke the role", partial(_revoke_role, t))
+    await t.together("delete the user", partial(_delete_user, t))
     proxy.reset()
     await push.ends_with("OutcomeUnknown")
 
 
-async def _revoke_role(t: Trial) -> None:
-    await t.api.call("/v3/auth/user/revoke", {"name": USER, "role": USER})
+async def _delete_user(t: Trial) -> None:
+    # Revoking the role is not enough: the retry would get the stored response.
+    await t.api.call("/v3/auth/user/delete", {"name": USER})
 
 
 @case(14, quick=True)
