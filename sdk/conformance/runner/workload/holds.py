@@ -26,7 +26,8 @@ class Holds:
 
     def start(self, client: Client) -> None:
         app, name = self._app, client.driver.name
-        for index in range(2):
+        # Deadlock detection takes a Rust session for one thread, so its independent holds could close a cycle.
+        for index in range(1 if client.language.grpc else 2):
             app.spawn(self._take_locks(client, app.settings.random(f"locks {len(app.clients)} {index}")), client)
         app.spawn(self._campaign(client, app.settings.random(f"election {len(app.clients)}")), client)
         shards = client.driver.send("shards", group=_SHARD_GROUP, count=_SHARDS, worker=name, address=f"{name}:80")
