@@ -55,7 +55,7 @@ func (c *Client) WatchPrefix(ctx context.Context, prefix string, fromRevision in
 
 func (c *Client) watch(ctx context.Context, name string, keys object, from int64) iter.Seq2[KeyEvent, error] {
 	return func(yield func(KeyEvent, error) bool) {
-		w := &keyWatch{t: c.t, name: name, keys: keys}
+		w := &keyWatch{t: c.t, name: name, keys: keys, silenceMax: watchSilenceMax}
 		err := w.start(ctx, from)
 		for failures := 0; err == nil; failures++ {
 			if err = w.follow(ctx, yield); err == nil {
@@ -81,6 +81,7 @@ type keyWatch struct {
 	cluster string
 	// incarnation is empty if the cluster's release does not report one.
 	incarnation string
+	silenceMax  time.Duration
 }
 
 // nextRevision is the first revision whose events have not been received. Each stream that opens sends its current value.
@@ -136,7 +137,7 @@ func (w *keyWatch) follow(ctx context.Context, yield func(KeyEvent, error) bool)
 			}
 		}
 	}()
-	for silence := (<-chan time.Time)(nil); ; silence = time.After(watchSilenceMax) {
+	for silence := (<-chan time.Time)(nil); ; silence = time.After(w.silenceMax) {
 		var events []KeyEvent
 		var err error
 		select {
@@ -144,6 +145,8 @@ func (w *keyWatch) follow(ctx context.Context, yield func(KeyEvent, error) bool)
 		case response := <-responses:
 			events, err = w.apply(ctx, response)
 		case <-silence:
+			// A large response on a slow link looks like silence.
+			w.silenceMax *= 2
 			err = errReopen
 		}
 		if err != nil {
@@ -176,6 +179,7 @@ func (w *keyWatch) apply(ctx context.Context, response watchResponse) (events []
 		return nil, errReopen
 	case response.isProgress():
 		w.next.Store(max(next, response.Header.Revision+1))
+		w.silenceMax = watchSilenceMax
 	}
 	w.reached = max(w.reached, response.Header.Revision)
 	for _, event := range response.Events {

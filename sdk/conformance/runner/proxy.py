@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import math
 import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -32,6 +33,8 @@ class Proxy:
         #: Whether to discard logins over HTTP/1.1, as an overloaded member would, and how many were discarded.
         self.drops_logins = False
         self.dropped_logins = 0
+        #: The bandwidth of each connection in each direction.
+        self.bytes_per_second = math.inf
         self._target = target
         self._certificates = certificates
         self._socket = self._bind()
@@ -144,6 +147,7 @@ class Proxy:
                     return
                 sink.write(data)
                 await sink.drain()
+                await asyncio.sleep(len(data) / self.bytes_per_second)
         await self._flowing.wait()
         if not link.is_dead:
             sink.close()

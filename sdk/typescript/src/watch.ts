@@ -46,6 +46,7 @@ export class KeyWatch {
   #position = 0n;
   /** The highest revision that the cluster is known to have reached. */
   #reached = 0n;
+  #silenceTimeout = SILENCE_TIMEOUT;
   #cluster: string | undefined;
   /** Undefined if the cluster's release does not report one. */
   #incarnation: string | undefined;
@@ -93,9 +94,13 @@ export class KeyWatch {
       { ...options, trailer: { progress_request: {} } },
     );
     try {
-      for (let timeout = Infinity; ; timeout = SILENCE_TIMEOUT) {
+      for (let timeout = Infinity; ; timeout = this.#silenceTimeout) {
         const result = await race(stream.next(), [], timeout);
-        if (result === TIMED_OUT) return;
+        if (result === TIMED_OUT) {
+          // A large response on a slow link looks like silence.
+          this.#silenceTimeout *= 2;
+          return;
+        }
         // Verifying after the stream has opened leaves no time for an unnoticed reset.
         if (result.value.created) await this.#verify();
         yield* this.#apply(result.value);
@@ -123,7 +128,10 @@ export class KeyWatch {
     if (canceled) throw new (cause.includes("PermissionDenied") ? Denied : BatonError)(`${this.#name} was cancelled: ${cause}`);
     const revision = int64(header?.revision);
     if (revision > this.#reached) this.#reached = revision;
-    if (events.length === 0 && !created && revision > this.#position) this.#position = revision;
+    if (events.length === 0 && !created) {
+      if (revision > this.#position) this.#position = revision;
+      this.#silenceTimeout = SILENCE_TIMEOUT;
+    }
     const changes = events.map(({ type = "PUT", kv }) => ({ type, ...toKeyValue(kv) }));
     this.#position = changes.at(-1)?.revision ?? this.#position;
     return changes;

@@ -49,6 +49,15 @@ async def dead_connection(t: Trial) -> None:
     expect(not watch.result or "compacted" in watch.result.message, f"the watch ended with {watch.result}")
 
 
+@case(35, quick=True, seconds=20)
+async def slow_link(t: Trial) -> None:
+    """A watch delivers an event whose download takes longer than a dead connection may stay silent."""
+    watch, proxy = await _watch(t)
+    proxy.bytes_per_second = 100_000
+    await t.api.call("/v3/kv/put", {"key": _key(t, "large"), "value": "eHh4" * 200_000})
+    await watch.wait("the large event", lambda: len(watch.events("change")) == 3)
+
+
 @case(35, quick=True, seconds=10, cluster=ClusterOptions())
 async def unchanged_reset(t: Trial) -> None:
     """A watch fails after a cluster reset, even if the cluster has its old ID, the same keys and a higher revision."""

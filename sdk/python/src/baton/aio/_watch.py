@@ -45,6 +45,7 @@ class Watch:
         self._cluster = ""
         # Empty if the cluster's release does not report one.
         self._incarnation = ""
+        self._silence_timeout = _SILENCE_TIMEOUT
         self._events: deque[KeyEvent] = deque()
         self._error: BatonError | None = None
         # The engine that runs the stream. A forked child has another.
@@ -151,11 +152,13 @@ class Watch:
                     if (message := inbox.popleft()).get("created"):
                         await self._verify()
                     self._apply(message)
-                    silent_at = now() + _SILENCE_TIMEOUT
+                    silent_at = now() + self._silence_timeout
                 elif stream.done():
                     stream.result()
                     return
                 elif not await wait_for_io(silent_at, arrived, stream):
+                    # A large response on a slow link looks like silence.
+                    self._silence_timeout *= 2
                     return
         finally:
             if not stream.cancel() and not stream.cancelled():
@@ -176,7 +179,7 @@ class Watch:
             key, value = base64.b64decode(kv["key"]), base64.b64decode(kv.get("value", ""))
             self._events.append(KeyEvent(event.get("type", "PUT"), key, value, self._position))
         if not message.get("events") and not message.get("created"):
-            self._position = max(self._position, revision)
+            self._position, self._silence_timeout = max(self._position, revision), _SILENCE_TIMEOUT
         self._changed._pulse()
 
     async def _verify(self) -> None:

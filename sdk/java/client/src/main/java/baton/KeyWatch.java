@@ -5,9 +5,10 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.Queue;
-import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
 
 /** The changes of keys, in order and exactly once. The watch outlasts any outage, and fails rather than skip events. */
 public final class KeyWatch implements AutoCloseable {
@@ -41,7 +42,9 @@ public final class KeyWatch implements AutoCloseable {
     /** Empty if the cluster's release does not report one. */
     private String incarnation = "";
 
-    private Future<?> silenceTimer;
+    private ScheduledFuture<?> silenceTimer;
+    /** The silent streams since the last progress notification. A large response on a slow link looks like silence. */
+    private int silences;
 
     /** Starts at {@code fromRevision}, or for 0 at the next revision. */
     KeyWatch(Context context, Json keys, long fromRevision, long silenceTimeout) {
@@ -122,6 +125,9 @@ public final class KeyWatch implements AutoCloseable {
         try {
             context.transport.run(follower.track(stream));
         } finally {
+            if (silenceTimer != null && silenceTimer.getDelay(TimeUnit.NANOSECONDS) <= 0) {
+                silences++;
+            }
             cancelSilenceTimer();
         }
     }
@@ -135,13 +141,14 @@ public final class KeyWatch implements AutoCloseable {
             follower.track(stream);
         }
         apply(message);
-        silenceTimer = context.threads.schedule(silenceTimeout, stream::cancel);
+        silenceTimer = context.threads.schedule(silenceTimeout << silences, stream::cancel);
         return events.size() < BUFFER_SIZE;
     }
 
     private void cancelSilenceTimer() {
         if (silenceTimer != null) {
             silenceTimer.cancel(false);
+            silenceTimer = null;
         }
     }
 
@@ -159,6 +166,7 @@ public final class KeyWatch implements AutoCloseable {
         List<Json> received = message.list("events", Json.class);
         if (received.isEmpty() && !message.flag("created")) {
             position = Math.max(position, revision);
+            silences = 0;
         }
         for (Json event : received) {
             KeyValue kv = new KeyValue(event.object("kv"));

@@ -5,8 +5,8 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.Future;
 import java.util.concurrent.LinkedBlockingQueue;
+import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
@@ -72,7 +72,7 @@ final class Threads {
     }
 
     /** Runs a task after a delay. The task must not block, because the timer also signals losses. */
-    Future<?> schedule(long nanos, Runnable task) {
+    ScheduledFuture<?> schedule(long nanos, Runnable task) {
         return timer.schedule(supervised(task), nanos, TimeUnit.NANOSECONDS);
     }
 
