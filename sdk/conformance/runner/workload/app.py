@@ -13,6 +13,9 @@ from .settings import Settings
 
 #: Seconds between two looks at something that no event announces.
 TICK = 0.25
+#: A slot or a shard is idle after this many calls of `App.tick`. On a fast machine, they end before a long poll does, whose end
+#: would hide a lost wake-up.
+IDLE_TICKS = 24
 
 
 @dataclass(eq=False)
@@ -65,6 +68,11 @@ class App:
         while not condition():
             require(now() < deadline, claim, f"waited {PATIENCE:.0f} s for {what}")
             await asyncio.sleep(TICK / 5)
+
+    async def tick(self) -> None:
+        """Waits for a unit of time that a slow machine stretches, because it includes a write to the cluster."""
+        await asyncio.sleep(TICK)
+        await self.trial.api.call("/v3/kv/put", {"key": "dGljaw=="})
 
     def judge_result(self, client: Client, command: Command, *expected: str) -> None:
         """Requires a command to have succeeded, unless it has an `expected` error, a crash or a close excuses it."""

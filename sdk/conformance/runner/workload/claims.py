@@ -18,6 +18,8 @@ class Claim(enum.StrEnum):
     CANCELLATION = "A cancelled job ends, and its handler is signalled."
     HOLDS = "Without a crash, no hold is lost and no call fails."
     EXCLUSION = "Holders do not overlap, and their tokens grow."
+    RELEASE = "A hold or a wait that has ended blocks no other client."
+    SHARDS = "Every shard has a handler, except during a prompt handoff."
     WATCH = "A watch yields every change once, in order."
     PROGRESS = "Every client keeps running, and every call ends."
 

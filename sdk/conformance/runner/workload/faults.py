@@ -50,7 +50,19 @@ async def crash_clients(app: App, kill: Callable[[Client], Awaitable[None]]) -> 
             app.trial.log(f"fault: kill {client.driver.name}")
             await kill(client)
         else:
-            app.trial.log(f"fault: suspend {client.driver.name}")
-            client.driver.process.signal(signal.SIGSTOP)
-            await asyncio.sleep(rng.choice((1, app.settings.ttl + 1)))
-            client.driver.process.signal(signal.SIGCONT)
+            others = (other for other in app.open_clients if rng.random() < 0.4)
+            await _suspend(app, {client, *others}, rng.choice((1, app.settings.ttl + 2, app.settings.ttl + 2)))
+
+
+async def _suspend(app: App, clients: set[Client], seconds: float) -> None:
+    for client in clients:
+        app.trial.log(f"fault: suspend {client.driver.name}")
+        client.driver.process.signal(signal.SIGSTOP)
+    await asyncio.sleep(seconds)
+    for client in clients:
+        # The client reads these checks before it can hear from the cluster.
+        for work in (work for loop in client.loops for work in loop.works if work.shard and not work.ended):
+            app.spawn(app.confirm(work), client)
+    await asyncio.sleep(0)
+    for client in clients:
+        client.driver.process.signal(signal.SIGCONT)

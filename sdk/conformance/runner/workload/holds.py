@@ -1,11 +1,13 @@
 """The locks, the election and the shard group that all clients share."""
 
 import asyncio
+import contextlib
 import random
 
+from ..api import Refused
 from ..cluster import DATA_PREFIX
 from ..driver import Command, Work
-from .app import TICK, App, Client
+from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
 from .values import TEXTS
 from .watches import Put
@@ -14,7 +16,13 @@ from .watches import Put
 _LOCKS = ("lock.a", "lock.b", "lock.c")
 _ELECTION = "election.a"
 _SHARD_GROUP = "shards.a"
-_SHARDS = 8
+#: Enough for a rebalance to move several shards of one worker.
+_SHARDS = 24
+
+
+async def _done(command: Command) -> Command:
+    await command.done()
+    return command
 
 
 class Holds:
@@ -23,12 +31,14 @@ class Holds:
         self._app = app
         #: The number of writes in progress.
         self._writes = 0
+        self._lock_loops: list[asyncio.Task[None]] = []
 
     def start(self, client: Client) -> None:
         app, name = self._app, client.driver.name
         # Deadlock detection takes a Rust session for one thread, so its independent holds could close a cycle.
         for index in range(1 if client.language.grpc else 2):
-            app.spawn(self._take_locks(client, app.settings.random(f"locks {len(app.clients)} {index}")), client)
+            rng = app.settings.random(f"locks {len(app.clients)} {index}")
+            self._lock_loops.append(app.spawn(self._take_locks(client, rng), client))
         app.spawn(self._campaign(client, app.settings.random(f"election {len(app.clients)}")), client)
         shards = client.driver.send("shards", group=_SHARD_GROUP, count=_SHARDS, worker=name, address=f"{name}:80")
 
@@ -41,27 +51,66 @@ class Holds:
     async def _take_locks(self, client: Client, rng: random.Random) -> None:
         while not client.is_closing and not self._app.is_draining:
             index = rng.randrange(len(_LOCKS))
-            limit = rng.choice(({}, {}, {"try": True}, {"timeout_ms": rng.randint(1, 200)}))
+            limit = rng.choice(({}, {}, {"try": True}, {"timeout_ms": rng.randint(1, 10)}, {"timeout_ms": rng.randint(1, 200)}))
             command = client.driver.send("lock", name=_LOCKS[index], nests=not limit, **limit)
             await self._hold(client, command, _LOCKS[index + 1 :] if not limit else (), rng)
-            self._app.judge_result(client, command, *(["Busy"] if limit else []))
-            await asyncio.sleep(rng.uniform(0, 1.5))
+            self._judge_lock(client, command, *(["Busy"] if limit else []))
+            await asyncio.sleep(rng.uniform(0, 1))
+
+    def _judge_lock(self, client: Client, command: Command, *expected: str) -> None:
+        is_evicted = any(work.span.evicted for work in command.works)
+        self._app.judge_result(client, command, *expected, *(["Lost"] if is_evicted else []))
 
     async def _hold(self, client: Client, command: Command, inner: tuple[str, ...], rng: random.Random) -> None:
         """Runs the block of a lock command, if it starts, and waits for the end of the command."""
         await client.driver.wait(f"the start or end of {command}", lambda: command.works or command.result)
         for work in command.works:
-            await self._write(client, work, rng)
-            if inner and rng.random() < 0.3:
-                nested = work.send("nest", run="lock", name=rng.choice(inner), nests=True)
-                await self._hold(client, nested, (), rng)
-                self._app.judge_result(client, nested)
-            await asyncio.sleep(rng.choice((0, 0.05)))
-            # Rust's `close` does not wait for a hold with a timeout, which is not a block.
-            if command.fields["nests"] or not client.language.grpc:
-                await self._app.confirm(work)
+            await (self._evict(client, work, rng) if rng.random() < 0.15 else self._use(client, work, inner, rng))
             work.finish()
         await command.done()
+
+    async def _use(self, client: Client, work: Work, inner: tuple[str, ...], rng: random.Random) -> None:
+        await self._write(client, work, rng)
+        if inner and rng.random() < 0.3:
+            nested = work.send("nest", run="lock", name=rng.choice(inner), nests=True)
+            await self._hold(client, nested, (), rng)
+            self._judge_lock(client, nested)
+        await asyncio.sleep(rng.choice((0, 0.05, 0.2)))
+        # Rust's `close` does not wait for a hold with a timeout, which is not a block.
+        if work.command.fields["nests"] or not client.language.grpc:
+            await self._app.confirm(work)
+
+    async def _evict(self, client: Client, work: Work, rng: random.Random) -> None:
+        """Force-releases a lock while its holder writes."""
+
+        async def release() -> None:
+            # The hold may have ended with its session.
+            with contextlib.suppress(Refused):
+                await self._app.trial.evict(work)
+
+        async def write(delay: float) -> None:
+            await asyncio.sleep(delay)
+            await self._write(client, work, rng)
+
+        await asyncio.gather(release(), *(write(delay) for delay in (0, 0, 0.002, 0.005)))
+
+    async def hold_until_closed(self, client: Client, is_ready: asyncio.Event) -> None:
+        """Keeps a block running into the client's shutdown, which must neither release its lock nor stop serving it."""
+        name = f"lock.{client.driver.name}"
+        command = client.driver.send("lock", name=name, nests=True)
+        try:
+            await client.driver.wait(f"the start or end of {command}", lambda: command.works or command.result)
+            for work in command.works:
+                self._app.judge_result(client, await _done(work.send("nest", name=f"{name}.inner")))
+        finally:
+            is_ready.set()
+        await self._app.until(f"the shutdown of {client.driver.name}", lambda: client.is_closing)
+        for work in command.works:
+            # Outlasts the shard handlers and the leader's callback.
+            await asyncio.sleep(6 * TICK)
+            await self._app.confirm(work)
+            work.finish()
+        self._app.judge_result(client, await _done(command))
 
     async def _write(self, client: Client, work: Work, rng: random.Random) -> None:
         if self._app.is_draining:
@@ -75,7 +124,7 @@ class Holds:
             put.error = (await command.done()).error
         finally:
             self._writes -= 1
-        self._app.judge_result(client, command)
+        self._app.judge_result(client, command, *(["Lost"] if work.span.evicted else []))
 
     async def _campaign(self, client: Client, rng: random.Random) -> None:
         # Some SDKs campaign again after a term, and others return.
@@ -102,12 +151,26 @@ class Holds:
             await self._app.confirm(work)
         work.finish("stop")
 
-    async def await_writes(self) -> None:
+    async def await_idle(self) -> None:
+        """Requires the locks to become free while the clients are open, because closing them would hide a leaked hold."""
+        await self._app.until("all lock calls to end", lambda: all(loop.done() for loop in self._lock_loops), Claim.RELEASE)
+        for name in _LOCKS:
+            await self._app.trial.queued(name, 0)
         await self._app.until("the last fenced write", lambda: not self._writes)
 
-    async def await_all_shards(self) -> None:
-        def owned() -> set[str]:
-            works = (work for client in self._app.open_clients for loop in client.loops for work in loop.works)
-            return {work.shard for work in works if work.shard and not work.ended and not work.signal}
+    def _orphans(self) -> set[str]:
+        """Returns the shards that have no handler."""
+        works = (work for client in self._app.clients if not client.is_killed for loop in client.loops for work in loop.works)
+        return set(map(str, range(_SHARDS))) - {work.shard for work in works if not work.ended}
 
-        await self._app.until("every shard to have a handler", lambda: len(owned()) == _SHARDS)
+    async def watch_shards(self) -> None:
+        """Requires every handoff to be prompt, until the clients close for good."""
+        ticks: dict[str, int] = {}
+        while self._app.open_clients or not self._app.is_draining:
+            await self._app.tick()
+            ticks = {shard: ticks.get(shard, 0) + 1 for shard in self._orphans()}
+            for shard, count in ticks.items():
+                require(count < IDLE_TICKS, Claim.SHARDS, f"shard {shard} has had no handler for {count * TICK:.0f} s")
+
+    async def await_all_shards(self) -> None:
+        await self._app.until("every shard to have a handler", lambda: not self._orphans(), Claim.SHARDS)

@@ -9,7 +9,7 @@ from ..api import Json
 from ..cluster import DATA_PREFIX
 from ..driver import Command, Work
 from ..waiting import PATIENCE, now
-from .app import TICK, App, Client
+from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
 from .oracle import Job, Start, judge_end, judge_order, judge_start
 from .plan import QUEUES, Burst, Generator, Link
@@ -18,9 +18,6 @@ from .settings import Avoid, Faults
 _POLICY = {"backoff_ms": 20, "backoff_max_ms": 100, "completed_retention_ms": 3_600_000}
 #: Longer than any job, so that a stopping worker lets all handlers finish.
 _GRACE_MS = 120_000
-#: A slot is idle after this many ticks. A tick includes a write to the cluster, so a slow machine
-#: stretches it. On a fast one, it ends before a long poll does, whose end would hide a lost wake-up.
-_IDLE_TICKS = 24
 
 
 def result_key(job: Job) -> str:
@@ -208,14 +205,13 @@ class Jobs:
         # The ticks for which each job has been waiting, by its number and its starts so far.
         ticks: dict[tuple[int, int], int] = {}
         while True:
-            await asyncio.sleep(TICK)
-            await self._api.call("/v3/kv/put", {"key": "dGljaw=="})
+            await self._app.tick()
             ticks = {(key := (job.plan.number, len(job.starts))): ticks.get(key, 0) + 1 for job in self._waiting()}
-            starved = [self.all[number] for (number, _), count in ticks.items() if count >= _IDLE_TICKS]
+            starved = [self.all[number] for (number, _), count in ticks.items() if count >= IDLE_TICKS]
             for worker in self._open_workers():
                 worker.idle_ticks = worker.idle_ticks + 1 if worker.running < worker.slots else 0
                 for job in starved:
-                    is_idle = worker.idle_ticks >= _IDLE_TICKS and job.plan.queue in worker.queues
+                    is_idle = worker.idle_ticks >= IDLE_TICKS and job.plan.queue in worker.queues
                     claim = Claim.OUTCOME if job.starts else Claim.SLOTS
                     job.require(not is_idle, claim, f"waits, while {worker} uses only {worker.running} of {worker.slots} slots")
 

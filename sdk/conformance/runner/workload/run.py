@@ -48,6 +48,8 @@ class Run:
         app.spawn(self._supervise())
         await jobs.push_backlog()
         await jobs.begin()
+        if app.settings.faults == Faults.NONE:
+            app.spawn(self._holds.watch_shards())
         disturbances = [app.spawn(each) for each in self._disturbances()]
         await asyncio.sleep(app.settings.seconds)
         app.is_draining = True
@@ -59,12 +61,12 @@ class Run:
 
     def _disturbances(self) -> list[Coroutine[None, None, None]]:
         app = self._app
-        closes = [self._close_one(index) for index in range(_CLOSES * app.settings.scale)]
+        always = [self._watches.write_transactions(), *map(self._close_one, range(_CLOSES * app.settings.scale))]
         if app.settings.faults == Faults.RESTARTS:
-            return [*closes, faults.restart_members(app)]
+            return [*always, faults.restart_members(app)]
         if app.settings.faults == Faults.CRASHES:
-            return [*closes, faults.crash_members(app), faults.crash_clients(app, self._kill)]
-        return closes
+            return [*always, faults.crash_members(app), faults.crash_clients(app, self._kill)]
+        return always
 
     async def _start_client(self, language: Language) -> Client:
         env = {"BATON_ENDPOINT_ORDER": "random"}
@@ -113,6 +115,13 @@ class Run:
         client.is_closing = True
         return self._app.spawn(close())
 
+    async def _close_inside_block(self, client: Client) -> None:
+        """An idle client has nothing else that would delay its shutdown."""
+        is_ready = asyncio.Event()
+        self._app.spawn(self._holds.hold_until_closed(client, is_ready), client)
+        await is_ready.wait()
+        await self._close(client)
+
     async def _kill(self, client: Client) -> None:
         client.is_closing = client.is_killed = True
         for task in client.tasks:
@@ -127,10 +136,10 @@ class Run:
 
     async def _judge(self) -> None:
         await self._jobs.judge()
-        await self._holds.await_writes()
+        await self._holds.await_idle()
         history = await self._watches.history()
         await self._watches.judge(history)
-        await asyncio.gather(*map(self._close, self._app.open_clients))
+        await asyncio.gather(*map(self._close_inside_block, self._app.open_clients))
         judge_puts(self._holds.puts, history)
         results = Counter((change.key, change.value) for change in history)
         for job in self._jobs.all.values():

@@ -1,5 +1,6 @@
 """Every client's watch, and the judges of the writes that it must see."""
 
+import asyncio
 import base64
 import contextlib
 from collections import Counter
@@ -52,6 +53,14 @@ class Watches:
 
     def start(self, client: Client) -> None:
         self._watches[client] = client.driver.send("watch", prefix=DATA_PREFIX, revision=1)
+
+    async def write_transactions(self) -> None:
+        """Gives the watches revisions with several events."""
+        rng = self._app.settings.random("transactions")
+        while not self._app.is_draining:
+            keys = (f"{DATA_PREFIX}batch/{number}" for number in rng.sample(range(10), rng.randint(2, 5)))
+            await self._app.trial.api.call("/v3/kv/txn", {"success": [{"request_put": {"key": _encode(key)}} for key in keys]})
+            await asyncio.sleep(rng.uniform(0, 2))
 
     async def history(self) -> list[Change]:
         """Marks the end of the run, and returns all changes until then."""
