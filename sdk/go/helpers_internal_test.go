@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"reflect"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 )
@@ -28,6 +29,18 @@ func TestOnlyAnIntegerThatAFloatWouldChangeIsANumber(t *testing.T) {
 	}
 	if err := unmarshalExactly([]byte(text), &got); err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %#v, %v", got, err)
+	}
+}
+
+type panicsWithItself struct{}
+
+func (p panicsWithItself) Error() string { panic(p) }
+
+func TestAnErrorThatPanicsWithItselfCanBeReported(t *testing.T) {
+	for _, err := range []error{printable(panicsWithItself{}), crashError(panicsWithItself{})} {
+		if !strings.Contains(err.Error(), "panicsWithItself") {
+			t.Errorf("got %v", err)
+		}
 	}
 }
 

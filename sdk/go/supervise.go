@@ -45,7 +45,17 @@ func crashError(recovered any) error {
 	if recovered == nil {
 		return errors.New("the goroutine has exited")
 	}
-	return &panicError{fmt.Sprintf("panic: %v", recovered), string(debug.Stack())}
+	return &panicError{"panic: " + describe(recovered), string(debug.Stack())}
+}
+
+// describe formats a panic value. The fmt package survives a method that panics, but not if that panic's value does so too.
+func describe(value any) (text string) {
+	defer func() {
+		if recover() != nil {
+			text = fmt.Sprintf("a value of type %T", value)
+		}
+	}()
+	return fmt.Sprint(value)
 }
 
 // chainMax limits the errors that one error may wrap. Only a cycle has more.
@@ -58,7 +68,7 @@ func printable(err error) (safe error) {
 	}
 	defer func() {
 		if value := recover(); value != nil {
-			safe = fmt.Errorf("an error of type %T, which cannot be printed: %v", err, value)
+			safe = fmt.Errorf("an error of type %T, which cannot be printed: %s", err, describe(value))
 		}
 	}()
 	pending := []error{err}

@@ -46,8 +46,10 @@ func (g *taskGroup) close() {
 	g.running.Wait()
 }
 
-// goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has no accessor. A
-// bare hold needs it, because Close waits for as long as the goroutine that acquired the hold lives.
+// goroutineID parses the header of a stack trace, "goroutine 7 [running]:", because the runtime has no accessor. Close has
+// no context, and promises three things that depend on the calling goroutine: it waits for a bare hold while the goroutine that
+// acquired it lives, it serves that goroutine's further acquisitions, and it does not wait for its own caller. Job and shard
+// handlers use a [stackTag] instead.
 func goroutineID() string {
 	var header [64]byte
 	return string(bytes.Fields(header[:runtime.Stack(header[:], false)])[1])

@@ -26,6 +26,16 @@ def test_a_cancelled_waiter_lets_no_later_call_overtake():
     asyncio.run(main())
 
 
+def test_overlapping_writes_of_a_key_take_effect_in_call_order(baton_server, name):
+    async def main():
+        async with baton.aio.Client(baton_server.endpoint) as client:
+            kv = client.kv
+            writes = kv.put(name, "x" * 300_000), kv.delete(name), kv.put_if_absent(name, "a")
+            return await asyncio.gather(*writes, kv.compare_and_swap(name, "a", "b"))
+
+    assert asyncio.run(main())[1:] == [True, True, True]
+
+
 def test_an_outage_fails_the_waiting_calls_without_sending_them():
     async def time_out():
         await asyncio.sleep(0)

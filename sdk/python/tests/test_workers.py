@@ -260,7 +260,15 @@ class Uninitialized(baton.JobFailed):
         pass
 
 
-@pytest.mark.parametrize("error", [Uninitialized(), GeneratorExit(), baton.JobFailed("late", retry_in=1e300)])
+class Hostile(baton.JobFailed):
+    def __init__(self):
+        self.retry_in = "soon"
+
+    def __str__(self):
+        raise asyncio.CancelledError
+
+
+@pytest.mark.parametrize("error", [Uninitialized(), Hostile(), GeneratorExit(), baton.JobFailed("a", retry_in=1e300)])
 def test_any_exception_of_a_coroutine_counts_as_an_attempt(baton_server, name, error):
     async def handler(job):
         raise error

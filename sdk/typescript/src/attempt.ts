@@ -319,8 +319,8 @@ export class Attempt {
 /** Returns a thrown value, or a substitute if even `instanceof` throws for it, as for a revoked proxy. */
 function inspectable(error: unknown): unknown {
   try {
-    Object.getPrototypeOf(error ?? {});
-    return error;
+    // No thrown value is an `Attempt`, so this visits all of its prototypes.
+    return error instanceof Attempt ? undefined : error;
   } catch {
     return new Error("the handler threw a value that cannot be inspected");
   }

@@ -31,7 +31,7 @@ export class CallOrder {
       // Otherwise each waiting call would add its own timeout to the wait of the others.
       if (outage && now() - began >= this.#timeout) {
         ended.resolve(outage);
-        throw new Unavailable(`an earlier push with the same group or key has failed: ${outage.message}`);
+        throw new Unavailable(`an earlier call with the same group or key has failed: ${outage.message}`);
       }
       return await call();
     } catch (error) {

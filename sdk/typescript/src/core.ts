@@ -38,7 +38,7 @@ export class Core {
   readonly sessions: Sessions;
   /** The latest `Acquire` in flight for each resource. */
   readonly joining = new Map<string, Promise<unknown>>();
-  readonly pushOrder: CallOrder;
+  readonly callOrder: CallOrder;
   /** Each returns an error while a worker is unhealthy. */
   readonly healthChecks = new Set<() => BatonError | undefined>();
   readonly #closing = new AbortController();
@@ -51,7 +51,7 @@ export class Core {
 
   constructor(readonly settings: Settings) {
     this.transport = new Transport(settings);
-    this.pushOrder = new CallOrder(settings.commandTimeout);
+    this.callOrder = new CallOrder(settings.commandTimeout);
     this.sessions = new Sessions(this.transport, settings);
   }
 

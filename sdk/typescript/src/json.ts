@@ -30,8 +30,9 @@ export function parse(text: string): unknown {
   // Matching a whole string could overflow the stack of the regular expression engine.
   const wrapped = text.replace(/\\.|"|-?\d[\d.eE+-]*\t?/g, (token) => {
     if (token === '"') isInString = !isInString;
-    const isUnsafe = !isInString && /^-?\d{16,}$/.test(token) && !Number.isSafeInteger(Number(token));
-    return isUnsafe ? `"${PLACEHOLDER}${token}"` : token;
+    if (isInString || !/^-?\d{16,}\t?$/.test(token)) return token;
+    const number = Number(token);
+    return Number.isSafeInteger(number) || token === `${number}${NUMBER_MARK}` ? token : `"${PLACEHOLDER}${token.trimEnd()}"`;
   });
   if (wrapped.length === text.length) return value;
   return JSON.parse(wrapped, (_, item: unknown) =>

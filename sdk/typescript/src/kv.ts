@@ -46,7 +46,7 @@ export function prefixRange(prefix: string): KeyRange {
     : { key: base64(prefix), range_end: base64(successor(prefix)) };
 }
 
-/** The key-value store. Reads are linearizable, and each write takes effect once. */
+/** The key-value store. Reads are linearizable, and each write takes effect once. Overlapping writes of a key keep their call order. */
 export class KeyValueStore {
   readonly #core: Core;
 
@@ -64,21 +64,25 @@ export class KeyValueStore {
   /** Sets a key, and returns the revision of the write. */
   async put(key: string, value: Value, options: PutOptions = {}): Promise<bigint> {
     validate.options(options, PUT_RULES);
-    return int64((await this.#put(putFields(key, value), options.ttl)).header?.revision);
+    const fields = putFields(key, value);
+    return int64((await this.#inOrder(fields, () => this.#put(fields, options.ttl))).header?.revision);
   }
 
   /** Creates a key, or returns false if it exists. */
   async putIfAbsent(key: string, value: Value, options: PutOptions = {}): Promise<boolean> {
     validate.options(options, PUT_RULES);
     const fields = putFields(key, value);
-    // The read spares the usual loser of a race three writes.
-    if (options.ttl !== undefined && (await this.get(key))) return false;
-    return (await this.#put(fields, options.ttl, ABSENT)).succeeded ?? false;
+    return this.#inOrder(fields, async () => {
+      // The read spares the usual loser of a race three writes.
+      if (options.ttl !== undefined && (await this.get(key))) return false;
+      return (await this.#put(fields, options.ttl, ABSENT)).succeeded ?? false;
+    });
   }
 
   /** Deletes a key, and returns whether it existed. */
   async delete(key: string): Promise<boolean> {
-    const { deleted } = await this.#core.transport.write<Response>("/v3/kv/deleterange", keyField(key));
+    const fields = keyField(key);
+    const { deleted } = await this.#inOrder(fields, () => this.#core.transport.write<Response>("/v3/kv/deleterange", fields));
     return int64(deleted) > 0n;
   }
 
@@ -86,7 +90,8 @@ export class KeyValueStore {
   async compareAndSwap(key: string, expected: Value | null, value: Value): Promise<boolean> {
     validate.nullable(validate.content)(expected, "expected value");
     const compare = expected === null ? ABSENT : { target: "VALUE", value: base64(expected) };
-    return (await this.#put(putFields(key, value), undefined, compare)).succeeded ?? false;
+    const fields = putFields(key, value);
+    return (await this.#inOrder(fields, () => this.#put(fields, undefined, compare))).succeeded ?? false;
   }
 
   /** Yields the keys under a prefix in order. All pages are read at one revision. */
@@ -116,6 +121,11 @@ export class KeyValueStore {
     return new KeyWatch(this.#core.transport, options.prefix ? prefixRange(key) : keyField(key), options.signal).start(
       options.fromRevision,
     );
+  }
+
+  #inOrder<T>({ key }: { key: string }, write: () => Promise<T>): Promise<T> {
+    // The names of pushes do not start with a slash.
+    return this.#core.callOrder.run(new Set([`/${key}`]), write);
   }
 
   /** Sets a key, if any `compare` succeeds. With a TTL, the key gets a lease of its own, which is replaced once if it expires before the write. */

@@ -304,7 +304,7 @@ export class Queue<T> {
   }
 
   #pushInOrder<Result>(jobs: readonly EncodedJob[], send: () => Promise<Result>): Promise<Result> {
-    return this.#core.pushOrder.run(orderNames(this.name, jobs), async () => {
+    return this.#core.callOrder.run(orderNames(this.name, jobs), async () => {
       const option = gatedOption(jobs);
       if (option) await requireJobOptions(this.#core, `the option ${option}`);
       return send();

@@ -1,17 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import {
-  Busy,
-  Closed,
-  Compacted,
-  Conflict,
-  Lost,
-  OutcomeUnknown,
-  Unavailable,
-  Unsupported,
-  type KeyEvent,
-} from "baton-client";
+import { Busy, Closed, Compacted, Conflict, Lost, OutcomeUnknown, Unavailable, Unsupported, type KeyEvent } from "baton-client";
 
 import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, unique, until, waiters } from "./support.js";
 

@@ -47,13 +47,25 @@ test("a large integer keeps its value, and a number stays a number", async (t) =
   assert.deepEqual((await queue.job((await queue.push(payload)).id)).payload, payload);
 });
 
+test("a tab after a large integer does not round it", async (t) => {
+  const [client, name] = [await connect(t), unique()];
+  const { id } = await client.queue(name, { encoding: "text" }).push("[1234567890123456789\t]");
+  assert.deepEqual((await client.queue(name).job(id)).payload, [1234567890123456789n]);
+});
+
 test("whatever a handler throws counts as an attempt", async (t) => {
   const revoked = Proxy.revocable({}, {});
   revoked.revoke();
   const broken = (): never => {
     throw new TypeError();
   };
-  const values = [revoked.proxy, null, Symbol(), Object.assign(new JobFailed(""), { message: 1n, retryIn: -1 })];
+  const values = [
+    revoked.proxy,
+    Object.create(revoked.proxy) as object,
+    null,
+    Symbol(),
+    Object.assign(new JobFailed(""), { message: 1n, retryIn: -1 }),
+  ];
   for (const name of ["name", "stack", "cause"]) values.push(Object.defineProperty(new Error(), name, { get: broken }));
   const queue = await newQueue<number>(t);
   await queue.pushMany(values.map((_, payload) => ({ payload, attempts: 1 })));

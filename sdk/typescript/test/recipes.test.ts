@@ -234,6 +234,17 @@ test("a configuration watch yields the current values and then changes", async (
   assert.deepEqual(seen, [{}, { a: "1" }]);
 });
 
+test("overlapping writes of a key take effect in call order", async (t) => {
+  const [{ kv }, key] = [await connect(t), unique()];
+  const results = await Promise.all([
+    kv.put(key, "x".repeat(300_000)),
+    kv.delete(key),
+    kv.putIfAbsent(key, "a"),
+    kv.compareAndSwap(key, "a", "b"),
+  ]);
+  assert.deepEqual(results.slice(1), [true, true, true]);
+});
+
 test("keys hold bytes, and delete reports whether the key existed", async (t) => {
   const [{ kv }, key] = [await connect(t), unique()];
   const revision = await kv.put(key, Uint8Array.of(0xff, 0));

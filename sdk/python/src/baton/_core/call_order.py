@@ -40,7 +40,7 @@ class CallOrder:
                     await wait_any(math.inf, turn.moved)
             # Otherwise each waiting call would add its own timeout to the wait of the others.
             if (outage := turn.outage) and now() - began >= self._timeout:
-                raise Unavailable(f"an earlier push with the same group or key has failed: {outage}")
+                raise Unavailable(f"an earlier call with the same group or key has failed: {outage}")
             outage = None
             try:
                 return await call()

@@ -37,7 +37,7 @@ class Engine:
         self.observers = observers
         self.transport = Transport(config)
         self.pacer = Pacer(self.transport)
-        self.push_order = CallOrder(config.command_timeout)
+        self.call_order = CallOrder(config.command_timeout)
         # close() first stops workers, candidates and waiters, and after the running work everything else.
         self.stopping = Signal()
         self.closed = Signal()

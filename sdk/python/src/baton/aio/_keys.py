@@ -5,6 +5,8 @@ from __future__ import annotations
 import base64
 import builtins
 import contextlib
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from .._core import wire
 from .._core.config import default_label
@@ -17,11 +19,13 @@ from ..errors import BatonError, Lost, OutcomeUnknown, Unavailable
 from ..records import Data, KeyValue
 from ._watch import Watch
 
+T = TypeVar("T")
+
 _PAGE_SIZE = 500
 
 
 class Keys:
-    """The key-value store. Reads are linearizable."""
+    """The key-value store. Reads are linearizable. Overlapping writes of a key take effect in call order."""
 
     def __init__(self, engine: EngineRef) -> None:
         self._engine = engine
@@ -34,19 +38,25 @@ class Keys:
     async def put(self, key: Data, value: Data, *, ttl: float | None = None) -> int:
         """Writes a key and returns the new revision. With a `ttl`, the key expires, whether or not the client lives."""
         put = wire.put_op(key, value)["request_put"]
-        response = await self._write(Request("/v3/kv/put", put, request_id(), write=True), put, ttl)
+        request = Request("/v3/kv/put", put, request_id(), write=True)
+        response = await self._in_order(key, lambda: self._write(request, put, ttl))
         return int(response.get("header", {}).get("revision", 0))
 
     async def put_if_absent(self, key: Data, value: Data, ttl: float | None = None) -> bool:
         """Creates a key as `put` does, or returns False if it exists."""
-        # The read spares the usual loser of a race three writes.
-        if ttl is not None and wire.seconds("ttl", ttl, positive=True) and await self.get(key):
-            return False
-        return await self._swap(key, None, value, ttl)
+
+        async def create() -> bool:
+            # The read spares the usual loser of a race three writes.
+            if ttl is not None and wire.seconds("ttl", ttl, positive=True) and await self.get(key):
+                return False
+            return await self._swap(key, None, value, ttl)
+
+        return await self._in_order(key, create)
 
     async def delete(self, key: Data) -> bool:
         """Deletes a key and returns whether it existed."""
-        response = await self._engine().write("/v3/kv/deleterange", {"key": wire.encode("key", key)})
+        body = {"key": wire.encode("key", key)}
+        response = await self._in_order(key, lambda: self._engine().write("/v3/kv/deleterange", body))
         return int(response.get("deleted", 0)) > 0
 
     async def list(self, prefix: Data) -> builtins.list[KeyValue]:
@@ -66,12 +76,16 @@ class Keys:
 
         `expected` is a value, a `KeyValue` whose revision must still be current, or None if the key must not exist.
         """
-        return await self._swap(key, expected, value, None)
+        return await self._in_order(key, lambda: self._swap(key, expected, value, None))
 
     def watch(self, key: Data, *, prefix: bool = False, from_revision: int | None = None) -> Watch:
         """Watches a key, or all keys with that prefix. `from_revision` is inclusive, and defaults to the next one."""
         keys = wire.prefix_range(key) if prefix else {"key": wire.encode("key", key)}
         return Watch(self._engine, keys, None if from_revision is None else wire.count("from_revision", from_revision))
+
+    async def _in_order(self, key: Data, write: Callable[[], Awaitable[T]]) -> T:
+        # The names of pushes do not start with a slash.
+        return await self._engine().call_order.run([f"/{wire.encode('key', key)}"], write)
 
     async def _swap(self, key: Data, expected: Data | KeyValue | None, value: Data, ttl: float | None) -> bool:
         compare = {"key": wire.encode("key", key), "result": "EQUAL"}

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import traceback
 from dataclasses import dataclass
 from typing import Literal
@@ -51,7 +52,7 @@ def reason(raised: BaseException) -> str:
     """Never raises, although it calls the application's `__str__`."""
     try:
         text = str(raised) if isinstance(raised, JobFailed) else f"{type(raised).__name__}: {raised}"
-    except Exception:
+    except BaseException:
         text = f"{type(raised).__name__}, whose message cannot be printed"
     return wire.display_text(text)
 
@@ -63,7 +64,7 @@ def stack_trace(raised: BaseException) -> str:
         return ""
     try:
         text = "".join(traceback.format_exception(type(raised), raised, raised.__traceback__))
-    except Exception:
+    except BaseException:
         text = "".join(traceback.format_tb(raised.__traceback__))
     if len(text) > _STACK_TRACE_MAX:
         text = f"{text[: _STACK_TRACE_MAX // 2]}\n...\n{text[-_STACK_TRACE_MAX // 2 :]}"
@@ -80,8 +81,10 @@ def failure(raised: BaseException, attempts: int, *, with_stack_trace: bool) -> 
     fields = {"reason": reason(raised), "attempts": attempts}
     if with_stack_trace:
         fields["stack_trace"] = stack_trace(raised)
-    if isinstance(raised, JobFailed) and raised.permanent:
-        fields["attempts"] = 1
-    elif isinstance(raised, JobFailed) and raised.retry_in is not None:
-        fields["retry_ms"] = wire.millis("retry_in", raised.retry_in)
+    # A subclass can have invalid attributes, which leave the retry to the queue's policy.
+    with contextlib.suppress(BaseException):
+        if isinstance(raised, JobFailed) and raised.permanent:
+            fields["attempts"] = 1
+        elif isinstance(raised, JobFailed) and raised.retry_in is not None:
+            fields["retry_ms"] = wire.millis("retry_in", raised.retry_in)
     return fields

@@ -82,10 +82,10 @@ class Queue:
             await self._require_options(job)
             return _pushed(await self._engine().write("/v1/queue/push", {"queue": self._name, **job}))
 
-        return await self._engine().push_order.run(names, send)
+        return await self._engine().call_order.run(names, send)
 
     async def _push_many(self, jobs: Iterable[Json], names: Collection[str]) -> list[Pushed]:
-        return await self._engine().push_order.run(names, lambda: self._push_parts(jobs, _BATCH_BYTES))
+        return await self._engine().call_order.run(names, lambda: self._push_parts(jobs, _BATCH_BYTES))
 
     async def _push_parts(self, jobs: Iterable[Json], batch_bytes: int) -> list[Pushed]:
         parts, fields = await _split(jobs, batch_bytes)
