@@ -120,9 +120,12 @@ class Cluster:
     async def control(self, call: str, members: int | str | None) -> None:
         """Makes a call of `docs/dev-cluster.md`, such as `pause`, for one member or for a group such as `followers`."""
         name = f"m{members}" if isinstance(members, int) else members
+        request: dict[str, object] = {"members": [name]} if name else {}
+        if call == "move-leader" and (root := self.api.credentials):
+            request["user"] = f"{root['name']}:{root['password']}"
         try:
             async with asyncio.timeout(_CONTROL_TIMEOUT):
-                response = await post(f"{self._control_url}/{call}", {"members": [name]} if name else {})
+                response = await post(f"{self._control_url}/{call}", request)
         except BROKEN as error:
             raise Failure(f"cannot {call} {name or 'the cluster'}: {error!r}") from None
         expect("error" not in response, f"cannot {call} {name or 'the cluster'}: {response.get('error')}")
