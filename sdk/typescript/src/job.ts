@@ -7,16 +7,10 @@ import { runEffect } from "./effect.js";
 import { decodePayload, encodePayload, type Encoding } from "./payload.js";
 import { ProgressReporter } from "./progress.js";
 import { encodeJob, PUSH_RULES, type PushOptions } from "./push.js";
+import type { Queue } from "./queue.js";
 import * as validate from "./validate.js";
 import type { Value } from "./values.js";
 import * as wire from "./wire.js";
-
-/** The part of a `Queue` that a follow-up needs. */
-export interface FollowUpQueue<T> {
-  readonly name: string;
-  readonly encoding: Encoding;
-  push(payload: T): Promise<unknown>;
-}
 
 /** A job in any state. */
 export class JobInfo<T> {
@@ -129,9 +123,9 @@ export class Job<T> extends JobInfo<T> {
    *
    * Does no IO. Throws `Invalid` beyond 1000 follow-ups or 1 MiB in total, and `Lost` after the handler has returned.
    */
-  thenPush<Target extends FollowUpQueue<unknown> | string>(
+  thenPush<Target extends Queue<unknown> | string>(
     queue: Target,
-    payload: Target extends FollowUpQueue<infer Payload> ? Payload : unknown,
+    payload: Target extends Queue<infer Payload> ? Payload : unknown,
     options: PushOptions = {},
   ): void {
     const target: { name: string; encoding: Encoding } =

@@ -99,10 +99,6 @@ class Closed(BatonError):
 class JobFailed(Exception):
     """Raised by a job handler to choose the retry delay, or to dead-letter the job at once."""
 
-    # The defaults of a subclass that does not call this constructor.
-    retry_in: float | None = None
-    permanent: bool = False
-
     def __init__(self, reason: str, *, retry_in: Duration | None = None, permanent: bool = False) -> None:
         super().__init__(reason)
         self.retry_in = None if retry_in is None else _delay("retry_in", retry_in)

@@ -174,7 +174,8 @@ def _describe(raised: Exception | None) -> Json:
         return {"postpone": raised.delay}
     failure: Json = {"reason": _outcome.reason(raised), "stack_trace": _outcome.stack_trace(raised)}
     if isinstance(raised, JobFailed):
-        failure.update(retry_in=raised.retry_in, permanent=bool(raised.permanent))
+        # A subclass may not have called the constructor.
+        failure.update(retry_in=getattr(raised, "retry_in", None), permanent=bool(getattr(raised, "permanent", False)))
     return {"failure": failure}
 
 

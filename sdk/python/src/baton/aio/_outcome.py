@@ -81,7 +81,7 @@ def failure(raised: BaseException, attempts: int, *, with_stack_trace: bool) -> 
     fields = {"reason": reason(raised), "attempts": attempts}
     if with_stack_trace:
         fields["stack_trace"] = stack_trace(raised)
-    # A subclass can have invalid attributes, which leave the retry to the queue's policy.
+    # A subclass can have invalid or missing attributes, which leave the retry to the queue's policy.
     with contextlib.suppress(BaseException):
         if isinstance(raised, JobFailed) and raised.permanent:
             fields["attempts"] = 1
