@@ -21,7 +21,9 @@ import baton.QueuePolicy;
 import baton.junit.BatonExtension;
 import java.io.IOException;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
+import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.BlockingQueue;
@@ -95,6 +97,28 @@ class JobFeaturesTest {
     }
 
     @Test
+    void onlyTheAcknowledgedAttemptPushesItsFollowUps(Client client) throws Exception {
+        JobQueue queue = retaining(client, "parent");
+        String id = queue.push(NewJob.of("x").header("traceparent", "t").header("own", "o"))
+                .id();
+        queue.work(1, job -> {
+            job.thenPush("child", "attempt " + job.attempt());
+            if (job.attempt() == 1) {
+                throw new IOException();
+            }
+        });
+        queue.await(id, LONG);
+        List<JobInfo> children = client.queue("child").jobs(JobState.AVAILABLE).toList();
+        assertEquals(
+                List.of(new JobInfo.Ref("child", children.get(0).id())),
+                queue.job(id).followUps());
+        assertEquals(
+                List.of("attempt 2"),
+                children.stream().map(child -> child.payload().text()).toList());
+        assertEquals(Map.of("traceparent", "t"), children.get(0).headers());
+    }
+
+    @Test
     void aRefusedFollowUpFailsTheJob(Client client) {
         client.queue("full").setPolicy(new QueuePolicy().capacity(1));
         client.queue("full").push("x");
@@ -126,6 +150,18 @@ class JobFeaturesTest {
         });
         await(() -> queue.job(id).state() == JobState.DELAYED);
         assertEquals(0, queue.job(id).attempt());
+    }
+
+    @Test
+    void aDuplicateReplacesTheWaitingJob(Client client) {
+        JobQueue queue = client.queue("replaced");
+        Instant start = Instant.now().plus(LONG);
+        List<String> ids = List.of("old", "new").stream()
+                .map(text -> queue.push(NewJob.of(text).key("k").startAt(start).onDuplicate(NewJob.OnDuplicate.REPLACE))
+                        .id())
+                .toList();
+        JobInfo job = queue.job(ids.get(0));
+        assertEquals(List.of("new", JobState.DELAYED), List.of(job.payload().text(), job.state()));
     }
 
     @Test

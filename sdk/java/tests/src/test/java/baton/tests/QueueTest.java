@@ -90,6 +90,19 @@ class QueueTest {
     }
 
     @Test
+    void aWorkerClaimsNoMoreJobsThanItsConcurrency(Client client) throws Exception {
+        JobQueue queue = client.queue("concurrent");
+        queue.pushMany(Collections.nCopies(5, NewJob.of("x")));
+        CountDownLatch started = new CountDownLatch(3);
+        queue.worker().concurrency(3).grace(Duration.ZERO).start(job -> {
+            started.countDown();
+            sleepUntilInterrupted();
+        });
+        started.await();
+        assertEquals(3, queue.stats().claimed());
+    }
+
+    @Test
     void aFailingJobIsRetriedThenDeadAndCanBeRevived(Client client) throws Exception {
         JobQueue queue = client.queue("failing");
         queue.setPolicy(new QueuePolicy()
