@@ -1,4 +1,5 @@
 import assert from "node:assert/strict";
+import { createInterface } from "node:readline";
 import { test } from "node:test";
 
 import { Busy, Closed, Compacted, Conflict, Lost, OutcomeUnknown, Unavailable, Unsupported, type KeyEvent } from "baton-client";
@@ -143,6 +144,42 @@ test("a watch delivers each event once across a broken stream, and ends with the
   await client.kv.put(`${prefix}b`, "2");
   assert.deepEqual([await nextEvent(events), await nextEvent(events)], ["DELETE ", "PUT 2"]);
   assert.equal((await Promise.all([nextEvent(events), client.close()]))[0], "done");
+});
+
+test("an idle watch advances past a compaction", async (t) => {
+  let progress = 0n;
+  let endStream = (): void => undefined;
+  const proxy = await mock(t, (call) => {
+    if (call.path === "/v3/watch") {
+      call.response.on("pipe", (upstream) => {
+        // A clean end lets the client read every message that the proxy has forwarded.
+        endStream = () => void (upstream.unpipe(), call.response.end());
+        createInterface(upstream)
+          .on("error", () => undefined)
+          .on("line", (line) => {
+            const { result } = JSON.parse(line) as { result: { created?: boolean; header: { revision: string } } };
+            if (!result.created) progress = BigInt(result.header.revision);
+          });
+      });
+    }
+    call.forward();
+  });
+  const streams = (): number => proxy.calls.filter(({ path }) => path === "/v3/watch").length;
+  const [{ kv }, key] = [await connect(t), unique()];
+  const event = nextEvent(await (await connect(t, { endpoints: proxy.endpoint })).kv.watch(key));
+  await until(() => progress > 0n);
+
+  // The compaction must pass the watch's start revision, which is that of the first write.
+  await kv.put(unique(), "");
+  const revision = await kv.put(unique(), "");
+  await until(() => progress >= revision);
+  await post("/v3/kv/compaction", { revision: String(revision) });
+
+  const opened = streams();
+  endStream();
+  await until(() => streams() > opened);
+  await kv.put(key, "late");
+  assert.equal(await event, "PUT late");
 });
 
 test("a watch fails if its events were compacted", async (t) => {

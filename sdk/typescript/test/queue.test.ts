@@ -123,6 +123,18 @@ test("a policy's capacity applies until null restores the default", async (t) =>
   assert.deepEqual(await queue.setPolicy({ capacity: null }), { backoff: 5 });
 });
 
+test("a worker runs as many handlers as its concurrency, and claims no more", async (t) => {
+  const [queue, gate] = [await newQueue(t), new Gate()];
+  await queue.pushMany([1, 2, 3, 4, 5].map((payload) => ({ payload })));
+  let started = 0;
+  queue.work(() => (started++, gate.opened), { concurrency: 3 });
+  await until(() => started >= 3);
+  const { available } = await queue.stats();
+  gate.open();
+  assert.equal(available, 2);
+  await drained(queue);
+});
+
 test("a synchronous handler's job is acknowledged before the next starts, and claims that must wait are returned", async (t) => {
   const proxy = await mock(t, (call) => call.forward());
   const queue = await newQueue<number>(t, { endpoints: proxy.endpoint });
