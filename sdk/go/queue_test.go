@@ -124,6 +124,22 @@ func TestAFailingJobIsRetriedUntilThePolicyDeadLettersIt(t *testing.T) {
 	equal(t, must(q.ReviveAll(ctx))(t), 1)
 }
 
+func TestAFailedJobStaysInBackoffWhileOtherJobsRun(t *testing.T) {
+	ctx, s := start(t)
+	q := s.Client.Queue("q")
+	must(q.SetPolicy(ctx, baton.QueuePolicy{Backoff: time.Hour, BackoffMax: time.Hour}))(t)
+	pushed := must(q.PushMany(ctx, []baton.NewJob{{Payload: "bad"}, {Payload: "good"}}))(t)
+	w := startWorker[string](ctx, t, q)
+
+	receive(t, w.attempts).result <- errors.New("boom")
+	next := receive(t, w.attempts)
+	equal(t, next.Payload, "good")
+	next.result <- nil
+	awaitStats(ctx, t, q, baton.QueueStats{Delayed: 1, IdleWorkers: 1})
+	failed := must(q.Job(ctx, pushed[0].ID))(t)
+	equal(t, []any{failed.State, failed.Attempt, failed.LastError}, []any{baton.JobDelayed, 1, "boom"})
+}
+
 func TestWithoutAPolicyAJobHas25Attempts(t *testing.T) {
 	ctx, s := start(t)
 	q := s.Client.Queue("q")
@@ -183,6 +199,20 @@ func TestTheWorkersTimeLimitOverridesThePolicy(t *testing.T) {
 	a := receive(t, startWorker[string](ctx, t, q, baton.TimeLimit(time.Second)).attempts)
 	receive(t, a.ctx.Done())
 	isLost(t, a.Check(), baton.LossTimeLimit)
+}
+
+func TestACancelledJobSignalsItsHandler(t *testing.T) {
+	ctx, s := start(t)
+	q := s.NewClient(baton.Options{TTL: shortTTL}).Queue("q")
+	id := must(q.Push(ctx, "job"))(t).ID
+	w := startWorker[string](ctx, t, q)
+	a := receive(t, w.attempts)
+
+	equal(t, must(q.Cancel(ctx, id))(t), true)
+	receive(t, a.ctx.Done())
+	isLost(t, a.Check(), baton.LossJobRemoved)
+	a.result <- nil
+	is(t, receive(t, w.errors), baton.ErrLost)
 }
 
 func TestAWorkerContinuesAfterASessionLoss(t *testing.T) {

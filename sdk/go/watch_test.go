@@ -1,9 +1,13 @@
 package baton_test
 
 import (
+	"bufio"
+	"context"
+	"encoding/json"
 	"fmt"
 	"iter"
 	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -41,6 +45,67 @@ func TestAWatchThatIsBehindFailsAfterACompaction(t *testing.T) {
 	err := firstError(s.Client.Watch(ctx, "k", from))
 	is(t, err, baton.ErrCompacted)
 	is(t, err, baton.ErrConflict)
+}
+
+// relayWatch forwards the messages of a watch without events, and then sends the revision of each progress notification to
+// progress. When ctx is done, the response ends cleanly, so the client still reads every forwarded message.
+func relayWatch(ctx context.Context, p *proxy, endpoint string, progress chan<- int64) fault {
+	return func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		response, err := p.upstream.RoundTrip(httptest.NewRequestWithContext(ctx, r.Method, endpoint+r.URL.Path, r.Body))
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		defer response.Body.Close()
+		for lines := bufio.NewScanner(response.Body); lines.Scan(); {
+			fmt.Fprintln(w, lines.Text())
+			w.(http.Flusher).Flush()
+			var message struct {
+				Result struct {
+					Created bool
+					Header  struct {
+						Revision int64 `json:",string"`
+					}
+				}
+			}
+			if json.Unmarshal(lines.Bytes(), &message) == nil && !message.Result.Created {
+				select {
+				case progress <- message.Result.Header.Revision:
+				case <-ctx.Done():
+				}
+			}
+		}
+	}
+}
+
+func TestAnIdleWatchAdvancesPastACompaction(t *testing.T) {
+	ctx, s := start(t)
+	p, progress := newProxy(t, s), make(chan int64)
+	relaying, endStream := context.WithCancel(ctx)
+	defer endStream()
+	p.set("/v3/watch", relayWatch(relaying, p, s.Endpoint, progress))
+	c := p.client(t, baton.Options{})
+	var event baton.KeyEvent
+	watched := async(func() (err error) {
+		for event, err = range c.Watch(ctx, "idle", 0) {
+			break
+		}
+		return err
+	})
+	receive(t, progress)
+
+	// The compaction must pass the watch's start revision, which is that of the first write.
+	must(s.Client.Put(ctx, "busy", nil))(t)
+	last := must(s.Client.Put(ctx, "busy", nil))(t)
+	eventually(t, "a progress notification covers the writes", func() bool { return receive(t, progress) >= last })
+	post(t, s, "/v3/kv/compaction", fmt.Sprintf(`{"revision": %d}`, last), nil)
+
+	p.set("/v3/watch", nil)
+	streams := p.count("/v3/watch")
+	endStream()
+	eventually(t, "the watch reopens its stream", func() bool { return p.count("/v3/watch") > streams })
+	late := must(s.Client.Put(ctx, "idle", nil))(t)
+	ok(t, receive(t, watched))
+	equal(t, event.Revision, late)
 }
 
 func TestAWatchLeavesAHungMember(t *testing.T) {
