@@ -1,5 +1,5 @@
 //! Baton's benchmarks. `load`, `compare`, `locks` and `profile` run the workloads of `scenarios` on one load generator;
-//! `jobs` stress-tests the job queue, and `queues` compares it with Redis and PostgreSQL. `sessions`, `shards`, `overload`
+//! `jobs` stress-tests the job queue, and `queues` compares it with Redis and PostgreSQL. `sessions`, `shards`, `mixed`
 //! and `soak` are the pass/fail measurements of `acceptance`.
 //!
 //! Machines are noisy, so quote ratios of alternating rounds, and CPU time per operation rather than throughput.
@@ -109,13 +109,15 @@ enum Command {
     Queues(queues::Options),
     /// Checks that SDK sessions keep their locks through a leader kill and a rolling restart, and measures the cost of a session.
     Sessions(acceptance::sessions::Options),
-    /// A generator process of `sessions`.
+    /// A generator process of `sessions` and `mixed`.
     #[command(hide = true)]
     SessionClients { plan: String },
     /// Checks that 500 workers rebalance 10,000 shards within a second with the fewest moves, and write nothing while idle.
     Shards(acceptance::shards::Options),
-    /// Checks that locks stay held and fast under a bulk load of three times the saturation throughput, and compares with etcd.
-    Overload(acceptance::overload::Options),
+    /// Checks that locks stay held and fast beside a million jobs, bulk overload and mass deletions, and that each of these keeps
+    /// most of its throughput.
+    #[command(alias = "overload")]
+    Mixed(acceptance::mixed::Options),
     /// Checks that an hour of locks and jobs under a small storage quota causes no failed request and no memory or disk growth.
     Soak(acceptance::soak::Options),
 }
@@ -170,7 +172,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Sessions(options) => acceptance::sessions::run(&options).await,
         Command::SessionClients { plan } => acceptance::fleet::process::run(&plan).await,
         Command::Shards(options) => acceptance::shards::run(&options).await,
-        Command::Overload(options) => acceptance::overload::run(&options).await,
+        Command::Mixed(options) => acceptance::mixed::run(&options).await,
         Command::Soak(options) => acceptance::soak::run(&options).await,
         Command::Worker(worker) => jobs::work(&worker).await,
     }

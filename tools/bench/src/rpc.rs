@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use baton_client::Raw;
+use baton_client::{Client, Raw};
 use baton_proto::{etcdserverpb as pb, v3lockpb};
 use bytes::Bytes;
 use pb::watch_client::WatchClient;
@@ -12,7 +12,7 @@ use prost::Message;
 use tokio_stream::StreamExt;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::{Request, Streaming};
+use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::grpc::{Connection, Stream};
@@ -86,6 +86,27 @@ fn watch_request(key: Bytes, start_revision: i64) -> pb::WatchRequest {
     pb::WatchRequest {
         request_union: Some(RequestUnion::CreateRequest(create)),
     }
+}
+
+/// Makes one attempt of a unary call, without the client's retries. The next attempt reconnects or logs in again if necessary.
+pub async fn attempt<Q, A>(client: &Client, path: &'static str, request: &Q) -> Result<A>
+where
+    Q: Message + Clone + 'static,
+    A: Message + Default + 'static,
+{
+    let transport = Transport::Library(client.raw().await?);
+    let response = transport.call(path, request).await;
+    if failed_with(&response, Code::Unauthenticated) {
+        // A restarted member has forgotten the token, and only the client's own calls replace it.
+        client.get("health").await?;
+    }
+    response
+}
+
+/// Returns whether the server failed a call of [`attempt`] with `code`.
+pub fn failed_with<T>(response: &Result<T>, code: Code) -> bool {
+    let status = response.as_ref().err().and_then(|it| it.downcast_ref());
+    status.map(Status::code) == Some(code)
 }
 
 /// A connection of a key-value workload.

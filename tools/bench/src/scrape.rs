@@ -50,6 +50,20 @@ pub fn value(page: &str, name: &str) -> Option<f64> {
     page.lines().find_map(value)
 }
 
+/// Returns the sum of all series of the labelled metric `name`, or `None` if it has none.
+pub fn sum(page: &str, name: &str) -> Option<f64> {
+    let value = |line: &str| {
+        let (_, value) = line
+            .strip_prefix(name)?
+            .strip_prefix('{')?
+            .rsplit_once(' ')?;
+        value.parse::<f64>().ok()
+    };
+    page.lines()
+        .filter_map(value)
+        .reduce(|sum, value| sum + value)
+}
+
 /// Formats the gauge `name` in MiB, or `-` if it is missing.
 fn mib(page: &str, name: &str) -> String {
     let bytes = value(page, name);

@@ -1,9 +1,11 @@
 //! Bulk load: range reads and multi-key writes in equal numbers, in a closed or an open loop.
 
+use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use baton_client::{Client, Status};
 use baton_proto::etcdserverpb as pb;
 use baton_recipes_core::txn;
 use bytes::Bytes;
@@ -11,13 +13,11 @@ use clap::{Args, value_parser};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use crate::grpc::Connection;
-use crate::rpc::{RANGE, TXN};
+use crate::rpc::{self, RANGE, TXN};
 
 const VALUE_BYTES: usize = 1024;
 /// The data set is this many times as large as one read.
 const RANGES: usize = 8;
-const CONNECTIONS: usize = 48;
 /// Delay of a closed-loop client after a failure.
 const BACKOFF: Duration = Duration::from_millis(10);
 
@@ -65,10 +65,6 @@ impl Tally {
         self.reads + self.writes
     }
 
-    pub fn sent(&self) -> u64 {
-        self.completed() + self.rejected + self.timed_out + self.disconnected + self.unfinished
-    }
-
     fn add(&mut self, outcome: &Outcome) {
         *match outcome {
             Outcome::Read => &mut self.reads,
@@ -80,9 +76,9 @@ impl Tally {
     }
 }
 
-/// Prebuilt requests for one cluster.
+/// Prebuilt requests, and the clients that send them.
 pub struct Bulk {
-    urls: Vec<String>,
+    clients: Vec<Client>,
     shape: Shape,
     reads: Vec<pb::RangeRequest>,
     writes: Vec<pb::TxnRequest>,
@@ -105,8 +101,7 @@ pub fn noise(seed: usize, length: usize) -> Bytes {
 }
 
 impl Bulk {
-    /// Writes the data set.
-    pub async fn prepare(urls: Vec<String>, shape: Shape) -> Result<Arc<Self>> {
+    pub fn new(clients: &[Client], shape: Shape) -> Arc<Self> {
         let (read_keys, write_keys) = (usize::from(shape.read_keys), usize::from(shape.write_keys));
         let read = |range: usize| pb::RangeRequest {
             key: key(range * read_keys),
@@ -116,50 +111,57 @@ impl Bulk {
         let put = |number| txn::put(&key(number), noise(number, VALUE_BYTES), 0);
         let write = |first| txn::when(Vec::new(), (first..first + write_keys).map(put).collect());
         let writes = (0..RANGES * read_keys).step_by(write_keys).map(write);
-        let bulk = Self {
+        Arc::new(Self {
             reads: (0..RANGES).map(read).collect(),
             writes: writes.collect(),
-            urls,
+            clients: clients.to_vec(),
             shape,
-        };
-        let connection = Connection::open(&bulk.urls[0]).await?;
-        for write in &bulk.writes {
-            connection.call_and_discard(TXN, write).await?;
+        })
+    }
+
+    /// Writes the data set.
+    pub async fn prepare(&self) -> Result<()> {
+        for write in &self.writes {
+            let () = rpc::attempt(&self.clients[0], TXN, write).await?;
         }
-        Ok(Arc::new(bulk))
+        Ok(())
     }
 
     /// Sends request `number`: a read if it is even, and otherwise a write.
-    async fn send(&self, connection: &Connection, number: usize) -> Outcome {
+    async fn send(&self, client: usize, number: usize) -> Outcome {
+        let client = &self.clients[client % self.clients.len()];
+        // Decoding a response as `()` skips its fields, which saves the generator's CPU time.
         let call = async {
             if number.is_multiple_of(2) {
                 let read = &self.reads[number / 2 % self.reads.len()];
-                connection.call_and_discard(RANGE, read).await?;
+                let () = rpc::attempt(client, RANGE, read).await?;
                 return anyhow::Ok(Outcome::Read);
             }
             let write = &self.writes[number / 2 % self.writes.len()];
-            connection.call_and_discard(TXN, write).await?;
+            let () = rpc::attempt(client, TXN, write).await?;
             Ok(Outcome::Written)
         };
         match timeout(Duration::from_secs(self.shape.timeout), call).await {
             Ok(Ok(outcome)) => outcome,
-            Ok(Err(_)) if connection.is_closed() => Outcome::Disconnected,
-            Ok(Err(_)) => Outcome::Rejected,
+            Ok(Err(error)) => match error.downcast_ref::<Status>() {
+                // Only a transport error has a source.
+                Some(status) if status.source().is_none() => Outcome::Rejected,
+                _ => Outcome::Disconnected,
+            },
             Err(_) => Outcome::TimedOut,
         }
     }
 
     /// Returns the requests per second that `clients` closed-loop clients complete. They retry failures, which preserves the mix.
-    pub async fn closed_loop(self: Arc<Self>, clients: usize, time: Duration) -> Result<f64> {
-        let connections = Connection::open_many(&self.urls, CONNECTIONS.min(clients)).await?;
+    pub async fn closed_loop(self: Arc<Self>, clients: usize, time: Duration) -> f64 {
         let from = Instant::now() + time / 4;
         let (until, mut running) = (from + time, JoinSet::new());
-        for (client, connection) in (0..clients).zip(connections.into_iter().cycle()) {
+        for client in 0..clients {
             let bulk = self.clone();
             running.spawn(async move {
                 let (mut number, mut completed) = (client * 31, 0_u32);
                 while Instant::now() < until {
-                    match bulk.send(&connection, number).await {
+                    match bulk.send(client, number).await {
                         Outcome::Read | Outcome::Written => {
                             number += 1;
                             completed += u32::from((from..until).contains(&Instant::now()));
@@ -171,12 +173,11 @@ impl Bulk {
             });
         }
         let completed: u32 = running.join_all().await.into_iter().sum();
-        Ok(f64::from(completed) / time.as_secs_f64())
+        f64::from(completed) / time.as_secs_f64()
     }
 
     /// Offers `rate` requests per second, whether or not earlier ones have completed. Failures are not retried.
     pub async fn open_loop(self: Arc<Self>, rate: f64, time: Duration) -> Result<Tally> {
-        let mut connections = Connection::open_many(&self.urls, CONNECTIONS).await?;
         let (started, mut in_flight) = (Instant::now(), JoinSet::new());
         let (mut tally, mut offered, mut sent) = (Tally::default(), 0_u64, 0);
         while started.elapsed() < time {
@@ -191,13 +192,8 @@ impl Bulk {
                     tally.not_sent += 1;
                     continue;
                 }
-                let index = sent / 2 % CONNECTIONS;
-                if connections[index].is_closed() {
-                    let url = &self.urls[index % self.urls.len()];
-                    connections[index] = Connection::open(url).await?;
-                }
-                let (bulk, connection) = (self.clone(), connections[index].clone());
-                in_flight.spawn(async move { bulk.send(&connection, sent).await });
+                let bulk = self.clone();
+                in_flight.spawn(async move { bulk.send(sent / 2, sent).await });
                 sent += 1;
             }
         }

@@ -1,4 +1,4 @@
-//! The cluster of the `sessions` command: voting members, and optionally observers, TLS and authentication.
+//! The cluster of the `sessions` and `mixed` commands: voting members, and optionally observers, TLS and authentication.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -8,11 +8,15 @@ use baton_client::{Client, Credentials, Options};
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, Program};
 use clap::{Args, value_parser};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use super::fleet::{Plan, http, process};
+use super::servers::MEMBERS;
 use crate::target;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which the search for the leader skips a member, which may be recovering from a kill.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Args)]
@@ -32,6 +36,14 @@ pub struct Topology {
 }
 
 impl Topology {
+    /// A cluster of the default size with TLS and authentication.
+    pub const SECURED: Self = Self {
+        members: MEMBERS as u16,
+        observers: 0,
+        auth: true,
+        tls: true,
+    };
+
     pub fn is_plain(&self) -> bool {
         self.observers == 0 && !self.auth && !self.tls
     }
@@ -56,10 +68,32 @@ pub struct Deployment {
     /// The voting members, followed by the observers.
     pub cluster: Cluster,
     voters: usize,
-    pub tls: Option<(Authority, Identity)>,
+    tls: Option<(Authority, Identity)>,
     /// The ordinary user.
-    pub user: Option<Credentials>,
+    user: Option<Credentials>,
     root: Options,
+}
+
+/// The ordinary user's connection settings. Unlike the [`Deployment`], they stay usable while a member is being restarted.
+#[derive(Clone)]
+pub struct Access {
+    urls: Vec<String>,
+    options: Options,
+}
+
+impl Access {
+    /// Returns `count` clients that have logged in. They start evenly spread over the members, and can fail over.
+    pub async fn connect(&self, count: usize) -> Result<Vec<Client>> {
+        let mut clients = Vec::new();
+        for url in self.urls.iter().cycle().take(count) {
+            // A client with several endpoints would start at a random one.
+            let client = Client::with_options([url], self.options.clone())?;
+            client.set_endpoints(&self.urls)?;
+            client.raw().await?;
+            clients.push(client);
+        }
+        Ok(clients)
+    }
 }
 
 impl Deployment {
@@ -150,10 +184,11 @@ impl Deployment {
         let started = Instant::now();
         while started.elapsed() < TIMEOUT {
             for member in 0..self.voters {
-                let status = self.client(member)?.status().await?;
-                if status
-                    .header
-                    .is_some_and(|it| it.member_id == status.leader)
+                let client = self.client(member)?;
+                if let Ok(Ok(status)) = timeout(STATUS_TIMEOUT, client.status()).await
+                    && status
+                        .header
+                        .is_some_and(|it| it.member_id == status.leader)
                 {
                     return Ok(member);
                 }
@@ -180,7 +215,7 @@ impl Deployment {
     }
 
     /// Returns the addresses that sessions connect to.
-    pub fn endpoints(&self) -> Result<Vec<SocketAddr>> {
+    fn endpoints(&self) -> Result<Vec<SocketAddr>> {
         let mut voters = self.addresses()?;
         let observers = voters.split_off(self.voters);
         Ok(if observers.is_empty() {
@@ -188,6 +223,48 @@ impl Deployment {
         } else {
             observers
         })
+    }
+
+    /// Returns the plan for `holders` SDK-style holders, which all keep a WatchSession stream open.
+    pub fn fleet_plan(&self, holders: u32, ttl: Duration, setup_limit: Duration) -> Result<Plan> {
+        Ok(Plan {
+            clients: 0..holders,
+            endpoints: self.endpoints()?,
+            ca: self.tls.as_ref().map(|(ca, _)| ca.certificate()),
+            credentials: self.user.clone().map(|it| (it.user, it.password)),
+            ttl,
+            watch_every: 1,
+            setup_limit,
+        })
+    }
+
+    pub fn access(&self) -> Access {
+        Access {
+            urls: (0..self.voters).map(|it| self.url(it)).collect(),
+            options: Options {
+                credentials: self.user.clone(),
+                ..self.root.clone()
+            },
+        }
+    }
+
+    /// Fetches `/metrics` from each member.
+    pub async fn metrics(&self) -> Result<Vec<String>> {
+        let ca = self.tls.as_ref().map(|(ca, _)| ca.certificate());
+        let tls = ca.as_deref().map(process::connector).transpose()?;
+        let mut pages = Vec::new();
+        for address in self.addresses()? {
+            let request = format!("GET /metrics HTTP/1.1\r\nHost: {address}\r\n\r\n");
+            let fetch = async {
+                let opened = http::Connection::open(address.ip(), address, tls.clone()).await;
+                opened?.send(&request, false).await
+            };
+            let (is_ok, page) = timeout(TIMEOUT, fetch).await??;
+            let page = String::from_utf8_lossy(&page).into_owned();
+            ensure!(is_ok, "cannot fetch the metrics of {address}: {page}");
+            pages.push(page);
+        }
+        Ok(pages)
     }
 
     /// Returns a client that fails over, because a member may be out of descriptors.

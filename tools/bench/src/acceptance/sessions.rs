@@ -87,14 +87,10 @@ impl Clients {
             let holders = Holders::start(&urls, leases as usize, connections as usize, ttl);
             return Ok(Self::Etcd(holders));
         }
+        let limit = Duration::from_secs(options.setup_seconds);
         let plan = Plan {
-            clients: 0..leases,
-            endpoints: deployment.endpoints()?,
-            ca: deployment.tls.as_ref().map(|(ca, _)| ca.certificate()),
-            credentials: deployment.user.clone().map(|it| (it.user, it.password)),
-            ttl,
             watch_every: options.watch_every,
-            setup_limit: Duration::from_secs(options.setup_seconds),
+            ..deployment.fleet_plan(leases, ttl, limit)?
         };
         Fleet::start(&plan).map(Self::Sdk)
     }

@@ -1,11 +1,10 @@
 //! The `soak` command: steady lock and job traffic that fills a small storage quota many times over.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result};
 use baton_proto::{etcdserverpb as pb, v3lockpb};
 use baton_recipes::{NewJob, Queue, Session};
 use baton_test_cluster::client::Client;
@@ -17,12 +16,11 @@ use tokio::task::JoinSet;
 use tokio::time::{interval_at, timeout};
 
 use super::bulk::noise;
+use super::sampling::{self, Sample, level};
 use super::servers::MEMBERS;
 use super::verdict::{self, per_member};
 use crate::report::digits;
-use crate::scrape::{self, MIB};
-use crate::usage::Usage;
-use crate::{host, target};
+use crate::{host, scrape, target};
 
 /// Number of concurrent clients for locks, and for jobs.
 const CLIENTS: u32 = 6;
@@ -70,12 +68,6 @@ struct Tally {
     completed: u64,
     /// Cycles in which any call failed or timed out.
     refused: u64,
-}
-
-/// Memory and disk usage of each member, in MiB.
-struct Sample {
-    memory: [f64; MEMBERS],
-    disk: [f64; MEMBERS],
 }
 
 /// Counters that a member reports.
@@ -169,13 +161,9 @@ fn report(
             ),
         ),
     ];
-    let memory: Vec<_> = samples.iter().map(|sample| sample.memory).collect();
-    let disk: Vec<_> = samples.iter().map(|sample| sample.disk).collect();
-    for (name, series) in [("memory", memory), ("disk", disk)] {
-        let of_member = |member: usize| series.iter().map(|all| all[member]).collect();
-        let members: [Vec<f64>; MEMBERS] = std::array::from_fn(of_member);
+    for (name, members) in sampling::series(samples) {
         for (third, label) in ["First", "Second", "Last"].into_iter().enumerate() {
-            let levels = per_member(members.iter().map(|series| level(series, third)));
+            let levels = per_member(members.iter().map(|series| level(series, third, 3)));
             column.push((
                 format!("{label} third: p90 of {name} per member, MiB"),
                 levels,
@@ -191,41 +179,9 @@ fn report(
     verdict::judge(&criteria)
 }
 
-/// Returns the 90th percentile of one third of a series, which is near the top of a sawtooth but ignores brief spikes.
-fn level(series: &[f64], third: usize) -> f64 {
-    let mut part = series[series.len() * third / 3..series.len() * (third + 1) / 3].to_vec();
-    part.sort_by(f64::total_cmp);
-    part[part.len() * 9 / 10]
-}
-
 /// Compares the last third with the second. The first third is warm-up.
 fn is_flat(series: &[f64]) -> bool {
-    level(series, 2) <= level(series, 1) * (1.0 + GROWTH_MAX) + SLACK_MIB
-}
-
-impl Sample {
-    fn take(cluster: &mut Cluster) -> Result<Self> {
-        let (mut memory, mut disk) = ([0.0; MEMBERS], [0.0; MEMBERS]);
-        for (index, member) in cluster.members.iter_mut().enumerate() {
-            let Some(pid) = member.pid().filter(|_| member.is_running()) else {
-                bail!("a member exited:\n{}", member.log_tail());
-            };
-            memory[index] = Usage::of(&[pid])?.resident_mib();
-            disk[index] = allocated_bytes(&member.data_directory()) as f64 / MIB;
-        }
-        Ok(Self { memory, disk })
-    }
-}
-
-/// Returns the disk space of all files under `directory`, skipping those that are deleted meanwhile.
-fn allocated_bytes(directory: &Path) -> u64 {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let sizes = entries.map(|entry| match entry.metadata() {
-        Ok(metadata) if metadata.is_dir() => allocated_bytes(&entry.path()),
-        Ok(metadata) => metadata.blocks() * 512,
-        Err(_) => 0,
-    });
-    sizes.sum()
+    level(series, 2, 3) <= level(series, 1, 3) * (1.0 + GROWTH_MAX) + SLACK_MIB
 }
 
 impl Churn {

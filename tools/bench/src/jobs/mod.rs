@@ -2,7 +2,7 @@
 //! once and in the order of its group.
 
 mod check;
-mod plan;
+pub mod plan;
 mod worker;
 
 use std::collections::hash_map::RandomState;
@@ -13,18 +13,15 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use baton_client::Client;
-use baton_recipes::{NewJob, Queue, Session};
+use baton_recipes::{Queue, Session};
 use clap::Args;
 
 use crate::target::{self, Target};
 use crate::usage::Usage;
-use plan::{Plan, PlannedJob};
+use plan::{PUSHERS, Plan};
 pub use worker::{Worker, work};
 
 const QUEUE: &str = "trial";
-/// Concurrent producers.
-const PUSHERS: usize = 8;
-const PUSHED_AT_ONCE: usize = 60;
 /// Interval between progress rows.
 const PROGRESS: Duration = Duration::from_secs(10);
 /// The test fails if no job completes for this long.
@@ -130,19 +127,10 @@ async fn push(queue: &Queue, plan: &Plan, cluster: &Target) -> Result<()> {
     let (counts, mut pushed) = tokio::sync::mpsc::unbounded_channel();
     for pusher in 0..PUSHERS {
         let (queue, counts) = (queue.clone(), counts.clone());
-        // Each group has one producer, because concurrent pushes have no defined order.
-        let is_own = |job: &PlannedJob| match plan.is_in_order(*job) {
-            true => job.group % PUSHERS == pusher,
-            false => job.number % PUSHERS == pusher,
-        };
-        let new = |job: PlannedJob| match plan.is_in_order(job) {
-            true => NewJob::new(job.to_string()).group(job.group.to_string()),
-            false => NewJob::new(job.to_string()),
-        };
-        let jobs: Vec<NewJob> = plan.jobs().filter(is_own).map(new).collect();
+        let batches = plan.batches(pusher);
         pushing.spawn(async move {
-            for some in jobs.chunks(PUSHED_AT_ONCE) {
-                let count = queue.push_all(some.to_vec()).await?.len();
+            for batch in batches {
+                let count = queue.push_all(batch).await?.len();
                 let _ = counts.send(count);
             }
             anyhow::Ok(())

@@ -1,6 +1,6 @@
 //! Lock holders that each behave like a process with an SDK. They run in as many child processes as the open file limit requires.
 
-mod http;
+pub mod http;
 pub mod process;
 mod session;
 mod transport;

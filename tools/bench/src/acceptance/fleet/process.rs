@@ -90,7 +90,7 @@ async fn start_clients(process: Rc<Process>) -> Result<()> {
     Ok(())
 }
 
-fn connector(ca: &std::path::Path) -> Result<TlsConnector> {
+pub fn connector(ca: &std::path::Path) -> Result<TlsConnector> {
     let mut roots = RootCertStore::empty();
     roots.add(CertificateDer::from_pem_file(ca)?)?;
     let mut config =

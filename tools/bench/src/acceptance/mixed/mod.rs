@@ -1,0 +1,140 @@
+//! The `mixed` command: lock holders and acquisitions beside heavy neighbours, on a cluster with TLS and authentication.
+
+mod backlog;
+mod deletions;
+mod neighbours;
+mod prober;
+mod saturation;
+mod supervisor;
+mod tally;
+mod thread;
+mod worker;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use clap::{Args, value_parser};
+
+use super::bulk::Shape;
+use super::deployment::{Deployment, Topology};
+use super::holders::Lost;
+use super::verdict::{self, Column};
+use crate::report::digits;
+use crate::{host, target};
+use neighbours::{Baselines, Neighbour};
+use supervisor::{HOLDERS, Supervisor};
+
+/// Number of clients of a neighbour, each with its own connection. For jobs, each client is a worker.
+const CLIENTS: usize = 64;
+/// The run fails if a neighbour makes no progress for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(300);
+const PROGRESS: Duration = Duration::from_secs(10);
+/// Delay before a neighbour retries a failed call.
+const BACKOFF: Duration = Duration::from_millis(100);
+
+#[derive(Args)]
+pub struct Options {
+    /// The server executable. Default: batond next to this executable.
+    #[arg(long)]
+    server: Option<PathBuf>,
+    /// Runs only these neighbours, separated by commas.
+    #[arg(long, value_enum, value_delimiter = ',')]
+    only: Vec<Neighbour>,
+    /// Duration of the bulk and deletions phases, in seconds. Their baselines and the idle phase take half as long.
+    #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(1..))]
+    seconds: u64,
+    /// Size of the backlog. The baseline drains a tenth of it. Default: 1000000, or 100000 with --saturate.
+    #[arg(long, value_parser = value_parser!(u32).range(10_000..))]
+    jobs: Option<u32>,
+    /// Number of keys that one range deletion removes.
+    #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..))]
+    deleted_keys: u32,
+    /// Kills the Raft leader at this interval while a neighbour runs, and restarts it at once. Only lost locks are then judged.
+    #[arg(long, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..))]
+    kill_leader_every: Option<u64>,
+    /// Replaces the phases with a standing backlog of jobs for this long, and judges refusals and the growth of memory and disk.
+    #[arg(long, value_name = "SECONDS", conflicts_with = "only", value_parser = value_parser!(u64).range(10..))]
+    saturate: Option<u64>,
+    /// The members' storage quota, in MiB. A small quota lets a short run reach compaction. Default: the server's default.
+    #[arg(long, value_parser = value_parser!(u32).range(1..))]
+    quota_mib: Option<u32>,
+    #[command(flatten)]
+    shape: Shape,
+}
+
+impl Options {
+    fn time(&self) -> Duration {
+        Duration::from_secs(self.seconds)
+    }
+
+    fn jobs(&self) -> usize {
+        let default = self.saturate.map_or(1_000_000, |_| 100_000);
+        self.jobs.unwrap_or(default) as usize
+    }
+}
+
+/// The rows of the result table, and the criteria of the verdict.
+#[derive(Default)]
+struct Report {
+    rows: Column,
+    criteria: Vec<(bool, String)>,
+}
+
+impl Report {
+    /// Also prints the row, so that a run that fails later keeps its earlier figures.
+    fn row(&mut self, label: impl Into<String>, value: String) {
+        let label = label.into();
+        println!("  {label}: {value}");
+        self.rows.push((label, value));
+    }
+
+    fn at_most(&mut self, label: String, value: f64, limit: f64) {
+        (self.criteria).push((value <= limit, format!("{label} is at most {limit}")));
+        self.row(label, digits(value));
+    }
+
+    fn at_least(&mut self, label: String, value: f64, limit: f64) {
+        (self.criteria).push((value >= limit, format!("{label} is at least {limit}")));
+        self.row(label, digits(value));
+    }
+}
+
+pub async fn run(options: &Options) -> Result<()> {
+    let mut program = target::batond(options.server.as_deref())?;
+    if let Some(mib) = options.quota_mib {
+        program = program.flag(format!("--quota-backend-bytes={}", u64::from(mib) << 20));
+    }
+    let version = target::version_of(&program)?;
+    println!("{version} on {}", host::describe());
+    let deployment = Deployment::start(&program, &Topology::SECURED).await?;
+    let mut report = Report::default();
+
+    // The server bounds bulk work more tightly for a while after any acquisition, so the baselines precede the holders.
+    let baselines = match options.saturate {
+        Some(_) => Baselines::default(),
+        None => Baselines::measure(&deployment.access(), options, &mut report).await?,
+    };
+    let kill_every = options.kill_leader_every.map(Duration::from_secs);
+    let mut supervisor = Supervisor::start(deployment, kill_every).await?;
+    match options.saturate.map(Duration::from_secs) {
+        Some(time) => saturation::run(&mut supervisor, options.jobs(), time, &mut report).await?,
+        None => neighbours::run(&mut supervisor, &baselines, options, &mut report).await?,
+    }
+
+    let Lost { leases, locks } = supervisor.lost().await?;
+    if kill_every.is_some() {
+        report.criteria.clear();
+        report.row("Leader kills", supervisor.kills.to_string());
+    }
+    let gap = supervisor.holders.take_longest_gap();
+    report.row("Longest renewal gap, s", digits(gap.as_secs_f64()));
+    report.row(
+        "Holders' sessions / locks lost",
+        format!("{leases} / {locks}"),
+    );
+    let criterion = format!("none of the {HOLDERS} holders lost its lock");
+    report.criteria.push((leases + locks == 0, criterion));
+    verdict::print_table(&[(version, report.rows)]);
+    verdict::judge(&report.criteria)
+}
