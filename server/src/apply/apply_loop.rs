@@ -1,7 +1,7 @@
 //! The apply loop: applies committed Raft entries to the state machine. For each batch it
 //!
 //! 1. applies every entry, records its events in the ring, where later entries can read them, and queues the changed rows for the
-//!    state store;
+//!    state store. If compacted history awaits removal, it also removes an amount in proportion to those rows;
 //! 2. passes the effects to the lessor, the compactor and authentication, so that a watcher that lost a permission gets no later
 //!    event;
 //! 3. publishes the events to watchers and wakes the waiters of deleted keys;
@@ -10,7 +10,6 @@
 //! Publishing precedes responding, so once a write is acknowledged, its event is on its way to every watcher on this member.
 
 use std::io;
-use std::ops::ControlFlow;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,7 +17,7 @@ use std::time::Duration;
 use baton_proto::log::command::Op;
 use baton_proto::log::{self, Command};
 use baton_state_machine::{
-    Applied, Effect, Loading, RevisionEvents, RowChange, Size, State, Table, ValueCacheLimits,
+    Applied, Effect, RevisionEvents, RowChange, Size, State, Table, ValueCacheLimits, cost,
 };
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
@@ -37,12 +36,13 @@ use super::pending_proposals::{Outcome, PendingProposals};
 use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
 use crate::base::core_thread;
 use crate::base::state_lock::StateLock;
+use crate::storage::compactor::Removal;
 use crate::storage::flusher::Flusher;
 use crate::storage::salvage;
 use crate::storage::state_digest::StateDigests;
 use crate::storage::state_hash::{self, StateHashes};
 use crate::storage::{
-    APPLIED_KEY, AllRows, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, Snapshot, StateStore,
+    self, APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, Snapshot, StateStore,
     read_position,
 };
 use crate::watch::{History, WatchHub};
@@ -105,6 +105,8 @@ pub struct ApplyLoop {
     pub waiters: Arc<PendingProposals>,
     /// Writes changed rows to the state store.
     pub flusher: Flusher,
+    /// The removal of compacted history, which each batch advances.
+    pub removal: Arc<Removal>,
     /// The state store.
     pub store: Arc<dyn StateStore>,
     /// The state hash after each entry.
@@ -129,12 +131,8 @@ pub struct ApplyLoop {
 
 /// A batch that takes longer to apply than this counts as slow.
 const SLOW: Duration = Duration::from_millis(100);
-/// A batch that visits at least this many keys (a few milliseconds of work) is never applied on the core thread.
-const HEAVY_BATCH_KEYS: usize = 4096;
-/// Copying and hashing this many bytes of a command counts as visiting one key.
-const BYTES_PER_KEY: usize = 128;
-/// Minimum batch size that justifies waking the apply thread.
-const LARGE_BATCH_ENTRIES: usize = 64;
+/// Minimum cost of a batch that justifies waking the apply thread, or yielding to other tasks afterwards.
+const LARGE_BATCH: u64 = cost::LIGHT / 4;
 /// Retry interval of readers while a Raft snapshot replaces the state.
 pub(crate) const INSTALL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -211,56 +209,107 @@ impl Default for ApplyTimes {
 }
 
 impl ApplyLoop {
-    /// Applies a batch of consecutive entries. A heavy batch is offloaded to another thread.
+    /// Applies consecutive entries, in batches that are [light](cost::LIGHT) or consist of one heavy entry.
     ///
     /// # Errors
     /// The other thread has exited, or an entry or revision is out of order. The member must then stop applying entries, or it
     /// would diverge and spread the damage.
-    pub async fn apply(self: &Arc<Self>, entries: Vec<Entry>) -> io::Result<()> {
+    pub async fn apply(self: &Arc<Self>, mut entries: Vec<Entry>) -> io::Result<()> {
         self.check_order(&entries)?;
+        self.until_loaded_for(&entries).await;
         let ops = entries.iter().filter_map(|entry| entry.payload.op());
         self.lock_traffic.observe(ops);
-        let are_many = entries.len() >= LARGE_BATCH_ENTRIES;
-        let brief = match self
-            .thread
-            .as_ref()
-            .filter(|t| are_many && t.takes_large_batches())
-        {
-            Some(thread) => {
-                let this = Arc::clone(self);
-                let locked = core_thread::pause_this_thread();
-                let brief = thread.run(move || this.apply_if_light(entries)).await;
-                drop(locked);
-                // Let tasks that waited for the state's lock acquire it before the next batch does.
-                tokio::task::yield_now().await;
-                brief?
+        while !entries.is_empty() {
+            let (len, cost) = self.next_batch(&entries);
+            let rest = entries.split_off(len);
+            let batch = std::mem::replace(&mut entries, rest);
+            let blocked = match cost < cost::LIGHT {
+                true => self.apply_light(batch, cost).await?,
+                false => Some(batch),
+            };
+            let held_lock_long = cost >= LARGE_BATCH || blocked.is_some();
+            if let Some(batch) = blocked {
+                self.apply_with_readers_paused(batch).await?;
             }
-            None => self.apply_if_light(entries),
-        };
-        let entries = match brief {
-            ControlFlow::Break(applied) => return applied,
-            ControlFlow::Continue(entries) => entries,
-        };
-        let this = Arc::clone(self);
-        let paused = core_thread::pause_readers().await;
-        let apply = move || this.apply_to(this.state.write(), entries);
-        let applied = match &self.thread {
-            Some(thread) => thread.run(apply).await,
-            None => self.flusher.run(apply).await,
-        };
-        drop(paused);
-        tokio::task::yield_now().await;
-        applied?
+            // Heartbeats, renewals and the tasks that waited for the state's lock run before the next batch.
+            if held_lock_long || !entries.is_empty() {
+                tokio::task::yield_now().await;
+            }
+        }
+        Ok(())
     }
 
-    /// Applies a batch, or returns it if it is heavy or a long read holds the state's lock.
-    fn apply_if_light(&self, entries: Vec<Entry>) -> ControlFlow<io::Result<()>, Vec<Entry>> {
-        if self.keys_visited(&entries) < HEAVY_BATCH_KEYS
-            && let Some(state) = self.state.try_write_for(core_thread::WRITE_WAIT_MAX)
-        {
-            return ControlFlow::Break(self.apply_to(state, entries));
+    /// Waits until the keys are loaded, and the old revisions that transactions among `entries` read.
+    async fn until_loaded_for(&self, entries: &[Entry]) {
+        let loaded = self.state.loaded();
+        if loaded.has(0) {
+            return;
         }
-        ControlFlow::Continue(entries)
+        loaded.until_keys().await;
+        for entry in entries {
+            if let Some(Op::Txn(txn)) = entry.payload.op() {
+                loaded.require(State::oldest_read(txn)).await;
+            }
+        }
+    }
+
+    /// Replaces the state without keys, with which the member has started, by the same state with them.
+    pub async fn install_keys(&self, state: State) {
+        let (revision, history_from) = (state.revision(), state.history_from());
+        let mut current = core_thread::write_state(&self.state).await;
+        self.lease_view.reset(&state);
+        self.hashes.set_revision(revision);
+        self.history.ring().begin_after(revision);
+        self.hub.reset(revision);
+        self.flusher
+            .discard(std::mem::replace(&mut *current, state));
+        self.state.loaded().set_history_from(history_from);
+    }
+
+    /// Returns the length and the cost of the first batch of `entries`.
+    fn next_batch(&self, entries: &[Entry]) -> (usize, u64) {
+        let state = self.state.read_in_apply_loop();
+        let mut total = 0;
+        for (len, entry) in entries.iter().enumerate() {
+            let op = entry.payload.op();
+            let cost = op.map_or(cost::ENTRY, |op| state.cost(op, cost::LIGHT));
+            if len > 0 && total + cost >= cost::LIGHT {
+                return (len, total);
+            }
+            total += cost;
+        }
+        (entries.len(), total)
+    }
+
+    /// Applies a light batch, or returns it if a long read holds the state's lock.
+    async fn apply_light(
+        self: &Arc<Self>,
+        batch: Vec<Entry>,
+        cost: u64,
+    ) -> io::Result<Option<Vec<Entry>>> {
+        let apply = |this: &Self| match this.state.try_write_for(core_thread::WRITE_WAIT_MAX) {
+            Some(state) => this.apply_to(state, batch).map(|()| None),
+            None => Ok(Some(batch)),
+        };
+        match &self.thread {
+            Some(thread) if cost >= LARGE_BATCH && thread.takes_large_batches() => {
+                let this = Arc::clone(self);
+                let _paused = core_thread::pause_this_thread();
+                thread.run(move || apply(&this)).await?
+            }
+            _ => apply(self),
+        }
+    }
+
+    /// Applies a batch on another thread, which may hold the state's lock for any time.
+    async fn apply_with_readers_paused(self: &Arc<Self>, batch: Vec<Entry>) -> io::Result<()> {
+        let this = Arc::clone(self);
+        let _paused = core_thread::pause_readers().await;
+        let apply = move || this.apply_to(this.state.write(), batch);
+        match &self.thread {
+            Some(thread) => thread.run(apply).await?,
+            None => self.flusher.run(apply).await?,
+        }
     }
 
     fn check_order(&self, entries: &[Entry]) -> io::Result<()> {
@@ -275,18 +324,6 @@ impl ApplyLoop {
             before = Some(*id);
         }
         Ok(())
-    }
-
-    fn keys_visited(&self, entries: &[Entry]) -> usize {
-        let state = self.state.read_in_apply_loop();
-        let visited = entries.iter().map(|entry| match &entry.payload {
-            Payload::Command(command) => {
-                state.keys_visited(command, HEAVY_BATCH_KEYS)
-                    + command.encoded_len() / BYTES_PER_KEY
-            }
-            Payload::Blank | Payload::Membership(_) => 0,
-        });
-        visited.sum()
     }
 
     fn apply_to(
@@ -336,6 +373,8 @@ impl ApplyLoop {
         }
         point(Point::ApplyBeforeRows);
         self.queue_rows(rows, last, revision);
+        let written = events.iter().map(|it| it.events.len()).sum();
+        self.removal.advance_for(&mut state, written);
         self.lease_view.update(&state, &effects, &events);
         drop(state);
         if started.elapsed() > SLOW {
@@ -450,6 +489,7 @@ impl ApplyLoop {
     /// # Errors
     /// The rows do not form a valid state, or cannot be read.
     pub async fn prepare(&self, last: log::LogId, content: Replacement) -> io::Result<Prepared> {
+        self.state.loaded().until_keys().await;
         self.save_if_contradicted(last, content.snapshot()).await?;
         let values = self.values;
         let prepare = move || -> io::Result<_> {
@@ -517,6 +557,8 @@ impl ApplyLoop {
             *self.membership.lock() = membership;
             let revisions = self.history.ring().reset(revision);
             let activity = self.activity.reset();
+            self.state.loaded().set_history_from(0);
+            self.digests.forget();
             (std::mem::replace(&mut *current, state), revisions, activity)
         };
         let compacted = Effect::Compacted {
@@ -554,6 +596,7 @@ pub(crate) async fn state_view(
     history: &History,
     flusher: &Flusher,
 ) -> io::Result<(Arc<dyn Snapshot>, Size)> {
+    state.loaded().require(0).await;
     loop {
         let (size, generation, view) = {
             let state = state.read();
@@ -601,13 +644,7 @@ fn load(
     last: log::LogId,
     values: ValueCacheLimits,
 ) -> io::Result<(State, log::StoredMembership, Option<log::StoredStateHash>)> {
-    let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
-    let mut loading = Loading::keeping(values);
-    for row in AllRows::of(view) {
-        let (table, key, value) = row?;
-        loading.add(table, key, value).map_err(invalid)?;
-    }
-    let state = loading.finish().map_err(invalid)?;
+    let state = storage::load::whole(view, values)?;
     let (_, membership) = read_position(|key| view.get(Table::Meta, key))?;
     let hash = view.get(Table::Meta, STATE_HASH_KEY)?;
     let hash = hash.filter(|_| !planted(Mutant::TornSnapshot));
@@ -680,6 +717,15 @@ mod tests {
         }))
     }
 
+    /// Returns the first entries of a log: puts that cost `total` together.
+    fn puts(total: u64) -> Vec<Entry> {
+        let entry = |index| Entry {
+            id: log::LogId { term: 1, index },
+            payload: Payload::Command(put(index as usize)),
+        };
+        (1..=total / cost::of_write(1, 0)).map(entry).collect()
+    }
+
     async fn prepare(
         apply_loop: &ApplyLoop,
         last: log::LogId,
@@ -708,6 +754,7 @@ mod tests {
             activity: Arc::default(),
             effects: Box::new(|_| {}),
             waiters: Arc::new(PendingProposals::new(0)),
+            removal: Arc::default(),
             flusher,
             store,
             hashes: Arc::default(),
@@ -768,7 +815,7 @@ mod tests {
     #[tokio::test]
     async fn a_heavy_deletion_is_applied_by_the_flusher() {
         let mut state = State::new();
-        for key in 0..HEAVY_BATCH_KEYS {
+        for key in 0..(cost::LIGHT / cost::ROW) as usize {
             state.apply(1, &put(key), None);
         }
         let (apply_loop, work) = apply_loop_over(state);
@@ -800,18 +847,26 @@ mod tests {
         let mut apply_loop = Arc::into_inner(apply_loop).unwrap();
         apply_loop.thread = Some(ApplyThread::spawn(4).unwrap());
         let apply_loop = Arc::new(apply_loop);
-        let entries = (0..LARGE_BATCH_ENTRIES).map(|key| Entry {
-            id: log::LogId {
-                term: 1,
-                index: key as u64 + 1,
-            },
-            payload: Payload::Command(put(key)),
-        });
-        let mut applied = pin!(apply_loop.apply(entries.collect()));
+        let mut applied = pin!(apply_loop.apply(puts(LARGE_BATCH)));
         let first_poll = applied.as_mut().now_or_never();
         assert!(first_poll.is_none(), "this work would block Raft");
         applied.await.unwrap();
-        assert_eq!(apply_loop.state.read().key_count(), LARGE_BATCH_ENTRIES);
+        assert_eq!(apply_loop.state.read().key_count(), puts(LARGE_BATCH).len());
+    }
+
+    #[tokio::test]
+    async fn a_backlog_of_light_entries_yields_after_each_light_batch() {
+        let (apply_loop, _work) = apply_loop_over(State::new());
+        let mut applied = pin!(apply_loop.apply(puts(4 * cost::LIGHT)));
+        let mut before = 0;
+        while applied.as_mut().now_or_never().is_none() {
+            let keys = apply_loop.state.read().key_count();
+            assert!(keys - before < puts(cost::LIGHT).len());
+            before = keys;
+        }
+        let keys = apply_loop.state.read().key_count();
+        assert!(keys - before < puts(cost::LIGHT).len());
+        assert_eq!(keys, puts(4 * cost::LIGHT).len());
     }
 
     #[tokio::test]

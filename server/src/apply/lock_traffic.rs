@@ -1,14 +1,17 @@
-//! Tracks whether clients have recently acquired anything, through any member. Bulk work is bounded more tightly while they do.
+//! Tracks whether clients have recently acquired locks, through any member. Other work is bounded more tightly while they do.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::command::Op;
+use baton_recipes_core::job_queue::PREFIX;
 use baton_recipes_core::priority::Priority;
 use tokio::time::Instant;
 
 /// Time for which an acquisition counts as recent.
-const RECENT: Duration = Duration::from_secs(5);
+const RECENT: Duration = Duration::from_secs(60);
 
 /// The time of the last applied acquisition.
 #[derive(Debug)]
@@ -33,10 +36,9 @@ impl LockTraffic {
         let is_acquisition = |op: &Op| match op {
             Op::Put(put) => Priority::of_put(put) == Priority::Acquire,
             Op::Txn(txn) => Priority::of_txn(txn) == Priority::Acquire,
-            Op::QueueStep(step) => step.claims.iter().any(|claim| claim.waiter == 0),
             _ => false,
         };
-        if ops.any(is_acquisition) {
+        if ops.any(|op| is_acquisition(op) && !is_queue_work(op)) {
             let until = (self.origin.elapsed() + RECENT).as_millis() as u64;
             self.recent_until.store(until, Ordering::Relaxed);
         }
@@ -49,6 +51,30 @@ impl LockTraffic {
     }
 }
 
+/// Whether `op` changes a job queue, with a step or, as portable clients do, with plain writes.
+pub fn is_queue_work(op: &Op) -> bool {
+    match op {
+        Op::QueueStep(_) => true,
+        Op::Put(put) => is_queue_key(&put.key),
+        Op::Txn(txn) => changes_queue(txn),
+        _ => false,
+    }
+}
+
+fn changes_queue(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    ops.any(|op| match &op.request {
+        Some(Request::RequestPut(put)) => is_queue_key(&put.key),
+        Some(Request::RequestDeleteRange(delete)) => is_queue_key(&delete.key),
+        Some(Request::RequestTxn(nested)) => changes_queue(nested),
+        Some(Request::RequestRange(_)) | None => false,
+    })
+}
+
+fn is_queue_key(key: &[u8]) -> bool {
+    key.starts_with(PREFIX.as_bytes())
+}
+
 #[cfg(test)]
 mod tests {
     use baton_proto::etcdserverpb::PutRequest;
@@ -56,7 +82,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn only_an_acquisition_counts_and_only_for_a_while() {
+    async fn only_the_acquisition_of_a_lock_counts_and_only_for_a_while() {
         let put = |lease| {
             Op::Put(PutRequest {
                 key: "lock/1f".into(),
@@ -65,7 +91,12 @@ mod tests {
             })
         };
         let traffic = LockTraffic::default();
-        traffic.observe([put(0)].iter());
+        let claim = Op::Put(PutRequest {
+            key: format!("{PREFIX}mails/claim/1").into(),
+            lease: 0x1f,
+            ..PutRequest::default()
+        });
+        traffic.observe([put(0), claim].iter());
         assert!(!traffic.is_recent());
         traffic.observe([put(0), put(0x1f)].iter());
         assert!(traffic.is_recent());

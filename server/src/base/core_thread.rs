@@ -59,6 +59,8 @@ pub struct Requests {
     pub takes_long: bool,
     /// The call's next poll must run on a thread that serves no connections.
     pub offload: bool,
+    /// The call is bulk work that had to queue.
+    pub is_excess: bool,
 }
 
 /// The poll in progress on this thread.
@@ -141,6 +143,13 @@ fn suspend_if(must_move: bool, context: &Context<'_>) -> Poll<()> {
     // An enclosing combinator may poll only the futures that have woken it.
     context.waker().wake_by_ref();
     Poll::Pending
+}
+
+/// Marks the call as excess bulk work. Its connection then makes way for the calls of other connections.
+pub fn note_excess() {
+    let mut visit = VISIT.get();
+    visit.requests.is_excess = true;
+    VISIT.set(visit);
 }
 
 /// Returns the number of the connection whose call is being polled.

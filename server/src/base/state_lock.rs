@@ -9,6 +9,8 @@ use std::time::Duration;
 use baton_state_machine::State;
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::load_progress::LoadProgress;
+
 thread_local! {
     /// False on the core thread and the RPC threads, except during a pausable poll.
     static MAY_BLOCK: Cell<bool> = const { Cell::new(true) };
@@ -16,12 +18,23 @@ thread_local! {
 
 /// A read-write lock around the [`State`].
 #[derive(Debug)]
-pub struct StateLock(RwLock<State>);
+pub struct StateLock {
+    state: RwLock<State>,
+    progress: LoadProgress,
+}
 
 impl StateLock {
     /// Creates an unlocked lock.
     pub fn new(state: State) -> Self {
-        Self(RwLock::new(state))
+        Self {
+            progress: LoadProgress::new(state.history_from()),
+            state: RwLock::new(state),
+        }
+    }
+
+    /// Returns how much of the state is loaded.
+    pub fn loaded(&self) -> &LoadProgress {
+        &self.progress
     }
 
     /// Acquires the read lock.
@@ -31,30 +44,30 @@ impl StateLock {
     #[cfg_attr(debug_assertions, track_caller)]
     pub fn read(&self) -> RwLockReadGuard<'_, State> {
         assert_may_block();
-        self.0.read()
+        self.state.read()
     }
 
     /// Acquires the read lock outside `pausable`. Only for code that never runs concurrently with the application of an entry:
     /// the apply loop, its effects, and methods that borrow Raft's state machine mutably.
     pub(crate) fn read_in_apply_loop(&self) -> RwLockReadGuard<'_, State> {
-        self.0.read()
+        self.state.read()
     }
 
     /// Acquires the read lock if that needs no waiting.
     pub fn try_read(&self) -> Option<RwLockReadGuard<'_, State>> {
-        self.0.try_read()
+        self.state.try_read()
     }
 
     /// Acquires the write lock. Panics as [`read`](Self::read) does.
     #[cfg_attr(debug_assertions, track_caller)]
     pub(crate) fn write(&self) -> RwLockWriteGuard<'_, State> {
         assert_may_block();
-        self.0.write()
+        self.state.write()
     }
 
     /// Acquires the write lock, unless that takes longer than `timeout`.
     pub(crate) fn try_write_for(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, State>> {
-        self.0.try_write_for(timeout)
+        self.state.try_write_for(timeout)
     }
 }
 

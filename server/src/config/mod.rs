@@ -109,6 +109,8 @@ pub struct Config {
     pub snapshot_count: u64,
     /// Number of entries retained after a snapshot, so that slow followers can catch up from the log.
     pub snapshot_catchup_entries: u64,
+    /// Whether that number was set explicitly. Otherwise more entries are retained if the state is large.
+    pub is_snapshot_catchup_given: bool,
 
     /// Storage quota in bytes, above which writes are rejected. `None` means unlimited.
     pub quota_backend_bytes: Option<u64>,
@@ -402,6 +404,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
             count => count,
         },
         snapshot_catchup_entries: settings.within("snapshot-catchup-entries")?,
+        is_snapshot_catchup_given: settings.is_given("snapshot-catchup-entries"),
         quota_backend_bytes,
         max_txn_ops: max_txn_ops(&settings, &mut warnings)?,
         max_request_bytes: settings.at_least_one("max-request-bytes")?,

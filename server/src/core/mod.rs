@@ -38,7 +38,7 @@ use crate::core::read_index::ReadRounds;
 use crate::peer::Peers;
 use crate::raft::Raft;
 use crate::storage::compaction_hashes::CompactionHashes;
-use crate::storage::compactor::ReadPins;
+use crate::storage::compactor::{ReadPins, Removal};
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::storage::state_digest::StateDigests;
 use crate::storage::state_hash::StateHashes;
@@ -89,6 +89,7 @@ pub(crate) struct Shared {
     pub digests: Arc<StateDigests>,
     pub auth: Arc<Auth>,
     pub pins: Arc<ReadPins>,
+    pub removal: Arc<Removal>,
     /// Whether this member has diverged from its peers.
     pub differs: watch::Receiver<bool>,
     pub raft: Raft,

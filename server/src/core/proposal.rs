@@ -1,5 +1,7 @@
 //! The [`Proposal`] trait, which pairs each replicated command with its response type.
 
+use std::marker::PhantomData;
+
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
@@ -24,6 +26,36 @@ pub trait Proposal {
 
     /// Extracts this proposal's response, or returns `None` for a response of another kind.
     fn response(applied: Response) -> Option<Self::Response>;
+}
+
+/// A proposal that is already converted into its operation, so that admission can inspect it.
+pub struct Converted<P> {
+    /// The operation of the log entry.
+    pub op: Op,
+    proposal: PhantomData<fn() -> P>,
+}
+
+impl<P: Proposal> Converted<P> {
+    /// Converts `proposal`.
+    pub fn new(proposal: P) -> Self {
+        Self {
+            op: proposal.into_op(),
+            proposal: PhantomData,
+        }
+    }
+}
+
+impl<P: Proposal> Proposal for Converted<P> {
+    type Response = P::Response;
+    const NAME: &'static str = P::NAME;
+
+    fn into_op(self) -> Op {
+        self.op
+    }
+
+    fn response(applied: Response) -> Option<P::Response> {
+        P::response(applied)
+    }
 }
 
 macro_rules! proposals {

@@ -156,6 +156,9 @@ pub async fn range_with(
     request: &RangeRequest,
     ticket: &mut ReadTicket<'_>,
 ) -> Result<(RangeResponse, i64), ScanError> {
+    if request.revision > 0 {
+        core.state().loaded().require(request.revision).await;
+    }
     let begin = |state: &State, _: &HistoryView<'_>| {
         core.recheck_credentials(caller)?;
         state.may_read(Some(caller), request)?;
@@ -219,6 +222,7 @@ pub async fn txn_with(
     ticket: &mut ReadTicket<'_>,
     is_heavy: bool,
 ) -> Result<(TxnResponse, i64), ScanError> {
+    require_history(core, request).await;
     if is_heavy {
         // The scan waits for the seat if none is free.
         ticket.try_grow(FIRST_KEYS + STEP_KEYS, 0);
@@ -247,6 +251,7 @@ pub async fn internal_txn(
     core: &Core,
     request: &TxnRequest,
 ) -> Result<(TxnResponse, i64), ScanError> {
+    require_history(core, request).await;
     let begin = |state: &State, view: &HistoryView<'_>| state.begin_txn(request, view);
     let mut ticket = ReadTicket::default();
     scan!(
@@ -258,6 +263,13 @@ pub async fn internal_txn(
         TxnScan::bytes,
         FIRST_KEYS
     )
+}
+
+async fn require_history(core: &Core, request: &TxnRequest) {
+    let revision = State::oldest_read(request);
+    if revision < i64::MAX {
+        core.state().loaded().require(revision).await;
+    }
 }
 
 /// Hashes this member's state up to `revision`, 0 meaning the current one.
@@ -281,6 +293,7 @@ async fn hash_with(
     core: &Core,
     begin: impl Fn(&State) -> Result<HashScan, ApplyError>,
 ) -> Result<(HashKv, i64), ScanError> {
+    core.state().loaded().require(0).await;
     let begin = |state: &State, _: &HistoryView<'_>| begin(state);
     let bytes = |_: &HashScan| 0;
     let mut ticket = ReadTicket::default();

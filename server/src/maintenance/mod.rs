@@ -1,5 +1,6 @@
-//! Background jobs: compaction, clearing the `NOSPACE` alarm, and divergence detection.
+//! Background jobs: compaction, checkpoints, clearing the `NOSPACE` alarm, and divergence detection.
 
+mod checkpoint;
 pub(crate) mod compaction;
 pub(crate) mod corruption_check;
 mod nospace;
@@ -17,9 +18,13 @@ pub async fn run(
     retention: Compaction,
     data_checks: DataChecks,
 ) {
-    tokio::join!(
-        compaction::run(core, compactor, admission, retention),
-        nospace::run(core),
-        corruption_check::run(data_checks, core.clone()),
-    );
+    let on_history = async {
+        core.state().loaded().until_whole().await;
+        tokio::join!(
+            compaction::run(core, compactor, admission, retention),
+            nospace::run(core),
+            checkpoint::run(core),
+        )
+    };
+    tokio::join!(on_history, corruption_check::run(data_checks, core.clone()));
 }

@@ -4,12 +4,15 @@ use std::sync::Arc;
 
 use baton_proto::log::Expire;
 use baton_proto::log::command::Op;
+use baton_state_machine::{State, cost};
+use futures_util::future::BoxFuture;
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
 
 use crate::apply::activity::Activity;
 use crate::apply::lessor::Lessor;
 use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::core_thread::pausable;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, Leadership, ProposeError};
 use crate::storage::FAILED_DISK_HELP;
@@ -130,7 +133,7 @@ async fn lead(core: &Core, lessor: &Lessor, term: u64) {
 
 pub(super) async fn run_lessor(core: Core, lessor: Arc<Lessor>) {
     lessor
-        .run(|expire| {
+        .run(in_light_parts(&core, |expire| {
             let (core, lessor) = (core.clone(), Arc::clone(&lessor));
             async move {
                 reach(Point::LeaseExpire).await;
@@ -158,6 +161,43 @@ pub(super) async fn run_lessor(core: Core, lessor: Arc<Lessor>) {
                     .await
                     .map(|_| ())
             }
-        })
+        }))
         .await;
+}
+
+/// Wraps `propose` so that it expires leases in [light](cost::LIGHT) entries, or one heavy lease at a time. Locks then commit
+/// in between.
+fn in_light_parts<'a, F: Future<Output = Result<(), ProposeError>> + Send>(
+    core: &'a Core,
+    propose: impl Fn(Expire) -> F + Clone + Send + Sync + 'a,
+) -> impl Fn(Expire) -> BoxFuture<'a, Result<(), ProposeError>> {
+    move |mut expire| {
+        let propose = propose.clone();
+        Box::pin(async move {
+            while expire.lease_ids.len() > 1 {
+                let len = async { light_prefix(&core.state().read(), &expire.lease_ids) };
+                let len = pausable(len).await;
+                if len == expire.lease_ids.len() {
+                    break;
+                }
+                let part = Expire {
+                    term: expire.term,
+                    lease_ids: expire.lease_ids.drain(..len).collect(),
+                    left: Vec::new(),
+                };
+                propose(part).await?;
+            }
+            propose(expire).await
+        })
+    }
+}
+
+/// Returns how many of `leases` a light entry can end. At least 1.
+fn light_prefix(state: &State, leases: &[i64]) -> usize {
+    let mut total = cost::of_write(0, size_of_val(leases) as u64);
+    let fitting = leases.iter().take_while(|id| {
+        total += state.revoke_cost(**id);
+        total < cost::LIGHT
+    });
+    fitting.count().max(1)
 }

@@ -8,6 +8,7 @@ mod dev;
 mod founding;
 mod leadership;
 mod lineage;
+mod loading;
 pub(crate) mod peer_handler;
 pub mod process;
 mod publish;
@@ -28,7 +29,7 @@ use baton_proto::log::StoredMembership;
 use baton_state_machine::{Effect, State, Table, ValueCacheLimits};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::watch;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
@@ -40,7 +41,7 @@ use crate::apply::lessor::{LeaseView, Lessor};
 use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::{Auth, AuthOptions};
 use crate::base::chaos::{Mutant, planted};
-use crate::base::core_thread::pausable;
+use crate::base::core_thread::{self, pausable};
 use crate::base::state_lock::StateLock;
 use crate::config::MetricNames;
 use crate::core::overload::Overload;
@@ -97,6 +98,8 @@ pub struct NodeOptions {
     pub members: BTreeMap<u64, Vec<String>>,
     /// Whether the member joined a running cluster, and so must not bootstrap its own.
     pub has_joined: bool,
+    /// Whether Raft may start before the keys are loaded, which restores the quorum of the other members sooner.
+    pub may_defer_keys: bool,
     /// Set if this member is creating a cluster under autopilot.
     pub founding: Option<Founding>,
     /// Reported to members that start without data.
@@ -145,6 +148,8 @@ pub struct Node {
     v2_watchers: Arc<v2::Watchers>,
     activity: Arc<Activity>,
     acceptor: Acceptor,
+    /// Receives the error if the keys cannot be loaded.
+    load_failure: oneshot::Receiver<io::Error>,
     tasks: Vec<JoinHandle<()>>,
 }
 
@@ -193,6 +198,7 @@ impl Node {
             peers.set_urls(*id, node.peer_urls.clone());
         }
 
+        let has_keys = recovered.has_keys;
         let lessor = Arc::new(Lessor::new(identity.election_timeout));
         let (compactor, compacted) = watch::channel(0_i64);
         let compaction_hashes = Arc::new(CompactionHashes::new(recovered.state.compact_revision()));
@@ -224,6 +230,17 @@ impl Node {
         )?;
         let activity = Arc::clone(&apply_loop.activity);
         let apply_loop = Arc::new(apply_loop);
+        let (load_failed, load_failure) = oneshot::channel();
+        let mut load_keys = None;
+        if !has_keys {
+            apply_loop.state.loaded().set_no_keys();
+            let paused = core_thread::pause_readers().await;
+            load_keys = Some(tokio::spawn(loading::keys(
+                Arc::clone(&apply_loop),
+                paused,
+                load_failed,
+            )));
+        }
         let raft = Raft::start(
             me,
             options.raft,
@@ -243,10 +260,17 @@ impl Node {
             peers.clone(),
             (compacted, compaction_hashes),
         );
-        let compute_digests = background.spawn({
-            let (digests, fatal) = (Arc::clone(&core.shared.digests), Arc::clone(&fatal));
+        let read_store = background.spawn({
+            let (core, fatal) = (core.clone(), Arc::clone(&fatal));
+            let load_history = pausable(loading::history(core.clone(), background.clone()));
             async move {
-                let error = digests.run().await;
+                let error = tokio::select! {
+                    biased;
+                    error = core.shared.digests.run() => error,
+                    Err(error) = load_history => error,
+                };
+                // The next start must read the damaged rows, or it would not rebuild them.
+                core.shared.store.snapshot().discard_checkpoint();
                 fatal(format!(
                     "the state store is damaged: {error}. Restart the member to rebuild it"
                 ));
@@ -269,7 +293,7 @@ impl Node {
         );
         let mut node = Self {
             tasks: vec![
-                compute_digests,
+                read_store,
                 tokio::spawn(run_rounds),
                 tokio::spawn(raft::seeded(seed ^ 0xc10c, run_timers)),
                 tokio::spawn(watch_leadership),
@@ -284,7 +308,9 @@ impl Node {
             v2_watchers,
             activity,
             acceptor,
+            load_failure,
         };
+        node.tasks.extend(load_keys);
         if let Some(settings) = options.identity.autopilot {
             let autopilot = node.core.clone().run_autopilot(settings);
             node.tasks.push(tokio::spawn(pausable(autopilot)));
@@ -327,10 +353,24 @@ impl Node {
         &self.acceptor
     }
 
+    /// Returns once the keys are loaded.
+    ///
+    /// # Errors
+    /// They cannot be loaded. The member must then restart without [`may_defer_keys`](NodeOptions::may_defer_keys), to rebuild
+    /// them.
+    pub async fn keys_loaded(&mut self) -> io::Result<()> {
+        tokio::select! {
+            biased;
+            () = self.core.state().loaded().until_keys() => Ok(()),
+            Ok(error) = &mut self.load_failure => Err(error),
+        }
+    }
+
     /// Returns once a leader is known, everything applied before a restart is applied again, and this
     /// member has published its name and client URLs.
     pub async fn serve_ready(&self, options: &NodeOptions) {
         let core = &self.core;
+        core.state().loaded().until_keys().await;
         core.shared.raft.recovered().await;
         core.wait_until_voter(|node| node.joins).await;
         publish::publish(core, options).await;
@@ -429,6 +469,7 @@ fn apply_loop(
         state,
         applied,
         membership,
+        ..
     } = recovered;
     let revision = state.revision();
     let hashes = StateHashes::new();
@@ -470,6 +511,7 @@ fn apply_loop(
         wakes: Arc::default(),
         lock_traffic: Arc::default(),
         activity: Arc::default(),
+        removal: Arc::default(),
         waiters: Arc::new(PendingProposals::new(options.raft.seed << 24)),
         flusher,
         store: Arc::clone(store),
@@ -522,6 +564,7 @@ fn core(
         hashes: apply_loop.hashes.clone(),
         auth,
         pins: Arc::default(),
+        removal: apply_loop.removal.clone(),
         digests: apply_loop.digests.clone(),
         differs: apply_loop.diverged.subscribe(),
         flusher: apply_loop.flusher.clone(),

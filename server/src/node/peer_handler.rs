@@ -406,6 +406,10 @@ impl Acceptor {
                 refused::Reason::Unavailable,
                 "this member is out of service",
             ),
+            Some(call::Question::Transfer(_)) if !self.core.state().loaded().has_keys() => refuse(
+                refused::Reason::Unavailable,
+                "this member is still loading its keys",
+            ),
             Some(call::Question::Health(query)) if query.detailed => {
                 reply::Answer::Health(Box::pin(self.core.detailed_health_report()).await)
             }

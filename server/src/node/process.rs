@@ -245,7 +245,7 @@ impl Process {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Exit {
     Stop,
-    /// The member has diverged or was removed, and resynchronizes or rejoins when it starts.
+    /// The member has diverged, cannot load its keys or was removed. It repairs its state or rejoins when it starts.
     Restart,
 }
 
@@ -388,6 +388,17 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     if let Some(tls) = &tls {
         tls.make_certificate()?;
         background.spawn(Arc::clone(tls).watch());
+    }
+    let loaded = tokio::select! {
+        biased;
+        loaded = member.node.keys_loaded() => loaded,
+        // The member has applied nothing, and its WAL is always durable.
+        _ = stop_requested.wait_for(|requested| *requested) => return Ok(Exit::Stop),
+    };
+    if let Err(error) = loaded {
+        tracing::warn!(%error, "cannot load the keys; restarting to rebuild the state store");
+        Marker::load_failed(&config.data_dir).write("")?;
+        return Ok(Exit::Restart);
     }
     background.spawn(upkeep(metrics));
     background.spawn(release_free_memory());

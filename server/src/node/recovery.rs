@@ -13,6 +13,7 @@ use super::NodeOptions;
 use super::lineage::is_state_foreign;
 use crate::peer::Peers;
 use crate::raft;
+use crate::storage::load::invalid;
 use crate::storage::salvage::Salvage;
 use crate::storage::wal::{Log, LogId};
 use crate::storage::{self, LOST_STATE_HELP, StateStore};
@@ -20,9 +21,14 @@ use crate::storage::{self, LOST_STATE_HELP, StateStore};
 /// Number of rows to read ahead: about a megabyte.
 const READ_AHEAD_ROWS: usize = 4096;
 
+/// A store below this size loads so fast that its member gains nothing from voting earlier.
+const SMALL_STORE_BYTES: u64 = 1 << 20;
+
 /// The applied state and its log position.
 pub(super) struct Recovered {
     pub state: State,
+    /// False if `state` has only the metadata, and the keys are to be [loaded later](super::loading).
+    pub has_keys: bool,
     /// The last applied entry.
     pub applied: Option<log::LogId>,
     /// The membership as of that entry.
@@ -39,7 +45,10 @@ pub(super) async fn recover(
     loaded: Option<io::Result<State>>,
 ) -> io::Result<Recovered> {
     let me = options.identity.member_id;
-    match open(options, peers, log, store, loaded).await {
+    let defers_keys = loaded.is_none() && defers_keys(options.may_defer_keys, &**store);
+    let loaded =
+        loaded.or_else(|| defers_keys.then(|| storage::load::metadata(&*store.snapshot())));
+    match open(options, peers, log, store, loaded, !defers_keys).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(%error, "the state store cannot be read; rebuilding it");
             // The existing state may be the last copy, so discard it only once a replacement is available.
@@ -48,7 +57,7 @@ pub(super) async fn recover(
             } else {
                 store.replace(&mut std::iter::empty())?;
             }
-            open(options, peers, log, store, None).await
+            open(options, peers, log, store, None, true).await
         }
         Ok(recovered)
             if options.members.len() > 1
@@ -56,19 +65,26 @@ pub(super) async fn recover(
                     || is_state_foreign(&recovered.state, log)?) =>
         {
             resynchronize(options, peers, log, store, recovered).await?;
-            open(options, peers, log, store, None).await
+            open(options, peers, log, store, None, true).await
         }
         opened => opened,
     }
 }
 
-/// Loads the state, first fetching it from a peer if the log has purged entries that the state lacks.
+/// Whether a member that `may` start Raft before it loads the keys of `store` does so.
+pub(super) fn defers_keys(may: bool, store: &dyn StateStore) -> bool {
+    may && store.disk_bytes() >= SMALL_STORE_BYTES
+}
+
+/// Loads the state, first fetching it from a peer if the log has purged entries that the state lacks. `has_keys` describes
+/// `loaded`.
 async fn open(
     options: &NodeOptions,
     peers: &Peers,
     log: &Log,
     store: &Arc<dyn StateStore>,
     mut loaded: Option<io::Result<State>>,
+    has_keys: bool,
 ) -> io::Result<Recovered> {
     let read = |key: &[u8]| store.get(Table::Meta, key);
     let (mut applied, mut membership) = storage::read_position(read)?;
@@ -78,9 +94,9 @@ async fn open(
         restore_from_peer(options, peers, log, store).await?;
         (applied, membership) = storage::read_position(read)?;
     }
-    let state = match loaded {
-        Some(loaded) => loaded?,
-        None => load(&**store, options.values).await?,
+    let (state, has_keys) = match loaded {
+        Some(loaded) => (loaded?, has_keys),
+        None => (load(&**store, options.values).await?, true),
     };
     if let Some(applied) = applied
         && !is_state_foreign(&state, log)?
@@ -89,6 +105,7 @@ async fn open(
     }
     Ok(Recovered {
         state,
+        has_keys,
         applied,
         membership,
     })
@@ -107,9 +124,13 @@ async fn resynchronize(
         "this member has diverged; saving its state and resynchronizing from another member"
     );
     let index = diverged.applied.map_or(0, |applied| applied.index);
-    let size = diverged.state.changes_size();
     let has_alarm = diverged.state.has_diverged(options.identity.member_id);
+    let is_whole = diverged.has_keys && diverged.state.history_from() == 0;
+    let mut size = diverged.state.changes_size();
     drop(diverged);
+    if !is_whole {
+        size = load(&**store, options.values).await?.changes_size();
+    }
     let save = |dir| Salvage::save(dir, index, store.snapshot(), size);
     let salvage = options.salvage_dir.as_deref().map(save).transpose()?;
     // The new state must include the entry that raised the alarm, or replaying it would stop this member again.
@@ -224,10 +245,6 @@ async fn fetch(
         .await
         .map_err(|_| io::Error::other("the stream closed"))?;
     raft::fetch_snapshot(stream, Arc::clone(store)).await
-}
-
-fn invalid(error: impl ToString) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, error.to_string())
 }
 
 /// Loads the applied state from the store, reading the next batch of rows while processing the current one.

@@ -6,6 +6,10 @@
 //! serve with a snapshot.
 //!
 //! openraft postpones a purge while a replication stream needs the entries, so the stream to such a member is ended.
+//!
+//! With small entries, the number of entries is too tight a bound instead: a member that has missed a few seconds would get the
+//! whole state. Unless the operator has chosen that number, the log therefore [retains](retain) as many bytes as the state has, up
+//! to the minimum size of a span.
 
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftStateMachine;
@@ -13,11 +17,63 @@ use tokio::sync::watch;
 
 use super::types::TypeConfig;
 use crate::base::chaos::{Mutant, planted};
+use crate::storage::wal::WeakLog;
 
 /// Minimum size of a span, unless the quota is small.
 const SPAN_BYTES_MIN: u64 = 64 << 20;
 /// Minimum size of a span under any quota. A healthy follower may lag by a few large entries.
 const SPAN_BYTES_FLOOR: u64 = 4 << 20;
+/// Maximum number of entries that are retained by size. A start reads all of them.
+pub(super) const CATCHUP_ENTRIES_MAX: u64 = 250_000;
+
+/// A snapshot that was built.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Taken {
+    pub index: u64,
+    /// Size of the entries that are cheaper to send than this snapshot.
+    pub catchup_bytes: u64,
+}
+
+/// The input of [`retain`].
+#[derive(Clone)]
+pub(super) struct Retention {
+    /// Number of entries before a snapshot that are always retained.
+    pub entries_min: u64,
+    pub taken: watch::Receiver<Taken>,
+}
+
+/// Purges the entries that a lagging member has no use for after each snapshot, until Raft shuts down. Without `retention`,
+/// openraft does that by the number of entries.
+pub(super) async fn retain<S: RaftStateMachine<TypeConfig>>(
+    raft: &openraft::Raft<TypeConfig, S>,
+    log: &WeakLog,
+    retention: Option<Retention>,
+) {
+    let Some(mut retention) = retention else {
+        return std::future::pending().await;
+    };
+    while retention.taken.changed().await.is_ok() {
+        let Taken {
+            index,
+            catchup_bytes,
+        } = *retention.taken.borrow_and_update();
+        // openraft purges only up to a snapshot that it has registered.
+        let wait = raft.wait(None);
+        let registered = wait.metrics(
+            |m| m.snapshot.is_some_and(|id| id.index >= index),
+            "a snapshot",
+        );
+        let (Ok(_), Some(log)) = (registered.await, log.upgrade()) else {
+            return;
+        };
+        let by_size = log.first_within(catchup_bytes).saturating_sub(1);
+        let last = by_size.min(index.saturating_sub(retention.entries_min));
+        drop(log);
+        if last > 0 {
+            let _ = raft.trigger().purge_log(last).await;
+        }
+    }
+}
 
 /// Divides the applied entries into spans.
 pub(super) struct Spans {

@@ -22,11 +22,20 @@ const CHUNK_BYTES: usize = 1 << 20;
 #[derive(Clone)]
 pub struct LogStore {
     log: Log,
+    hides_committed: bool,
 }
 
 impl LogStore {
     pub fn new(log: Log) -> Self {
-        Self { log }
+        Self {
+            log,
+            hides_committed: false,
+        }
+    }
+
+    /// Reports no commit index at the start, as if its lazily written record had been lost.
+    pub fn hide_committed(&mut self) {
+        self.hides_committed = true;
     }
 
     fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
@@ -145,7 +154,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
-        Ok(self.log.state().committed.map(log_id_from_wal))
+        let committed = self.log.state().committed.filter(|_| !self.hides_committed);
+        Ok(committed.map(log_id_from_wal))
     }
 
     async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>

@@ -70,6 +70,8 @@ pub struct RaftOptions {
     pub snapshot_count: u64,
     /// Number of entries retained before a snapshot, so that slightly lagging members can catch up from the log.
     pub catchup_entries: u64,
+    /// Whether more entries are retained while replaying them is cheaper than a snapshot.
+    pub retains_by_size: bool,
     /// The storage quota. A small one also makes the log smaller.
     pub quota_bytes: Option<u64>,
     /// Seed for all randomness.
@@ -143,6 +145,7 @@ pub struct Raft {
     /// See [`log_limit`].
     span_ends: watch::Receiver<u64>,
     purges: watch::Sender<u64>,
+    retention: Option<log_limit::Retention>,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
 
@@ -161,7 +164,10 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
         heartbeat_min_interval: Some(heartbeat / 2),
         max_payload_entries: 1024,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(options.snapshot_count.max(1)),
-        max_in_snapshot_log_to_keep: options.catchup_entries,
+        max_in_snapshot_log_to_keep: match options.retains_by_size {
+            true => log_limit::CATCHUP_ENTRIES_MAX,
+            false => options.catchup_entries,
+        },
         purge_batch_size: (options.snapshot_count / 10).clamp(1, 4096),
         // Must exceed the distance between snapshots, or a member that could still be served from
         // the log is sent a snapshot.
@@ -199,7 +205,13 @@ impl Raft {
         let sending = Arc::default();
         let (spans, span_ends) = log_limit::Spans::new(options.quota_bytes);
         let (purges, purge_index) = watch::channel(0);
+        let (snapshots, taken) = watch::channel(log_limit::Taken::default());
+        let retention = options.retains_by_size.then_some(log_limit::Retention {
+            entries_min: options.catchup_entries,
+            taken,
+        });
         let state_machine = StateMachine {
+            snapshots,
             apply_loop: Arc::clone(&apply_loop),
             sending: Arc::clone(&sending),
             postponed_since: None,
@@ -217,13 +229,12 @@ impl Raft {
         };
         let seed = options.seed;
         let weak_log = log.downgrade();
-        let start = openraft::Raft::new(
-            member_id,
-            config,
-            network,
-            LogStore::new(log),
-            state_machine,
-        );
+        let mut log_store = LogStore::new(log);
+        // openraft would apply the committed entries before it starts. The leader tells the member the commit index again.
+        if !apply_loop.state.loaded().has(0) {
+            log_store.hide_committed();
+        }
+        let start = openraft::Raft::new(member_id, config, network, log_store, state_machine);
         let inner = seeded(seed, start).await.map_err(io::Error::other)?;
         Ok(Self {
             inner,
@@ -235,16 +246,20 @@ impl Raft {
             log: weak_log,
             span_ends,
             purges,
+            retention,
             fatal,
         })
     }
 
     /// Runs the timers and bounds the size of the log, until Raft shuts down.
     pub async fn run(self, peers: Peers) {
+        // A leader without its keys could serve nothing, while another member may be able to.
+        self.apply_loop.state.loaded().until_keys().await;
         tokio::select! {
             biased;
             () = self.clone().run_timers(peers) => {}
             () = log_limit::run(&self.inner, self.span_ends.clone(), &self.purges) => {}
+            () = log_limit::retain(&self.inner, &self.log, self.retention.clone()) => {}
         }
     }
 

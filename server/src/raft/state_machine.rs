@@ -7,9 +7,9 @@ use baton_state_machine::Table;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
-use tokio::sync::RwLock;
+use tokio::sync::{RwLock, watch};
 
-use super::log_limit::Spans;
+use super::log_limit::{Spans, Taken};
 use super::snapshot::{Snapshot, SnapshotData};
 use super::types::{
     EncodedCommand, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id, log_id_to_proto,
@@ -21,7 +21,7 @@ use crate::base::feature_level;
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::storage::{self, LiveRows, read_position};
 
-/// Maximum number of entries applied per acquisition of the state's lock.
+/// Maximum number of entries that are decoded ahead of applying them.
 const BATCH_ENTRIES_MAX: usize = 256;
 
 /// Number of spans for which a snapshot may always be postponed, however small the state is. The log is purged one span after
@@ -36,6 +36,8 @@ pub struct StateMachine {
     /// Bytes of commands applied since a due snapshot was postponed.
     pub postponed_since: Option<u64>,
     pub(super) spans: Spans,
+    /// Receives each snapshot that was built.
+    pub(super) snapshots: watch::Sender<Taken>,
     /// Called with the reason when this member must stop.
     pub fatal: Arc<dyn Fn(String) + Send + Sync>,
 }
@@ -58,6 +60,9 @@ pub fn snapshot_of(view: Arc<dyn storage::Snapshot>) -> io::Result<Snapshot> {
 /// Builds a snapshot by flushing the state store and taking a view of it.
 pub struct SnapshotBuilder {
     flusher: Flusher,
+    snapshots: watch::Sender<Taken>,
+    /// See [`Taken::catchup_bytes`].
+    catchup_bytes: u64,
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
@@ -68,6 +73,10 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
         let snapshot = snapshot_of(self.flusher.snapshot().await?)?;
         let index = snapshot.meta.last_log_id.map(|id| id.index);
         tracing::info!(index, "saved snapshot");
+        self.snapshots.send_replace(Taken {
+            index: index.unwrap_or(0),
+            catchup_bytes: self.catchup_bytes,
+        });
         Ok(snapshot)
     }
 }
@@ -81,7 +90,6 @@ impl StateMachine {
         while let Some(batch) = batches.next().await {
             let mut applying = Vec::with_capacity(batch.len());
             let mut responders = Vec::new();
-            let is_full = batch.len() == BATCH_ENTRIES_MAX;
             let (mut command_bytes, mut last_index) = (0, 0);
             for item in batch {
                 let (entry, responder) = item?;
@@ -108,10 +116,6 @@ impl StateMachine {
             }
             let state_bytes = || self.apply_loop.state.read_in_apply_loop().size_bytes();
             self.spans.record(command_bytes, last_index, state_bytes);
-            if is_full {
-                // Yield, so that a long backlog does not delay heartbeats.
-                tokio::task::yield_now().await;
-            }
         }
         Ok(())
     }
@@ -155,8 +159,15 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        let state = &self.apply_loop.state;
+        let state_bytes = match state.loaded().has(0) {
+            true => state.read_in_apply_loop().size_bytes(),
+            false => u64::MAX,
+        };
         SnapshotBuilder {
             flusher: self.apply_loop.flusher.clone(),
+            snapshots: self.snapshots.clone(),
+            catchup_bytes: state_bytes.min(self.spans.bytes_min),
         }
     }
 

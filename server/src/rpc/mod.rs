@@ -42,7 +42,11 @@ pub(crate) struct Context {
 impl Context {
     pub(crate) fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
         Self {
-            compactor: Arc::new(Compactor::new(limits.compaction_pace, core.pins().clone())),
+            compactor: Arc::new(Compactor::new(
+                limits.compaction_pace,
+                core.pins().clone(),
+                core.shared.removal.clone(),
+            )),
             admission: Admission::new(core.clone()),
             lease_ids: Arc::new(lease::Ids::new(core.seed())),
             renewals: Arc::default(),

@@ -12,11 +12,11 @@ use super::{Limits, field_limits, header, table, validate};
 use crate::base::core_thread;
 use crate::core::Committed;
 use crate::core::admission::{lease_cost, put_cost, txn_cost};
-use crate::core::overload::{WriteTicket, has_ranges};
-use crate::core::proposal::Proposal;
+use crate::core::overload::WriteTicket;
+use crate::core::proposal::{Converted, Proposal};
 
 /// A request that changes the state, with the checks that precede its proposal.
-pub(crate) trait Write: Proposal<Response: Message> + Message + Clone + 'static {
+pub(crate) trait Write: Proposal<Response: Message> + Message + 'static {
     /// Estimated number of bytes that the request may add to the store.
     fn cost(&self) -> u64 {
         0
@@ -26,11 +26,6 @@ pub(crate) trait Write: Proposal<Response: Message> + Message + Clone + 'static 
     /// working then, and counts as a release.
     fn priority(&self) -> Priority {
         Priority::Release
-    }
-
-    /// Whether applying the request visits a range of keys.
-    fn has_ranges(&self) -> bool {
-        false
     }
 
     /// Validates the request without reading the state.
@@ -57,15 +52,10 @@ impl Context {
             let priority = request.priority();
             self.admission.space_for(request.cost(), priority).await?;
             request.validate(&self.limits)?;
-            let (visits, _room) = match priority == Priority::Bulk && request.has_ranges() {
-                // Boxed, so that other writes reserve no space for it.
-                true => Box::pin(self.core.admit_ranges(caller, request.clone().into_op())).await?,
-                false => (0, None),
-            };
-            let weight = request.cost().max(request.encoded_len() as u64) + visits;
-            let ticket = self.core.admit_write(caller, priority, weight).await?;
+            let request = Converted::new(request);
+            let ticket = self.core.admit_op(caller, priority, &request.op).await?;
             let committed = self.core.propose(ticket.by(caller), request).await?;
-            ticket.committed(&self.core);
+            let _room = ticket.committed(&self.core);
             let mut response = committed.response;
             *W::header(&mut response) = Some(header::at(&self.core, committed.revision));
             core_thread::leave_if_large(&response).await;
@@ -74,7 +64,7 @@ impl Context {
     }
 
     /// Admits and proposes a write that the server has built and validated. `cost` is as in [`Write::cost`].
-    pub(crate) async fn write_planned<P: Proposal + Message>(
+    pub(crate) async fn write_planned<P: Proposal>(
         &self,
         caller: &Caller,
         request: P,
@@ -82,8 +72,8 @@ impl Context {
         cost: u64,
     ) -> Result<Committed<P::Response>, RpcError> {
         self.admission.space_for(cost, priority).await?;
-        let weight = cost.max(request.encoded_len() as u64);
-        let ticket = self.core.admit_write(caller, priority, weight).await?;
+        let request = Converted::new(request);
+        let ticket = self.core.admit_op(caller, priority, &request.op).await?;
         let committed = self.core.propose(ticket.by(caller), request).await?;
         ticket.committed(&self.core);
         Ok(committed)
@@ -145,10 +135,6 @@ impl Write for pb::DeleteRangeRequest {
         priority_of::<table::kv::DeleteRange>(self)
     }
 
-    fn has_ranges(&self) -> bool {
-        !self.range_end.is_empty()
-    }
-
     fn validate(&self, _: &Limits) -> Result<(), RpcError> {
         validate::delete_range(self)
     }
@@ -167,10 +153,6 @@ impl Write for pb::TxnRequest {
             true => Priority::Release,
             false => priority_of::<table::kv::Txn>(self),
         }
-    }
-
-    fn has_ranges(&self) -> bool {
-        has_ranges(self)
     }
 
     fn validate(&self, limits: &Limits) -> Result<(), RpcError> {

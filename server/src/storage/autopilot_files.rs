@@ -1,4 +1,4 @@
-//! Autopilot's files in the data directory.
+//! The marker files in the data directory, most of them autopilot's.
 
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -38,6 +38,11 @@ impl Marker {
     /// Holds the `--expected-size` that the member last ran with.
     pub fn expected_size(data_dir: &Path) -> Self {
         Self::of_member(data_dir, "expected-size")
+    }
+
+    /// Exists if the keys could not be loaded while Raft was running. The next start loads them first, and can then rebuild them.
+    pub fn load_failed(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "load-failed")
     }
 
     fn of_member(data_dir: &Path, name: &'static str) -> Self {

@@ -1,14 +1,14 @@
 //! Removes compacted revisions in the background.
 //!
 //! A compaction takes effect when its entry is applied: reads below its revision fail from then on. Each member removes the
-//! unreadable history later and at its own pace, in batches small enough not to stall the apply loop.
+//! unreadable history later, in a pass over all keys. The [`Compactor`] advances the pass at a fixed pace, which suits an idle
+//! member. The apply loop advances it as well, faster than it writes, so that removal cannot fall behind under any load.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use baton_state_machine::{CompactCursor, RowChange};
+use baton_state_machine::{CompactCursor, RowChange, State, cost};
 use metrics::{Gauge, counter, gauge, histogram};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -20,6 +20,11 @@ use crate::telemetry::logging::since_epoch;
 
 /// Timeout of a best-effort wait for a compaction.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Number of compacted rows that each written row pays for.
+const REMOVALS_PER_ROW: usize = 2;
+/// Maximum number of rows that one batch of entries removes. The following batches pay the rest.
+const REMOVALS_PER_BATCH: usize = REMOVALS_PER_ROW * (cost::LIGHT / cost::ROW) as usize;
 
 /// The revisions that in-flight reads are using. Nothing visible at a pinned revision is removed.
 ///
@@ -95,10 +100,10 @@ impl Drop for Pin {
     }
 }
 
-/// Rate limit for removing compacted revisions.
+/// The pace at which compacted revisions are removed without any writes.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
-    /// Number of keys visited, or changes removed, per acquisition of the state's lock.
+    /// Number of changes removed per acquisition of the state's lock.
     pub batch: usize,
     /// Pause between batches.
     pub rest: Duration,
@@ -113,32 +118,92 @@ impl Default for Pace {
     }
 }
 
+/// Queues the deletion of rows from the state store. Called under the state's write lock, which orders the deletions with a
+/// replacement of the state.
+pub type RemoveRows = Box<dyn Fn(Vec<RowChange>) + Send>;
+
+/// The pass that is removing compacted revisions, if any.
+#[derive(Default)]
+pub struct Removal(Mutex<Option<Pass>>);
+
+struct Pass {
+    /// The pass stops here even if a later compaction is applied meanwhile: reads that began before that one still need the
+    /// revisions in between.
+    revision: i64,
+    cursor: CompactCursor,
+    /// Number of removals that written rows have yet to pay for.
+    owed: usize,
+    remove_rows: RemoveRows,
+}
+
+impl std::fmt::Debug for Removal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Removal").finish_non_exhaustive()
+    }
+}
+
+impl Removal {
+    /// Advances the pass in proportion to the number of rows that a batch of entries has `written`.
+    pub fn advance_for(&self, state: &mut State, written: usize) {
+        if let Some(pass) = self.0.lock().as_mut() {
+            pass.owed += written * REMOVALS_PER_ROW;
+            let paid = pass.owed.min(REMOVALS_PER_BATCH);
+            pass.owed -= paid;
+            if paid > 0 {
+                pass.advance(state, paid);
+            }
+        }
+    }
+
+    /// Advances the pass by `removals`. Returns whether it is complete.
+    fn advance(&self, state: &mut State, removals: usize) -> bool {
+        self.0.lock().as_mut().is_none_or(|pass| {
+            pass.advance(state, removals);
+            pass.cursor.is_done()
+        })
+    }
+}
+
+impl Pass {
+    fn advance(&mut self, state: &mut State, removals: usize) {
+        let rows = state.compact_step(&mut self.cursor, removals, self.revision);
+        if !rows.is_empty() {
+            counter!("etcd_debugging_mvcc_db_compaction_keys_total").increment(rows.len() as u64);
+            (self.remove_rows)(rows);
+        }
+    }
+}
+
+/// RAII guard that ends a pass.
+struct Passing<'a>(&'a Removal);
+
+impl Drop for Passing<'_> {
+    fn drop(&mut self) {
+        *self.0.0.lock() = None;
+    }
+}
+
 /// Removes compacted revisions in the background.
 #[derive(Debug)]
 pub struct Compactor {
     pins: Arc<ReadPins>,
+    removal: Arc<Removal>,
     pace: Pace,
     removed: watch::Sender<i64>,
     /// The highest compaction revision that a caller has waited for.
     awaited: watch::Sender<i64>,
-    is_urgent: AtomicBool,
 }
 
 impl Compactor {
-    /// Creates an idle compactor that respects `pins`.
-    pub fn new(pace: Pace, pins: Arc<ReadPins>) -> Self {
+    /// Creates an idle compactor that respects `pins`, and shares its passes through `removal`.
+    pub fn new(pace: Pace, pins: Arc<ReadPins>, removal: Arc<Removal>) -> Self {
         Self {
             pins,
+            removal,
             pace,
             removed: watch::Sender::new(0),
             awaited: watch::Sender::new(0),
-            is_urgent: AtomicBool::new(false),
         }
-    }
-
-    /// Shortens the pause between batches while the quota or memory is running out.
-    pub fn set_urgent(&self, is_urgent: bool) {
-        self.is_urgent.store(is_urgent, Ordering::Relaxed);
     }
 
     /// Subscribes to the revision of the last compaction whose removal is complete.
@@ -174,19 +239,16 @@ impl Compactor {
 
     /// Removes the history that compactions up to the revision in `wanted` made unreadable, for as long as it is polled. The
     /// first pass finishes any removal that a crash or restart interrupted. Every update of `wanted` starts another pass, even
-    /// with the same revision, because a snapshot may have brought removed rows back. `remove_rows` queues row deletions for the
-    /// state store. It is called under the state's lock, which orders the deletions with a replacement of the state. `room` is
-    /// awaited before each batch, for backpressure.
+    /// with the same revision, because a snapshot may have brought removed rows back. `room` is awaited before each batch, for
+    /// backpressure.
     ///
-    /// Before each pass, `rewrite_store` may rewrite the store with only the surviving rows. Its result is passed to
-    /// `remove_rows`.
-    pub async fn run<R: Future<Output = ()>, W: Future<Output = Option<u64>>>(
+    /// Before each pass, `prepare` may rewrite the store with only the surviving rows. It returns the way to delete rows.
+    pub async fn run<R: Future<Output = ()>, P: Future<Output = RemoveRows>>(
         &self,
         state: &StateLock,
         mut wanted: watch::Receiver<i64>,
         room: impl Fn() -> R,
-        remove_rows: impl Fn(Vec<RowChange>, Option<u64>),
-        rewrite_store: impl Fn(i64) -> W,
+        prepare: impl Fn(i64) -> P,
     ) {
         wanted.mark_changed();
         while wanted.changed().await.is_ok() {
@@ -204,33 +266,9 @@ impl Compactor {
                 *done = (*done).min(revision - 1);
                 false
             });
-            let rewritten = rewrite_store(revision).await;
+            let remove_rows = prepare(revision).await;
             let started = Instant::now();
-            let mut cursor = CompactCursor::new();
-            while !cursor.is_done() {
-                reach(Point::CompactBatch).await;
-                room().await;
-                let paused = Instant::now();
-                {
-                    let mut state = crate::base::core_thread::write_state(state).await;
-                    // Stop at `revision` even if a later compaction was applied meanwhile: reads that began before that one still
-                    // need the revisions in between.
-                    let rows = state.compact_step(&mut cursor, self.pace.batch, revision);
-                    counter!("etcd_debugging_mvcc_db_compaction_keys_total")
-                        .increment(rows.len() as u64);
-                    if !rows.is_empty() {
-                        remove_rows(rows, rewritten);
-                    }
-                }
-                histogram!("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds")
-                    .record(millis(paused.elapsed()));
-                let speedup = if self.is_urgent.load(Ordering::Relaxed) {
-                    10
-                } else {
-                    1
-                };
-                tokio::time::sleep(self.pace.rest / speedup).await;
-            }
+            self.run_pass(state, revision, &room, remove_rows).await;
             histogram!("etcd_debugging_mvcc_db_compaction_total_duration_milliseconds")
                 .record(millis(started.elapsed()));
             gauge!("etcd_debugging_mvcc_db_compaction_last")
@@ -241,6 +279,35 @@ impl Compactor {
                 "finished scheduled compaction"
             );
             self.removed.send_replace(revision);
+        }
+    }
+
+    async fn run_pass<R: Future<Output = ()>>(
+        &self,
+        state: &StateLock,
+        revision: i64,
+        room: impl Fn() -> R,
+        remove_rows: RemoveRows,
+    ) {
+        *self.removal.0.lock() = Some(Pass {
+            revision,
+            cursor: CompactCursor::new(),
+            owed: 0,
+            remove_rows,
+        });
+        let _passing = Passing(&self.removal);
+        let mut is_done = false;
+        while !is_done {
+            reach(Point::CompactBatch).await;
+            room().await;
+            let paused = Instant::now();
+            is_done = {
+                let mut state = crate::base::core_thread::write_state(state).await;
+                self.removal.advance(&mut state, self.pace.batch)
+            };
+            histogram!("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds")
+                .record(millis(paused.elapsed()));
+            tokio::time::sleep(self.pace.rest).await;
         }
     }
 }
@@ -254,7 +321,6 @@ mod tests {
     use baton_proto::etcdserverpb::{CompactionRequest, PutRequest};
     use baton_proto::log::Command;
     use baton_proto::log::command::Op;
-    use baton_state_machine::State;
     use tokio::sync::mpsc;
 
     use super::*;
@@ -283,16 +349,13 @@ mod tests {
         let state = StateLock::new(compacted());
         let (compact, wanted) = watch::channel(0);
         let (tx, mut removed) = mpsc::unbounded_channel();
-        let compactor = Compactor::new(Pace::default(), Arc::default());
-        let compacting = compactor.run(
-            &state,
-            wanted,
-            || async {},
-            |rows, _| {
-                let _ = tx.send(rows.len());
-            },
-            |_| async { None },
-        );
+        let compactor = Compactor::new(Pace::default(), Arc::default(), Arc::default());
+        let prepare = |_| {
+            let tx = tx.clone();
+            let remove_rows: RemoveRows = Box::new(move |rows| tx.send(rows.len()).unwrap());
+            std::future::ready(remove_rows)
+        };
+        let compacting = compactor.run(&state, wanted, || async {}, prepare);
         let replaced = async {
             let first = removed.recv().await;
             compactor.removed(3).await;
@@ -305,6 +368,47 @@ mod tests {
             found = replaced => assert_eq!(found, (Some(1), Some(1))),
             () = compacting => panic!("the compactor exited early"),
         }
+    }
+
+    #[test]
+    fn writes_remove_more_rows_than_they_add_without_the_compactor() {
+        const KEYS: usize = 5000;
+        let mut state = State::new();
+        let put = |key: usize| {
+            Op::Put(PutRequest {
+                key: format!("{}", key % KEYS).into(),
+                ..PutRequest::default()
+            })
+        };
+        let revision = 2 * KEYS as i64 + 1;
+        let compact = Op::Compact(CompactionRequest {
+            revision,
+            physical: false,
+        });
+        for op in (0..2 * KEYS).map(put).chain([compact]) {
+            let command = Command {
+                op: Some(op),
+                ..Command::default()
+            };
+            state.apply(1, &command, None).outcome.unwrap();
+        }
+        let removal = Removal(Mutex::new(Some(Pass {
+            revision,
+            cursor: CompactCursor::new(),
+            owed: 0,
+            remove_rows: Box::new(drop),
+        })));
+        let mut removed_by = |written| {
+            let before = state.changes_size().rows;
+            removal.advance_for(&mut state, written);
+            (before - state.changes_size().rows) as usize
+        };
+        assert_eq!(removed_by(0), 0);
+        assert_eq!(removed_by(10), 10 * REMOVALS_PER_ROW);
+        // The batches that follow a heavy one pay the rest of its share.
+        assert_eq!(removed_by(REMOVALS_PER_BATCH), REMOVALS_PER_BATCH);
+        assert_eq!(removed_by(0), REMOVALS_PER_BATCH);
+        assert_eq!(removed_by(0), 0);
     }
 
     #[test]

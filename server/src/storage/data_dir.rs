@@ -6,7 +6,8 @@
 //! <data-dir>/member/members.json   peer URLs of the members
 //! <data-dir>/member/log/           the WAL, or a symlink to it
 //! <data-dir>/member/CURRENT        names the current state store
-//! <data-dir>/member/state-<n>/     a state store
+//! <data-dir>/member/state-<n>/     a state store, with its checkpoint and the last flushed mark of its journal
+//! <data-dir>/member/load-failed    makes the next start load the keys before it starts Raft
 //! <data-dir>/member/DOUBTED        names the state store if its fsync failed
 //! <data-dir>/member/damaged-state/ an unreadable state store, until it is rebuilt
 //! <data-dir>/member/forced         records that the last start had --force-new-cluster

@@ -1,6 +1,5 @@
 //! The on-disk [`StateStore`]: a fjall database in a directory that can be replaced atomically.
 
-use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::ops::Bound;
@@ -19,11 +18,12 @@ use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
+use super::fjall_journal::{self, MARK_INTERVAL_BYTES, Mark, journal_number};
 use super::fs_util::{self, sync_dir};
 use super::state_store::resume_after;
 use super::{
-    AllRows, EachRow, LiveRows, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore,
-    StateStore, out_of_space,
+    AllRows, Checkpoint, EachRow, LiveRows, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot,
+    StagedStore, StateStore, out_of_space,
 };
 use crate::base::chaos::{Point, point};
 use crate::base::memory;
@@ -34,11 +34,13 @@ const CURRENT: &str = "CURRENT";
 const SYNC_FAILED: &str = "DOUBTED";
 /// Directory that keeps an unreadable state until it has been rebuilt.
 const DAMAGED: &str = "damaged-state";
+/// File in a state directory that holds its [`Checkpoint`].
+const CHECKPOINT: &str = "checkpoint";
 /// An in-memory file system, if the OS has one.
 const TMPFS: &str = "/dev/shm";
 /// Block cache size. The page cache holds the hot data, so this only has to speed up reading the next row of a block.
 const CACHE_BYTES: u64 = 4 << 20;
-/// Recovery after a crash reads at most this much journal, at about 10 ms per MB.
+/// Maximum size of all journals. A start reads only the part after the last [mark](fjall_journal).
 const JOURNAL_BYTES: u64 = 128 << 20;
 /// Size at which a table's memtable is flushed. The memtable's actual memory usage is twice this.
 const MEMTABLE_BYTES: u64 = 2 << 20;
@@ -73,11 +75,6 @@ fn disk_usage(dir: &Path) -> u64 {
         _ => 0,
     };
     entries.flatten().map(usage_of).sum()
-}
-
-/// Parses a journal's number from its file name.
-fn journal_number(name: &OsStr) -> Option<u64> {
-    name.to_str()?.strip_suffix(".jnl")?.parse().ok()
 }
 
 /// A [`StateStore`] in a fjall database at `<dir>/state-<n>`. The file `<dir>/CURRENT` names the live database.
@@ -140,11 +137,21 @@ struct OpenDatabase {
     writer: Mutex<()>,
     /// The database as it was before the batch that is being committed, if there is one. See [`OpenDatabase::view`].
     before_batch: Mutex<Option<fjall::Snapshot>>,
+    marking: Mutex<Marking>,
     path: PathBuf,
     /// The database is not the live one, so its directory is deleted when the last reader drops it.
     replaced: AtomicBool,
     /// Delete on a background thread. Closing fjall waits for running compactions, which must not block the last reader.
     remove_async: AtomicBool,
+}
+
+/// The progress of the [marks](fjall_journal) in the journal.
+#[derive(Default)]
+struct Marking {
+    /// Bytes of rows since the last mark.
+    bytes: u64,
+    /// The last mark, while the batches before it are being flushed.
+    flushing: Option<Mark>,
 }
 
 impl Drop for OpenDatabase {
@@ -206,6 +213,7 @@ impl OpenDatabase {
             database: Some(database),
             writer: Mutex::new(()),
             before_batch: Mutex::new(None),
+            marking: Mutex::default(),
             path,
             replaced: AtomicBool::new(false),
             remove_async: AtomicBool::new(false),
@@ -230,6 +238,13 @@ impl OpenDatabase {
     }
 
     fn write(&self, rows: impl IntoIterator<Item = RowChange>) -> fjall::Result<()> {
+        let mut bytes = 0;
+        self.commit(rows.into_iter().inspect(|row| bytes += row.bytes()))?;
+        self.mark_journal(bytes)?;
+        self.flush_large_memtables()
+    }
+
+    fn commit(&self, rows: impl IntoIterator<Item = RowChange>) -> fjall::Result<()> {
         let mut batch = self.database().batch();
         for row in rows {
             let table = self.table(row.table);
@@ -247,8 +262,41 @@ impl OpenDatabase {
             *self.before_batch.lock() = None;
         }
         drop(writer);
-        committed?;
-        self.flush_large_memtables()
+        committed
+    }
+
+    /// Notes a mark whose flush has finished, and writes the next one if it is due after `written` more bytes.
+    fn mark_journal(&self, written: u64) -> fjall::Result<()> {
+        let mut marking = self.marking.lock();
+        marking.bytes += written;
+        let is_flushing = |table: &&Keyspace| table.tree.sealed_memtable_count() > 0;
+        if self.tables().iter().any(is_flushing) {
+            return Ok(());
+        }
+        if let Some(mark) = marking.flushing.take()
+            && let Err(error) = fjall_journal::note_flushed(&self.path, &mark)
+        {
+            tracing::debug!(%error, "cannot note the flushed part of the state store's journal");
+        }
+        if marking.bytes < MARK_INTERVAL_BYTES {
+            return Ok(());
+        }
+        #[allow(clippy::disallowed_methods, reason = "real file system only")]
+        let mut mark: Mark = rand::random();
+        // The search for the mark stops at each occurrence of its first byte, and an unused journal is all zeros.
+        mark[0] = 0xf7;
+        let key = Bytes::copy_from_slice(&mark);
+        self.commit([RowChange { key, ..no_op() }])?;
+        for table in self.tables() {
+            table.rotate_memtable()?;
+        }
+        *marking = Marking {
+            bytes: 0,
+            flushing: Some(mark),
+        };
+        // `open_without_torn_batches` needs an intact batch that is newer than all tables.
+        self.commit([no_op()])?;
+        self.database().persist(PersistMode::SyncAll)
     }
 
     /// Returns a snapshot at a batch boundary, without waiting for the writer.
@@ -337,6 +385,12 @@ impl FjallStore {
         remove_other_states(&dir, &name).map_err(io(&dir))?;
         let path = dir.join(name);
         let is_new = newest_journal(&path).is_err();
+        // After a failed fsync, the tables may lack rows that the journal has.
+        if !dir.join(SYNC_FAILED).exists()
+            && let Err(error) = fjall_journal::trim(&path)
+        {
+            tracing::info!(%error, "cannot trim the state store's journal; replaying all of it");
+        }
         // Opening syncs, too.
         let opened = match OpenDatabase::at(path.clone()) {
             Err(error @ fjall::Error::JournalRecovery(_)) => open_without_torn_batches(&dir, &path)
@@ -569,7 +623,9 @@ impl StateStore for FjallStore {
         let start = Instant::now();
         let open = self.current();
         let synced = open.database().persist(PersistMode::SyncAll);
+        // The flush for the last mark may have finished after the last write.
         synced
+            .and_then(|()| open.mark_journal(0))
             .map_err(to_io)
             .inspect_err(|_| mark_sync_failed(&open.path))?;
         metrics::histogram!("etcd_disk_backend_commit_duration_seconds").record(start.elapsed());
@@ -816,6 +872,25 @@ impl Snapshot for FjallSnapshot {
         limit: usize,
     ) -> BoxFuture<'static, io::Result<Rows>> {
         blocking(move || self.scan(table, resume_after(after.as_ref()), limit))
+    }
+
+    fn checkpoint(&self) -> Option<Checkpoint> {
+        Checkpoint::decode(&fs::read(self.open.path.join(CHECKPOINT)).ok()?)
+    }
+
+    fn discard_checkpoint(&self) {
+        if let Err(error) = fs::remove_file(self.open.path.join(CHECKPOINT))
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%error, "cannot remove the state store's checkpoint");
+        }
+    }
+
+    fn save_checkpoint(
+        self: Arc<Self>,
+        checkpoint: Checkpoint,
+    ) -> BoxFuture<'static, io::Result<()>> {
+        blocking(move || fs_util::write_durably(&self.open.path, CHECKPOINT, &checkpoint.encode()))
     }
 }
 

@@ -77,6 +77,8 @@ struct Queued {
     bytes: AtomicU64,
     /// Number of batches written so far.
     batches: AtomicU64,
+    /// Number of rows that entries have queued so far.
+    rows: AtomicU64,
     drained: Notify,
     /// Signals the flusher to stop coalescing and write now.
     urgent: Notify,
@@ -138,6 +140,11 @@ impl Flusher {
             .iter()
             .map(|r| (r.key.len() + r.value.as_ref().map_or(0, Bytes::len) + 32) as u64)
             .sum();
+        if revision.is_some() {
+            self.queued
+                .rows
+                .fetch_add(rows.len() as u64, Ordering::Relaxed);
+        }
         let before = self.queued.bytes.fetch_add(bytes, Ordering::Relaxed);
         let _ = self.jobs.send(Job::Write {
             rows,
@@ -148,6 +155,11 @@ impl Flusher {
         if before + bytes > COALESCE_BYTES {
             self.queued.urgent.notify_one();
         }
+    }
+
+    /// Returns the number of rows that entries have written since this member started.
+    pub fn rows_written(&self) -> u64 {
+        self.queued.rows.load(Ordering::Relaxed)
     }
 
     fn send(&self, job: Job) {

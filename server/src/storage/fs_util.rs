@@ -45,14 +45,20 @@ pub(super) fn copy(
 
 /// Copies a file, leaving holes in place of long runs of zeros.
 pub(super) fn copy_sparse(from: &Path, to: &Path) -> io::Result<()> {
+    copy_sparse_from(&File::open(from)?, 0, to).map(drop)
+}
+
+/// Like [`copy_sparse`], for the bytes from `start` on. Returns the copy.
+pub(super) fn copy_sparse_from(from: &File, start: u64, to: &Path) -> io::Result<File> {
     const CHUNK_BYTES: usize = 64 << 10;
-    let (from, to) = (File::open(from)?, File::create(to)?);
+    let to = File::create(to)?;
     let (mut buffer, zeros) = (vec![0; CHUNK_BYTES], vec![0; CHUNK_BYTES]);
     let mut offset = 0;
     loop {
-        let len = from.read_at(&mut buffer, offset)?;
+        let len = from.read_at(&mut buffer, start + offset)?;
         if len == 0 {
-            return to.set_len(offset);
+            to.set_len(offset)?;
+            return Ok(to);
         }
         if buffer[..len] != zeros[..len] {
             to.write_all_at(&buffer[..len], offset)?;

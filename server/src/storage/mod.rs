@@ -5,16 +5,19 @@
 
 pub(crate) mod autopilot_files;
 pub(crate) mod backup;
+mod checkpoint;
 pub mod compaction_hashes;
 pub mod compactor;
 mod data_dir;
 mod disk;
 pub mod etcd;
+mod fjall_journal;
 mod fjall_store;
 pub mod flusher;
 mod fs_util;
 mod identity;
 mod inspect;
+pub(crate) mod load;
 #[cfg(feature = "sim")]
 mod mem_store;
 mod meta;
@@ -30,6 +33,7 @@ pub mod wal;
 
 use std::io;
 
+pub use checkpoint::Checkpoint;
 pub use data_dir::{DataDir, DataDirError, Origin, open_state, read_identity};
 pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};

@@ -14,6 +14,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use prost::Message;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::storage::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, Snapshot};
@@ -38,6 +39,8 @@ struct Latest {
     index: u64,
     revision: i64,
     progress: Progress,
+    /// When the computation began and ended, once it has.
+    computed: Option<(Instant, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -64,8 +67,25 @@ impl StateDigests {
                 index,
                 revision,
                 progress: Progress::Running,
+                computed: None,
             };
         });
+    }
+
+    /// Withdraws the digest, because a snapshot has replaced the rows that it covers.
+    pub fn forget(&self) {
+        self.latest.send_modify(|latest| {
+            *self.view.lock() = None;
+            latest.progress = Progress::Failed;
+        });
+    }
+
+    /// Returns when the computation of the latest digest began and ended, if it has succeeded.
+    pub fn computed(&self) -> Option<(Instant, Instant)> {
+        let latest = self.latest.borrow();
+        latest
+            .computed
+            .filter(|_| matches!(latest.progress, Progress::Done(_)))
     }
 
     /// Returns the index of the entry that started the latest comparison.
@@ -95,6 +115,7 @@ impl StateDigests {
                 let latest = started.borrow_and_update();
                 (latest.index, self.view.lock().take())
             };
+            let began = Instant::now();
             let compute = async {
                 match view {
                     Some(view) => digest(view.await?).await,
@@ -114,8 +135,9 @@ impl StateDigests {
                 },
             };
             self.latest.send_modify(|latest| {
-                if latest.index == index {
+                if latest.index == index && latest.progress == Progress::Running {
                     latest.progress = progress;
+                    latest.computed = Some((began, Instant::now()));
                 }
             });
         }

@@ -83,6 +83,13 @@ impl StateHashes {
         };
     }
 
+    /// Corrects the revision that [`resume`](Self::resume) was given before the keys were loaded.
+    pub fn set_revision(&self, revision: i64) {
+        if let Some(resumed) = self.inner.lock().recent.back_mut() {
+            resumed.revision = revision;
+        }
+    }
+
     /// Restarts the hash at the entry that is added next.
     pub fn restart(&self, is_comparable: bool) {
         let mut inner = self.inner.lock();

@@ -9,6 +9,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 
+use super::Checkpoint;
+
 /// Rows of a table in key order.
 pub type Rows = Vec<(Bytes, Bytes)>;
 
@@ -97,6 +99,16 @@ pub trait Snapshot: Send + Sync + 'static {
         after: Option<Bytes>,
         limit: usize,
     ) -> BoxFuture<'static, io::Result<Rows>>;
+    /// Returns the checkpoint that was last saved for these rows, if it is readable.
+    fn checkpoint(&self) -> Option<Checkpoint> {
+        None
+    }
+    /// Deletes the checkpoint, so that the next start reads and checks all rows.
+    fn discard_checkpoint(&self) {}
+    /// Saves a checkpoint, if this store keeps one. The view must be durable and include the checkpoint's revisions.
+    fn save_checkpoint(self: Arc<Self>, _: Checkpoint) -> BoxFuture<'static, io::Result<()>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }
 
 /// Returns the bound that resumes a scan after the key `last`, or starts it if `None`.

@@ -193,6 +193,7 @@ impl Cursor {
     /// Scans the index for matching events that the ring has evicted, and queues them in the backlog.
     async fn scan(&mut self, watcher: &Watcher, source: Source<'_>) -> Option<Read> {
         reach(Point::WatchScan).await;
+        source.state.loaded().require(self.next - 1).await;
         let ring = source.history.ring();
         let to = (ring.first() - 1)
             .min(self.to)

@@ -229,6 +229,17 @@ impl Ring {
         std::mem::take(&mut inner.revisions)
     }
 
+    /// Makes a ring that has recorded nothing yet continue after `revision`, once the keys are loaded.
+    pub fn begin_after(&self, revision: i64) {
+        let mut inner = self.inner.write();
+        assert!(
+            inner.revisions.is_empty(),
+            "entries were applied before the keys were loaded"
+        );
+        inner.first = revision + 1;
+        inner.flushed = revision;
+    }
+
     /// Returns the number of resets. An incremental scan of the state must restart if this changes between two steps, because
     /// they read different states.
     pub fn generation(&self) -> u64 {

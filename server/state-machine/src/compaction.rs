@@ -10,8 +10,8 @@ use crate::{RowChange, State, rows};
 #[derive(Clone, Debug, Default)]
 pub struct CompactCursor {
     /// The key to resume at, inclusive: the previous step may have removed only some of its changes.
-    from: Option<Bytes>,
-    done: bool,
+    pub(crate) from: Option<Bytes>,
+    pub(crate) done: bool,
 }
 
 impl CompactCursor {
@@ -28,8 +28,8 @@ impl CompactCursor {
 
 impl State {
     /// Removes the next changes that are visible neither at or above the compact revision nor at or above `floor`. `floor`
-    /// is the lowest revision that a running scan reads, or `i64::MAX` if there is none. Stops after `max` keys or about
-    /// `max` changes (at least one), even in the middle of a key's history. Returns the rows to delete. Each step's rows
+    /// is the lowest revision that a running scan reads, or `i64::MAX` if there is none. Stops after about `max` changes
+    /// (at least one) or as much work, even in the middle of a key's history. Returns the rows to delete. Each step's rows
     /// must be deleted atomically and in step order, or a deleted key could reappear.
     pub fn compact_step(
         &mut self,
@@ -40,6 +40,7 @@ impl State {
         if cursor.done {
             return Vec::new();
         }
+        self.assert_history(0);
         let revision = self.compact_revision.min(floor);
         let (removed, next) = self
             .index
@@ -61,6 +62,7 @@ impl State {
         revision: i64,
         left: &mut Vec<Bytes>,
     ) -> u64 {
+        self.assert_history(0);
         let mut bytes = 0;
         let keys = self.index.all_after(&KeyRange::all(), cursor.from.as_ref());
         cursor.from = visit(keys, max, |entry| {

@@ -1,84 +1,107 @@
-//! Estimates how many keys a command visits, so that the apply loop can recognize heavy entries in advance.
+//! The cost model: estimates the work of applying an entry from the rows and bytes that it touches.
+//!
+//! Admission, the batching of the apply loop and the choice of thread all use this estimate. One unit is about a microsecond on
+//! a slow core. The estimate is local and never affects the replicated state.
 
 use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{
-    Compare, DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest,
+    Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use baton_proto::log::Command;
 use baton_proto::log::command::Op;
 use bytes::Bytes;
 
 use crate::entry::KeyEntry;
 use crate::{KeyRange, State, quotas, txn};
 
-/// Cost of reading one value from the archive, in key visits.
-const READ: usize = 512;
+/// Cost of an entry that does nothing.
+pub const ENTRY: u64 = 8;
+/// Cost of writing or deleting one row. Visiting a key in memory costs 1.
+pub const ROW: u64 = 8;
+/// Cost of reading one value from the [archive](crate::Archive).
+pub const FETCH: u64 = 128;
+/// Number of bytes whose copying costs 1.
+pub const UNIT_BYTES: u64 = 64;
+/// Work below this cost is light: it may run on a thread that also sends heartbeats and serves renewals.
+pub const LIGHT: u64 = 4096;
 
-/// Returns the cost of reading these keys, capped at `limit`.
-pub(crate) fn effort<'a>(keys: impl Iterator<Item = &'a KeyEntry>, limit: usize) -> usize {
-    let mut left = limit;
-    for key in keys {
-        let takes = match key.lacks_value() {
-            true => READ,
-            false => 1,
-        };
-        left = left.saturating_sub(takes);
-        if left == 0 {
+/// Returns the cost of an entry that writes `rows` rows with `bytes` in all.
+pub const fn of_write(rows: u64, bytes: u64) -> u64 {
+    ENTRY + rows * ROW + bytes / UNIT_BYTES
+}
+
+/// Returns the cost of reading the values of `keys`. Stops counting at `limit`.
+pub(crate) fn of_values<'a>(keys: impl Iterator<Item = &'a KeyEntry>, limit: u64) -> u64 {
+    let of_value = |key: &KeyEntry| match key.lacks_value() {
+        true => FETCH + u64::from(key.newest().row_bytes) / UNIT_BYTES,
+        false => 1 + key.newest_bytes() as u64 / UNIT_BYTES,
+    };
+    sum(keys, limit, |key, _| of_value(key))
+}
+
+/// Adds up the costs of `items` until they reach `limit`. `cost` also receives what is left of the limit.
+fn sum<T>(items: impl IntoIterator<Item = T>, limit: u64, cost: impl Fn(T, u64) -> u64) -> u64 {
+    let mut total = 0;
+    for item in items {
+        if total >= limit {
             break;
         }
+        total += cost(item, limit - total);
     }
-    limit - left
+    total
 }
 
 impl State {
-    /// Estimates how many keys `command` visits besides those it names, capped at `limit`. A key whose value must be read
-    /// from the archive counts as many visits.
-    pub fn keys_visited(&self, command: &Command, limit: usize) -> usize {
-        match &command.op {
-            Some(Op::Put(put)) => self.keys_read_by_put(put, limit),
-            Some(Op::DeleteRange(delete)) => self.keys_deleted(delete, limit),
-            Some(Op::Txn(txn)) => self.keys_visited_by_txn(txn, limit),
-            Some(Op::QueueStep(step)) => self.keys_visited_by_step(step, limit),
-            Some(Op::AddToCounter(add)) => self.keys_in(&add.key, &Bytes::new(), true, limit),
-            Some(Op::LeaseRevoke(revoke)) => self.keys_of(revoke.id).min(limit),
-            Some(Op::Expire(expire)) => {
-                let keys: usize = expire.lease_ids.iter().map(|id| self.keys_of(*id)).sum();
-                keys.min(limit)
-            }
-            Some(Op::SetQuota(quota)) => match &quota.subject {
+    /// Estimates the cost of applying `op`, up to `limit`. The time that this takes is bounded by `limit`, too.
+    pub fn cost(&self, op: &Op, limit: u64) -> u64 {
+        let rows = |count: usize| count as u64 * ROW;
+        let keys_max = limit as usize;
+        let work = match op {
+            Op::Put(put) => self.put_cost(put),
+            Op::DeleteRange(delete) => self.delete_cost(delete, limit),
+            Op::Txn(txn) => self.txn_cost(txn, limit),
+            Op::QueueStep(step) => self.step_cost(step, limit),
+            Op::AddToCounter(add) => ROW + self.fetch_cost(&add.key),
+            Op::LeaseRevoke(revoke) => self.revoke_cost(revoke.id),
+            Op::Expire(expire) => sum(&expire.lease_ids, limit, |id, _| self.revoke_cost(*id)),
+            Op::SetQuota(quota) => match &quota.subject {
                 Some(subject) if subject.user.is_empty() => {
                     let keys = quotas::keys_under(&self.index, &subject.prefix);
-                    keys.take(limit).count()
+                    ROW + keys.take(keys_max).count() as u64
                 }
-                _ => 0,
+                _ => ROW,
             },
-            Some(Op::V2Change(change)) => self.v2.removed_by(change, limit),
-            Some(Op::V2Expire(expire)) => self.v2.removed_by_expiry(expire, limit),
-            _ => 0,
-        }
+            Op::V2Change(change) => ROW + rows(self.v2.removed_by(change, keys_max)),
+            Op::V2Expire(expire) => rows(self.v2.removed_by_expiry(expire, keys_max)),
+            // Only the recovery tools write these, before the member serves.
+            Op::Invalidate(_) | Op::EndLeases(_) => limit,
+            _ => ROW,
+        };
+        limit.min(of_write(0, op.encoded_len() as u64) + work)
     }
 
-    /// Both branches count, whichever is taken.
-    fn keys_visited_by_txn(&self, txn: &TxnRequest, limit: usize) -> usize {
-        let mut left = limit;
-        for compare in &txn.compare {
-            left -= self.keys_compared(compare, left);
-        }
-        for op in txn.success.iter().chain(&txn.failure) {
-            left -= match &op.request {
-                Some(Request::RequestPut(put)) => self.keys_read_by_put(put, left),
-                Some(Request::RequestDeleteRange(delete)) => self.keys_deleted(delete, left),
-                Some(Request::RequestRange(range)) => self.keys_read(range, left),
-                Some(Request::RequestTxn(nested)) => self.keys_visited_by_txn(nested, left),
-                None => 0,
-            };
-        }
-        limit - left
+    /// Estimates the cost of the conditions and the costlier branch of a transaction. Stops counting at `limit`.
+    pub fn txn_cost(&self, txn: &TxnRequest, limit: u64) -> u64 {
+        let of_op = |op: &RequestOp, left| match &op.request {
+            Some(Request::RequestPut(put)) => self.put_cost(put),
+            Some(Request::RequestDeleteRange(delete)) => self.delete_cost(delete, left),
+            Some(Request::RequestRange(range)) => self.range_cost(range, left),
+            Some(Request::RequestTxn(nested)) => self.txn_cost(nested, left),
+            None => 0,
+        };
+        let conditions = sum(&txn.compare, limit, |it, left| self.compare_cost(it, left));
+        conditions + sum(&txn.success, limit, of_op).max(sum(&txn.failure, limit, of_op))
     }
 
-    fn keys_compared(&self, compare: &Compare, limit: usize) -> usize {
-        let reads = compare.target == CompareTarget::Value as i32;
+    /// Estimates the cost of ending a lease.
+    pub fn revoke_cost(&self, lease: i64) -> u64 {
+        let keys = self.lease(lease).map_or(0, |lease| lease.keys.len()) as u64;
+        // The hold history reads the value of the next holder's key.
+        let may_fetch = self.holds.count() > 0 && !self.index.has_all_values();
+        ROW + keys * (ROW + u64::from(may_fetch) * FETCH)
+    }
+
+    fn compare_cost(&self, compare: &Compare, limit: u64) -> u64 {
         if !compare.range_end.is_empty() {
             let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
             let directories = self.directories_in(&range, limit).unwrap_or(0);
@@ -86,206 +109,72 @@ impl State {
                 return directories;
             }
         }
-        self.keys_in(&compare.key, &compare.range_end, reads, limit)
+        let reads_values = compare.target == CompareTarget::Value as i32;
+        self.visit_cost(&compare.key, &compare.range_end, reads_values, limit)
     }
 
-    fn keys_read_by_put(&self, put: &PutRequest, limit: usize) -> usize {
-        let reads = put.prev_kv || put.ignore_value;
-        self.keys_in(&put.key, &Bytes::new(), reads, limit)
+    fn put_cost(&self, put: &PutRequest) -> u64 {
+        match put.prev_kv || put.ignore_value {
+            true => ROW + self.fetch_cost(&put.key),
+            false => ROW,
+        }
     }
 
-    fn keys_deleted(&self, delete: &DeleteRangeRequest, limit: usize) -> usize {
-        self.keys_in(&delete.key, &delete.range_end, delete.prev_kv, limit)
+    fn delete_cost(&self, delete: &DeleteRangeRequest, limit: u64) -> u64 {
+        let (key, range_end) = (&delete.key, &delete.range_end);
+        let rows = match range_end.is_empty() {
+            true => 1,
+            false => self.visit_cost(key, range_end, false, limit),
+        };
+        match delete.prev_kv {
+            true => rows * ROW + self.visit_cost(key, range_end, true, limit),
+            false => rows * ROW,
+        }
     }
 
-    fn keys_read(&self, request: &RangeRequest, max: usize) -> usize {
-        let reads = !request.keys_only && !request.count_only;
-        let limit = usize::try_from(request.limit).unwrap_or(0);
-        if limit > 0 && !request.range_end.is_empty() {
+    fn range_cost(&self, request: &RangeRequest, limit: u64) -> u64 {
+        let reads_values = !request.keys_only && !request.count_only;
+        let wanted = usize::try_from(request.limit).unwrap_or(0);
+        if wanted > 0 && !request.range_end.is_empty() {
             let range = KeyRange::new(request.key.clone(), request.range_end.clone());
             // For these ranges the scan stops at the limit, or the directory index has the oldest and newest keys.
-            let directories = self.directories_in(&range, max);
+            let directories = self.directories_in(&range, limit);
             if self.index.is_within(&range) || directories.is_some() {
-                let keys = match self.may_be_missing(reads) {
-                    true => effort(self.index.live(&range).take(limit), max),
-                    false => max.min(limit),
+                let keys = match reads_values && (wanted > 1 || !self.index.has_all_values()) {
+                    true => of_values(self.index.live(&range).take(wanted), limit),
+                    false => limit.min(wanted as u64),
                 };
                 return keys.max(directories.unwrap_or(0));
             }
         }
-        self.keys_in(&request.key, &request.range_end, reads, max)
+        self.visit_cost(&request.key, &request.range_end, reads_values, limit)
     }
 
-    /// Counts the directories that a lookup of `range` visits, capped at `limit`. Returns `None` if their index does not cover it.
-    fn directories_in(&self, range: &KeyRange, limit: usize) -> Option<usize> {
+    /// Counts the directories that a lookup of `range` visits, up to `limit`. Returns `None` if their index does not cover it.
+    fn directories_in(&self, range: &KeyRange, limit: u64) -> Option<u64> {
         let covering = self.index.directories().covering(range)?;
-        Some(covering.directories(limit))
+        Some(covering.directories(limit as usize) as u64)
     }
 
-    /// Whether the operation may have to read values from the archive.
-    fn may_be_missing(&self, reads: bool) -> bool {
-        reads && !self.index.has_all_values()
+    /// Returns the cost of fetching the value of `key` if it is not cached. Saves the lookup if all values are.
+    fn fetch_cost(&self, key: &[u8]) -> u64 {
+        match self.index.has_all_values() {
+            true => 0,
+            false => of_values(self.index.find(key).into_iter(), u64::MAX),
+        }
     }
 
-    fn keys_in(&self, key: &Bytes, range_end: &Bytes, reads: bool, limit: usize) -> usize {
-        let may_be_missing = self.may_be_missing(reads);
+    fn visit_cost(&self, key: &Bytes, range_end: &Bytes, reads_values: bool, limit: u64) -> u64 {
         if range_end.is_empty() {
-            let found = may_be_missing.then(|| self.index.find(key)).flatten();
-            return match found.is_some_and(KeyEntry::lacks_value) {
-                true => limit.min(READ),
-                false => 0,
+            return match reads_values {
+                true => self.fetch_cost(key).max(1),
+                false => 1,
             };
         }
         let range = KeyRange::new(key.clone(), range_end.clone());
-        let keys = self.index.live(&range);
-        match may_be_missing {
-            true => effort(keys, limit),
-            false => keys.take(limit).count(),
+        match reads_values {
+            true => of_values(self.index.live(&range), limit),
+            false => self.index.count(&range) as u64,
         }
-    }
-
-    fn keys_of(&self, lease: i64) -> usize {
-        let keys = self.lease(lease).map_or(0, |lease| lease.keys.len());
-        // The hold history reads the value of the next holder's key.
-        match self.may_be_missing(self.holds.count() > 0) {
-            true => keys * READ,
-            false => keys,
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-    use baton_proto::etcdserverpb::{
-        DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestOp,
-    };
-
-    use super::*;
-    use crate::{Loading, ValueCacheLimits};
-
-    fn command(op: Op) -> Command {
-        Command {
-            op: Some(op),
-            ..Command::default()
-        }
-    }
-
-    /// Ten keys, four of them of lease 7.
-    fn state() -> State {
-        let mut state = State::new();
-        let grant = LeaseGrantRequest { id: 7, ttl: 60 };
-        state.apply(1, &command(Op::LeaseGrant(grant)), None);
-        for key in 0..10 {
-            let put = PutRequest {
-                key: vec![b'k', key].into(),
-                lease: if key < 4 { 7 } else { 0 },
-                ..PutRequest::default()
-            };
-            state.apply(1, &command(Op::Put(put)), None);
-        }
-        state
-    }
-
-    #[test]
-    fn a_deletion_visits_the_keys_of_its_range_alone_and_in_a_transaction() {
-        let state = state();
-        let delete = DeleteRangeRequest {
-            key: "k".into(),
-            range_end: "l".into(),
-            ..DeleteRangeRequest::default()
-        };
-        let op = RequestOp {
-            request: Some(Request::RequestDeleteRange(delete.clone())),
-        };
-        let txn = TxnRequest {
-            success: vec![op],
-            ..TxnRequest::default()
-        };
-        for op in [Op::DeleteRange(delete), Op::Txn(txn)] {
-            let command = command(op);
-            assert_eq!(state.keys_visited(&command, 100), 10);
-            assert_eq!(state.keys_visited(&command, 3), 3);
-        }
-    }
-
-    /// Whether no key of `[key, range_end)` was changed after revision 1000.
-    fn unchanged(key: &'static str, range_end: &'static str) -> Command {
-        let compare = Compare {
-            target: CompareTarget::Mod as i32,
-            result: CompareResult::Less as i32,
-            key: key.into(),
-            range_end: range_end.into(),
-            target_union: Some(TargetUnion::ModRevision(1000)),
-        };
-        command(Op::Txn(TxnRequest {
-            compare: vec![compare],
-            ..TxnRequest::default()
-        }))
-    }
-
-    #[test]
-    fn a_condition_on_a_range_visits_its_keys() {
-        let state = state();
-        assert_eq!(state.keys_visited(&unchanged("k", "l"), 100), 10);
-        assert_eq!(state.keys_visited(&unchanged("k", "l"), 3), 3);
-        assert_eq!(state.keys_visited(&unchanged("k", ""), 100), 0);
-    }
-
-    #[test]
-    fn a_limited_range_visits_all_its_keys_unless_their_number_is_known() {
-        let mut state = state();
-        let put = PutRequest {
-            key: "lock/a".into(),
-            ..PutRequest::default()
-        };
-        state.apply(1, &command(Op::Put(put)), None);
-        for (key, range_end, visited) in [("k", "l", 10), ("lock/", "lock0", 1)] {
-            let range = RangeRequest {
-                key: key.into(),
-                range_end: range_end.into(),
-                limit: 1,
-                ..RangeRequest::default()
-            };
-            let op = RequestOp {
-                request: Some(Request::RequestRange(range)),
-            };
-            let txn = command(Op::Txn(TxnRequest {
-                success: vec![op],
-                ..TxnRequest::default()
-            }));
-            assert_eq!(state.keys_visited(&txn, 100), visited);
-        }
-    }
-
-    #[test]
-    fn a_value_that_has_to_be_read_counts_many_times() {
-        let nothing = ValueCacheLimits {
-            long_bytes: 0,
-            short: 0,
-        };
-        let mut state = Loading::keeping(nothing).finish().unwrap();
-        let put = |key: &'static str| PutRequest {
-            key: key.into(),
-            value: "v".into(),
-            ..PutRequest::default()
-        };
-        for key in ["old", "new"] {
-            state.apply(1, &command(Op::Put(put(key))), None);
-        }
-        for (key, visited) in [("old", READ), ("new", 0)] {
-            let mut put = put(key);
-            let short = command(Op::Put(put.clone()));
-            assert_eq!(state.keys_visited(&short, 1000), 0);
-            put.prev_kv = true;
-            assert_eq!(state.keys_visited(&command(Op::Put(put)), 1000), visited);
-        }
-    }
-
-    #[test]
-    fn the_end_of_a_lease_visits_its_keys() {
-        let revoke = LeaseRevokeRequest { id: 7 };
-        let revoke = command(Op::LeaseRevoke(revoke));
-        assert_eq!(state().keys_visited(&revoke, 100), 4);
     }
 }

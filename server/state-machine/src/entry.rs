@@ -214,6 +214,23 @@ impl KeyEntry {
         value
     }
 
+    /// Puts the changes of `earlier` that precede all changes of this entry in front of them. Passes each one to `added`.
+    pub fn prepend(&mut self, earlier: &Self, mut added: impl FnMut(&Change)) {
+        let first = self.older().iter_from(0).next().unwrap_or(self.newest());
+        let mut older = Changes::default();
+        let earlier = earlier.changes().map(|(change, _)| change);
+        for change in earlier.take_while(|change| change.rev() < first.rev()) {
+            added(&change);
+            older.push(change);
+        }
+        if !older.is_empty() {
+            self.older()
+                .iter_from(0)
+                .for_each(|change| older.push(change));
+            self.older = Some(Box::new(older));
+        }
+    }
+
     /// The change below `revision` that [`compact`](Self::compact) leaves, if there is one.
     pub fn left_below(&self, revision: i64) -> Option<Change> {
         let (visible, _) = self.at(revision)?;

@@ -36,6 +36,7 @@ impl State {
     /// Starts a scan for the changes to a range in revisions `from..=to`. Changes below the compact revision may be missing;
     /// the caller must reject such requests.
     pub fn begin_history(&self, range: &KeyRange, from: i64, to: i64) -> HistoryScan {
+        self.assert_history(from - 1);
         HistoryScan::new(range.clone(), from, to, self.compact_revision)
     }
 }

@@ -88,6 +88,7 @@ impl HistorySurvey {
 
     /// Visits up to `max_keys` more keys (at least one). True once there is nothing left to visit.
     pub fn step(&mut self, state: &State, max_keys: usize) -> bool {
+        state.assert_history(0);
         let after = self.after.take();
         let keys = state.index.all_after(&KeyRange::all(), after.as_ref());
         self.after = visit(keys, max_keys, |entry| self.add_key(entry));

@@ -31,7 +31,7 @@ use crate::entry::{KeyEntry, Visible, with_value};
 use crate::key_range::KeyRange;
 use crate::sorted::{Slot, Sorted};
 use crate::values::Values;
-use crate::{Archive, Event, EventKind, Previous, Rev, RowChange, memory, rows};
+use crate::{Archive, Event, EventKind, Previous, Rev, RowChange, cost, memory, rows};
 
 fn row_bytes(row: &RowChange) -> u32 {
     let len = row.key.len() + row.value.as_ref().map_or(0, Bytes::len);
@@ -454,8 +454,30 @@ impl Index {
         }
     }
 
-    /// Compacts keys starting at `from`, until `max` keys are visited or `max` changes are removed. Returns the removed
-    /// changes and the key to resume at, or `None` at the end.
+    /// Adds changes of a key that were not loaded. Fails with the key if they end with a put, but the key is unknown.
+    pub fn prepend(&mut self, earlier: KeyEntry) -> Result<(), Bytes> {
+        for keys in [&mut self.live, &mut self.deleted] {
+            if let Ok(place) = keys.search(earlier.key()) {
+                let entry = keys.get_mut(place);
+                let was_rewritten = entry.is_rewritten();
+                entry.prepend(&earlier, |change| self.size.add(change));
+                self.rewritten += usize::from(!was_rewritten && entry.is_rewritten());
+                return Ok(());
+            }
+        }
+        if earlier.live().is_some() {
+            return Err(Bytes::copy_from_slice(earlier.key()));
+        }
+        earlier
+            .changes()
+            .for_each(|(change, _)| self.size.add(&change));
+        self.deleted_key_bytes += earlier.key().len();
+        insert(&mut self.deleted, earlier);
+        Ok(())
+    }
+
+    /// Compacts keys starting at `from`, until `max` changes are removed or visiting keys has [cost](cost) as much. Returns the
+    /// removed changes and the key to resume at, or `None` at the end.
     pub fn compact(
         &mut self,
         revision: i64,
@@ -473,7 +495,7 @@ impl Index {
             |one, other| one.key() < other.key(),
         );
         for (visited, entry) in keys.enumerate() {
-            if visited == max {
+            if visited == max.saturating_mul(cost::ROW as usize) {
                 next = Some(Bytes::copy_from_slice(entry.key()));
                 break;
             }

@@ -80,6 +80,11 @@ impl IndexBuilder {
         None
     }
 
+    /// Returns the entries, ordered by their oldest changes.
+    pub fn into_entries(self) -> Vec<KeyEntry> {
+        self.entries
+    }
+
     /// Returns the index, and the keys that are attached to leases.
     pub fn finish(self) -> (Index, Vec<(i64, Bytes)>) {
         drop(self.positions);

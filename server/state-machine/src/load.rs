@@ -13,7 +13,7 @@ use crate::changes::Change;
 use crate::index_builder::IndexBuilder;
 use crate::mutants::{Mutant, planted};
 use crate::rows::name_of;
-use crate::{Rev, RowChange, State, Table, ValueCacheLimits, rows, v2};
+use crate::{OlderHistory, Rev, RowChange, State, Table, ValueCacheLimits, rows, v2};
 
 /// The rows do not form a valid state.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -44,6 +44,12 @@ pub enum LoadError {
         /// Id of the lease.
         lease: i64,
     },
+    /// A state that was loaded without its older history lacks a live key.
+    #[error("key {key:?} exists in the history, but is missing from the checkpoint")]
+    KeyMissing {
+        /// The key.
+        key: Bytes,
+    },
 }
 
 /// A state that is built row by row: the revision rows in key order, then the meta rows.
@@ -62,6 +68,18 @@ impl Loading {
             keys: IndexBuilder::keeping(values),
             ..Self::default()
         }
+    }
+
+    /// Declares that the rows give only the state from `revision` on. See [`State::history_from`].
+    #[must_use]
+    pub fn with_history_from(mut self, revision: i64) -> Self {
+        self.state.history_from = revision;
+        self
+    }
+
+    /// Returns the changes in the revision rows, for [`State::restore_history`].
+    pub fn into_history(self) -> OlderHistory {
+        OlderHistory(self.keys.into_entries().into_iter())
     }
 
     /// Adds a row. Rows that belong to the server layer (`server/`) are skipped.

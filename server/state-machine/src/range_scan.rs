@@ -142,6 +142,7 @@ impl RangeScan {
         revision: i64,
         is_newest: bool,
     ) -> Self {
+        state.assert_history(revision);
         let range = KeyRange::new(request.key.clone(), request.range_end.clone());
         let order = Order::of(request);
         let mut scan = RangeScan {

@@ -26,6 +26,8 @@ pub struct State {
     pub(crate) revision: i64,
     /// The lowest readable revision; -1 until the first compaction.
     pub(crate) compact_revision: i64,
+    /// See [`State::history_from`].
+    pub(crate) history_from: i64,
     pub(crate) leases: LeaseTable,
     pub(crate) alarms: Alarms,
     pub(crate) members: Members,
@@ -56,6 +58,7 @@ impl State {
             index: Index::default(),
             revision: 1,
             compact_revision: -1,
+            history_from: 0,
             leases: LeaseTable::default(),
             alarms: Alarms::default(),
             members: Members::default(),

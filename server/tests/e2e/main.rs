@@ -58,6 +58,7 @@ mod queue_management;
 mod quotas;
 mod rate_and_once;
 mod released;
+mod restarts;
 mod route_permissions;
 mod rpc_permissions;
 mod sessions;

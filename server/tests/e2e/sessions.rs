@@ -110,6 +110,28 @@ async fn a_release_leaves_no_key_of_the_hold() {
 }
 
 #[tokio::test]
+async fn a_large_session_is_closed_in_several_commits_and_leaves_no_key() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let (large, other) = (Session::open(client).await, Session::open(client).await);
+    let all = async || {
+        let found = client.kv().range(range("\0", "\0")).await;
+        found.expect("a range").into_inner()
+    };
+    for id in 1..=400 {
+        large.holds(lock(id, &id.to_string())).await;
+    }
+    let mut watch = other.watch().await;
+    other.waits(lock(1, "400")).await;
+    let before = all().await.header.expect("a header").revision;
+    large.close().await.expect("the session is closed");
+    let after = all().await;
+    assert!(after.kvs.iter().all(|pair| pair.lease != large.id));
+    assert!(after.header.expect("a header").revision > before + 2);
+    watch.granted(1).await;
+}
+
+#[tokio::test]
 async fn a_lost_hold_is_never_granted_again() {
     let fixture = Fixture::of(1).await;
     let session = Session::open(fixture.client()).await;

@@ -1,8 +1,9 @@
-//! Machine-independent request costs: allocations and WAL fsyncs.
+//! Machine-independent request costs: allocations, rows and WAL fsyncs.
 //!
 //! Five members and their clients run on one thread that counts allocations. The totals are divided by the number of requests.
 
 use std::fmt::Write as _;
+use std::ops::Range;
 
 use allocation_counter::measure;
 use baton_proto::etcdserverpb::kv_client::KvClient;
@@ -13,6 +14,8 @@ use baton_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest, RangeRequest,
     WatchCreateRequest, WatchRequest, WatchResponse,
 };
+use baton_proto::v1 as pb;
+use baton_proto::v1::baton_client::BatonClient;
 use batond::api::grpc::AuthInterceptor;
 use batond::node::sim::runtime;
 use batond::raft::seeded;
@@ -23,20 +26,27 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::sim_cluster::{Cluster, MEMBERS, services};
+use crate::sim_cluster::{Cluster, MEMBERS, serve, services};
 
 /// Current costs. Update them from the test's output when a change justifies an increase or brings a decrease. Group commit
 /// depends on the seed: with other seeds, 1,000 puts take 58 to 94 fsyncs.
-const BASELINE: [(&str, f64); 9] = [
+const BASELINE: [(&str, f64); 16] = [
     ("allocations for a put", 130.5),
     ("bytes for a put", 61_387.5),
     ("allocations for a get", 40.8),
     ("bytes for a get", 16_166.0),
-    ("allocations for an event", 1.1),
-    ("bytes for an event", 1_694.2),
+    ("allocations for an event", 1.6),
+    ("bytes for an event", 2_008.1),
     ("allocations for a renewal", 30.5),
     ("bytes for a renewal", 15_257.7),
     ("syncs of the leader's log for 1,000 puts", 66.0),
+    ("allocations for a lock and unlock", 1_203.5),
+    ("bytes for a lock and unlock", 716_898.0),
+    ("rows for a lock and unlock", 5.0),
+    ("allocations for a job", 347.7),
+    ("bytes for a job", 87_247.8),
+    ("rows for a job", 6.0),
+    ("most rows committed during a lock beside workers", 725.0),
 ];
 /// Factor by which a cost may exceed its baseline.
 const TOLERANCE: f64 = 1.1;
@@ -45,10 +55,12 @@ const SEED: u64 = 1;
 const KEYS: usize = 200;
 /// Number of concurrent clients.
 const CLIENTS: usize = 64;
+/// Number of workers beside a lock. Together they offer several times the work that a member admits.
+const WORKERS: usize = 24;
 
 #[test]
 fn no_request_costs_more_than_its_baseline() {
-    let found = costs();
+    let found = costs().into_iter().chain(recipe_costs());
     let mut table = String::new();
     let mut has_grown = false;
     for ((what, baseline), found) in BASELINE.iter().zip(found) {
@@ -94,6 +106,121 @@ fn costs() -> [f64; 9] {
     [
         put[0], put[1], get[0], get[1], event[0], event[1], renewal[0], renewal[1], syncs,
     ]
+}
+
+/// Measures the costs of locks and jobs, in the order of [`BASELINE`].
+fn recipe_costs() -> [f64; 7] {
+    let runtime = runtime(SEED);
+    let cluster = run(&runtime, Cluster::start(SEED));
+    let (member, core) = run(&runtime, async {
+        cluster.publish_all().await;
+        let follower = cluster.leader() % MEMBERS + 1;
+        let member = BatonClient::new(serve(&cluster, follower));
+        (member, cluster.core(follower).expect("a member"))
+    });
+    let rows = || core.state().read().changes_size().rows as f64;
+    let session = run(&runtime, open_session(member.clone()));
+    let locks = async |ids: Range<u64>| {
+        for id in ids {
+            lock_and_unlock(member.clone(), session, id).await;
+        }
+    };
+    run(&runtime, locks(1..11));
+    let before = rows();
+    let lock = cost(&runtime, 50, locks(11..61));
+    let lock_rows = (rows() - before) / 50.0;
+
+    let before = rows();
+    let job = cost(&runtime, 240, async {
+        push(member.clone(), 240).await;
+        work(member.clone(), 2).await;
+    });
+    let job_rows = (rows() - before) / 240.0;
+
+    run(&runtime, push(member.clone(), 60 * WORKERS));
+    let mut ahead = 0.0_f64;
+    let probe = async {
+        for id in 61..200 {
+            let before = rows();
+            locks(id..id + 1).await;
+            ahead = ahead.max(rows() - before);
+        }
+    };
+    run(&runtime, async {
+        tokio::select! {
+            biased;
+            () = work(member.clone(), WORKERS) => {}
+            () = probe => panic!("the workers make no progress"),
+        }
+    });
+    run(&runtime, async { drop((cluster, member, core)) });
+    [lock[0], lock[1], lock_rows, job[0], job[1], job_rows, ahead]
+}
+
+async fn open_session(mut member: BatonClient<AuthInterceptor>) -> i64 {
+    let open = pb::OpenSessionRequest {
+        ttl_ms: 600_000,
+        ..Default::default()
+    };
+    let opened = member.open_session(open).await.expect("a session");
+    opened.into_inner().session
+}
+
+async fn lock_and_unlock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64) {
+    let acquire = pb::AcquireRequest {
+        session,
+        id,
+        what: Some(pb::acquire_request::What::Lock("lock".into())),
+        ..Default::default()
+    };
+    let status = member.acquire(acquire).await.expect("a lock").into_inner();
+    assert_eq!(status.state(), pb::hold_status::State::Held);
+    let release = pb::ReleaseHoldRequest { session, id };
+    member.release_hold(release).await.expect("a release");
+}
+
+async fn push(mut member: BatonClient<AuthInterceptor>, jobs: usize) {
+    let job = pb::NewJob {
+        content: Some(pb::new_job::Content::Text("job".into())),
+        ..Default::default()
+    };
+    for _ in 0..jobs / 60 {
+        let push = pb::PushJobsRequest {
+            queue: "q".into(),
+            jobs: vec![job.clone(); 60],
+            capacity: 0,
+        };
+        member.push_jobs(push).await.expect("a push");
+    }
+}
+
+/// Completes all jobs. Each call of a worker acknowledges its last jobs and claims up to 60 more.
+async fn work(member: BatonClient<AuthInterceptor>, workers: usize) {
+    let worker = async |mut member: BatonClient<AuthInterceptor>| {
+        let mut next = pb::NextJobsRequest {
+            queue: "q".into(),
+            most: Some(60),
+            session: open_session(member.clone()).await,
+            client_renews: true,
+            ..Default::default()
+        };
+        loop {
+            let claimed = member.next_jobs(next.clone()).await.expect("a claim");
+            // Without a transport nothing confirms the delivery, so dropping its receipt would return the jobs.
+            let (_, claimed, receipt) = claimed.into_parts();
+            std::mem::forget(receipt);
+            let done = |job: pb::Job| pb::DoneJob {
+                id: job.id,
+                fencing_token: job.fencing_token,
+                ..Default::default()
+            };
+            next.acknowledge = claimed.jobs.into_iter().map(done).collect();
+            if next.acknowledge.is_empty() {
+                return;
+            }
+        }
+    };
+    join_all(vec![member; workers].into_iter().map(worker)).await;
 }
 
 fn run<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {

@@ -8,6 +8,7 @@ mod key_memory;
 mod leadership;
 mod leases;
 mod lost_data;
+mod restarts;
 mod schedules;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;

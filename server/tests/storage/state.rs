@@ -8,6 +8,8 @@ use baton_state_machine::{RowChange, Table};
 use batond::storage::{FjallStore, MemStore, StateError, StateStore};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
+use rand::rngs::StdRng;
+use rand::{RngCore, SeedableRng};
 
 use crate::rows::{block_on, key, keys, put, remove};
 
@@ -74,6 +76,51 @@ fn a_killed_process_leaves_a_prefix_that_includes_all_synced_batches() {
     assert!(found.len() >= 500, "{} rows", found.len());
     assert_eq!(found, (0..found.len() as u32).collect::<Vec<_>>());
     assert_eq!(keys(&store, Table::Meta), found, "batches are atomic");
+}
+
+/// Returns the bytes in the journals of the store in `dir`, without their unused ends.
+fn journal_bytes(dir: &Path) -> usize {
+    let files = fs::read_dir(dir.join("state-1")).expect("read_dir");
+    let files = files.map(|entry| entry.expect("entry").path());
+    let journals = files.filter(|path| path.extension().is_some_and(|it| it == "jnl"));
+    let used = |bytes: Vec<u8>| bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+    journals
+        .map(|path| used(fs::read(path).expect("read")))
+        .sum()
+}
+
+#[test]
+fn a_start_drops_the_flushed_part_of_the_journal_and_loses_no_row() {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let live = dir.path().join("live");
+    fs::create_dir(&live).expect("create");
+    let mut store = FjallStore::open(&live).expect("open");
+    let mut rng = StdRng::seed_from_u64(1);
+    let mut written = 0;
+    // The second round trims a journal that was trimmed before.
+    for _ in 0..2 {
+        let note = live.join("state-1/flushed-mark");
+        let old_mark = fs::read(&note).ok();
+        while fs::read(&note).ok() == old_mark {
+            let mut value = vec![0; 2000];
+            rng.fill_bytes(&mut value);
+            let row = RowChange {
+                value: Some(value.into()),
+                ..put(Table::Rev, written)
+            };
+            let mut batch = vec![row, put(Table::Meta, written)];
+            batch.extend(written.checked_sub(1).map(|it| remove(Table::Meta, it)));
+            store.write(batch).expect("write");
+            written += 1;
+        }
+        drop(store);
+        let before = journal_bytes(&live);
+        store = FjallStore::open(&live).expect("open");
+        assert!(journal_bytes(&live) + (3 << 20) < before);
+        let is_stored = |number| store.get(Table::Rev, &key(number)).expect("get").is_some();
+        assert!((0..written).all(is_stored));
+        assert_eq!(keys(&store, Table::Meta), [written - 1]);
+    }
 }
 
 #[test]

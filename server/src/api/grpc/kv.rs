@@ -3,9 +3,8 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request as Operation;
-use baton_proto::log::command::Op;
-use baton_proto::log::{Caller, Command};
-use baton_state_machine::State;
+use baton_proto::log::Caller;
+use baton_state_machine::{State, cost};
 use metrics::{Counter, Histogram, counter, histogram};
 use prost::Message;
 use tokio::time::Instant;
@@ -108,12 +107,7 @@ fn respond<T>(message: T, reservation: Option<Reservation>) -> Response<T> {
 
 /// Whether a read-only transaction may take long to start: its comparisons are evaluated in one step.
 fn is_heavy(core: &Core, request: &pb::TxnRequest) -> bool {
-    const HEAVY_KEYS: usize = 4096;
-    let command = Command {
-        op: Some(Op::Txn(request.clone())),
-        ..Command::default()
-    };
-    core.state().read().keys_visited(&command, HEAVY_KEYS) >= HEAVY_KEYS
+    core.state().read().txn_cost(request, cost::LIGHT) >= cost::LIGHT
 }
 
 #[tonic::async_trait]

@@ -25,6 +25,7 @@ use crate::api::http::{
 };
 use crate::core::ProposeError;
 use crate::core::admission::pair_cost;
+use crate::core::proposal::Converted;
 use crate::core::proposal::Proposal;
 use crate::rpc::error::RpcError;
 use crate::rpc::field_limits;
@@ -247,8 +248,8 @@ impl V2 {
             let space = self.admission.space_for(cost, Priority::Acquire);
             space.await.map_err(raft_error)?;
         }
-        let bytes = pair_cost(change.key.len() + change.value.len());
-        let ticket = self.core.admit_write(caller, Priority::Bulk, bytes).await;
+        let change = Converted::new(change);
+        let ticket = self.core.admit_op(caller, Priority::Bulk, &change.op).await;
         let ticket = ticket.map_err(raft_error)?;
         let committed = self.core.propose(ticket.by(caller), change).await;
         committed.map_err(raft_error)?.response

@@ -29,12 +29,33 @@ pub struct Flow<'a> {
 /// The limits beyond which waiters are shed.
 #[derive(Clone, Copy, Debug)]
 pub struct QueueLimits {
-    /// Maximum total cost of the waiters. An overflow sheds the last waiter of the user with the most queued cost.
-    pub cost: u64,
+    /// Maximum total [size](Demand::size) of the waiters. An overflow sheds the last waiter of the user with the largest total.
+    pub size: u64,
     /// Maximum wait in a long queue.
     pub wait: Duration,
     /// Maximum wait near the head of the queue, where a wait means that the holders are slow rather than too many.
     pub wait_at_head: Duration,
+}
+
+/// A waiter's request. A plain number is the cost and the size of a waiter that is not patient.
+#[derive(Clone, Copy, Debug)]
+pub struct Demand {
+    /// The share of the capacity to acquire.
+    pub cost: u64,
+    /// The room that the waiter takes in the queue.
+    pub size: u64,
+    /// Whether the waiter is exempt from the limits on waiting time.
+    pub is_patient: bool,
+}
+
+impl From<u64> for Demand {
+    fn from(cost: u64) -> Self {
+        Self {
+            cost,
+            size: cost,
+            is_patient: false,
+        }
+    }
 }
 
 /// Error for a waiter that exceeded the [`QueueLimits`].
@@ -46,7 +67,7 @@ pub struct Shed;
 pub struct FairSemaphore {
     capacity: AtomicU64,
     used: AtomicU64,
-    /// Total cost of the waiters. Written under the queue's lock.
+    /// Total size of the waiters. Written under the queue's lock.
     queued: AtomicU64,
     queue: Mutex<Queue>,
     limits: QueueLimits,
@@ -104,20 +125,29 @@ impl FairSemaphore {
     ///
     /// # Errors
     /// The waiter was shed.
-    pub async fn acquire(self: &Arc<Self>, flow: Flow<'_>, cost: u64) -> Result<Permit, Shed> {
+    pub async fn acquire(
+        self: &Arc<Self>,
+        flow: Flow<'_>,
+        demand: impl Into<Demand>,
+    ) -> Result<Permit, Shed> {
+        let demand: Demand = demand.into();
         let started = Instant::now();
         let (grant, mut granted) = oneshot::channel();
         let waiter = Waiter {
             connection: flow.connection,
-            cost: cost.max(1),
+            cost: demand.cost.max(1),
+            size: demand.size.max(1),
             grant,
         };
         let position = self.change_queue(|queue| {
             let position = queue.push(flow.user, waiter);
-            queue.shed_beyond(self.limits.cost);
+            queue.shed_beyond(self.limits.size);
             position
         });
         let _dequeue = DequeueOnDrop(self, flow.user, position);
+        if demand.is_patient {
+            return granted.await.map_err(|_| Shed);
+        }
         loop {
             if let Ok(granted) = timeout(self.limits.wait, &mut granted).await {
                 return granted.map_err(|_| Shed);
@@ -156,9 +186,9 @@ impl FairSemaphore {
         let mut queue = self.queue.lock();
         let result = change(&mut queue);
         // Stored before `used` is read, so that a concurrent release either is seen here or sees the waiter.
-        self.queued.store(queue.cost, SeqCst);
+        self.queued.store(queue.size, SeqCst);
         let grants: Vec<_> = std::iter::from_fn(|| queue.pop(|cost| self.take(cost))).collect();
-        self.queued.store(queue.cost, SeqCst);
+        self.queued.store(queue.size, SeqCst);
         // A permit whose waiter has gone is dropped, which takes the lock again.
         drop(queue);
         for (waiter, permit) in grants {
@@ -197,6 +227,7 @@ type Position = (u64, u64);
 struct Waiter {
     connection: usize,
     cost: u64,
+    size: u64,
     grant: oneshot::Sender<Permit>,
 }
 
@@ -207,7 +238,7 @@ struct Queue {
     /// Virtual time among users.
     clock: u64,
     arrivals: u64,
-    cost: u64,
+    size: u64,
 }
 
 #[derive(Debug, Default)]
@@ -219,7 +250,7 @@ struct UserQueue {
     waiters: BTreeMap<Position, Waiter>,
     /// For each connection with waiters, the finish time of its last waiter and their number.
     connections: BTreeMap<usize, (u64, usize)>,
-    cost: u64,
+    size: u64,
 }
 
 impl Queue {
@@ -232,8 +263,8 @@ impl Queue {
         *finish = queue.clock.max(*finish) + waiter.cost;
         *count += 1;
         self.arrivals += 1;
-        self.cost += waiter.cost;
-        queue.cost += waiter.cost;
+        self.size += waiter.size;
+        queue.size += waiter.size;
         let position = (*finish, self.arrivals);
         queue.waiters.insert(position, waiter);
         position
@@ -259,8 +290,8 @@ impl Queue {
     fn remove(&mut self, user: &str, position: Position, is_served: bool) -> Option<Waiter> {
         let queue = self.users.get_mut(user)?;
         let waiter = queue.waiters.remove(&position)?;
-        self.cost -= waiter.cost;
-        queue.cost -= waiter.cost;
+        self.size -= waiter.size;
+        queue.size -= waiter.size;
         match queue.connections.get_mut(&waiter.connection) {
             Some((finish, count)) if *count > 1 => {
                 *count -= 1;
@@ -275,9 +306,9 @@ impl Queue {
         Some(waiter)
     }
 
-    fn shed_beyond(&mut self, cost_max: u64) {
-        while self.cost > cost_max
-            && let Some((user, queue)) = self.users.iter().max_by_key(|(_, queue)| queue.cost)
+    fn shed_beyond(&mut self, size_max: u64) {
+        while self.size > size_max
+            && let Some((user, queue)) = self.users.iter().max_by_key(|(_, queue)| queue.size)
             && let Some((&position, _)) = queue.waiters.last_key_value()
         {
             let user = user.clone();

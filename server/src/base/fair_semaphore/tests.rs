@@ -6,7 +6,7 @@ use futures_util::future::{LocalBoxFuture, join_all};
 use super::*;
 
 const LIMITS: QueueLimits = QueueLimits {
-    cost: 1000,
+    size: 1000,
     wait: Duration::from_secs(1),
     wait_at_head: Duration::from_secs(10),
 };

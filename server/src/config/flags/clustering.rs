@@ -89,7 +89,7 @@ pub(in crate::config) const CLUSTERING: &[Flag] = &[
         "1000",
         Uint,
         Honored,
-        "Maximum number of keys visited or revisions removed per compaction batch.",
+        "Number of revisions removed per background compaction batch. Writes remove more, in proportion to their rows.",
     ),
     flag(
         "compaction-sleep-interval",

@@ -38,7 +38,7 @@ pub(in crate::config) const MEMBER: &[Flag] = &[
         "5000",
         Uint,
         Honored,
-        "Number of Raft entries retained after a snapshot, so that a slow follower can catch up from the log.",
+        "Number of Raft entries retained after a snapshot, so that a slow follower can catch up from the log. If unset, a large store retains more.",
     ),
     flag(
         "heartbeat-interval",

@@ -38,6 +38,15 @@ pub(crate) fn part(caller: &Caller, number: usize) -> Cow<'_, Caller> {
     caller
 }
 
+/// Returns the caller without its request ID.
+pub(crate) fn without_id(caller: &Caller) -> Caller {
+    Caller {
+        retry_id: Bytes::new(),
+        call: None,
+        ..caller.clone()
+    }
+}
+
 /// Converts the error of a call of which an earlier write took effect. Any error but a timeout would promise that the call had
 /// no effect.
 pub(crate) fn after_partial_effect(error: RpcError) -> RpcError {

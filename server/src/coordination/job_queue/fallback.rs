@@ -9,9 +9,9 @@ use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
 use prost::Message;
 
-use super::queue::{Queue, random, read_state, without_id};
+use super::queue::{Queue, random, read_state};
 use crate::coordination::Coordinator;
-use crate::coordination::common::dedup::with_note;
+use crate::coordination::common::dedup::{with_note, without_id};
 use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 

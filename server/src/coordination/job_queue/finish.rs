@@ -23,6 +23,10 @@ use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, part};
 use crate::rpc::error::RpcError;
 
+/// Maximum number of jobs, results and follow-ups in a step with several acknowledgements. Each acknowledgement is atomic by
+/// itself, so a large call is split to let locks in between.
+const ACK_ITEMS_MAX: usize = 128;
+
 /// The outcome of acknowledgements.
 #[derive(Default)]
 pub(super) struct Acknowledged {
@@ -61,11 +65,14 @@ impl Acknowledged {
     }
 }
 
-/// Returns how many of `acks` fit into `room`.
+/// Returns how many of `acks` fit into one step that has `room`.
 pub(super) fn fitting(mut room: Room, acks: &[QueueFinish]) -> usize {
+    let mut total = 0;
     let fits = |ack: &&QueueFinish| {
         let follow_ups: usize = ack.follow_ups.iter().map(|step| step.push.len()).sum();
-        room.take(*ack, 1 + ack.results.len() + follow_ups)
+        let items = 1 + ack.results.len() + follow_ups;
+        total += items;
+        total <= ACK_ITEMS_MAX && room.take(*ack, items)
     };
     acks.iter().take_while(fits).count()
 }
@@ -114,7 +121,7 @@ impl Queue {
         jobs.into_iter().map(parse).collect()
     }
 
-    /// Commits acknowledgements in as few steps as possible.
+    /// Commits acknowledgements in order, in steps of bounded size.
     pub(super) async fn commit_acks(
         &self,
         coordinator: &Coordinator,

@@ -3,7 +3,6 @@
 use baton_proto::log::Caller;
 use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 use baton_state_machine::{Access, ApplyError, KeyRange, State};
-use bytes::Bytes;
 
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
@@ -124,15 +123,6 @@ pub(super) fn read_state<T>(
     match values.torn() {
         true => Err(RpcError::HistoryLost),
         false => Ok(found),
-    }
-}
-
-/// Returns the caller without its request ID.
-pub(super) fn without_id(caller: &Caller) -> Caller {
-    Caller {
-        retry_id: Bytes::new(),
-        call: None,
-        ..caller.clone()
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod acquire;
 pub(crate) mod binding;
+mod close;
 pub(crate) mod hold;
 mod release;
 mod status;
@@ -12,7 +13,6 @@ mod stream_pacer;
 mod target;
 mod watch;
 
-use baton_proto::etcdserverpb::LeaseRevokeRequest;
 use baton_proto::log::{BindSession, Caller};
 use baton_proto::v1 as pb;
 use baton_recipes_core::priority::Priority;
@@ -29,6 +29,7 @@ use crate::core::admission::txn_cost;
 use crate::rpc::error::RpcError;
 
 pub(crate) use acquire::acquire;
+pub(crate) use close::close;
 pub(crate) use release::release;
 pub(super) use stream_pacer::StreamPacer;
 pub(crate) use watch::watch;
@@ -91,20 +92,6 @@ pub(crate) async fn renew(
     Ok(pb::RenewSessionResponse {
         safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
     })
-}
-
-/// Revokes a session's lease, which deletes all of its keys.
-pub(crate) async fn close(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    request: pb::CloseSessionRequest,
-) -> Result<pb::CloseSessionResponse, RpcError> {
-    let id = check_session(request.session)?;
-    let revoke = LeaseRevokeRequest { id };
-    match coordinator.rpc.write(caller, revoke).await {
-        Ok(_) | Err(RpcError::LeaseNotFound) => Ok(pb::CloseSessionResponse {}),
-        Err(error) => Err(error),
-    }
 }
 
 /// Whether the cluster has reached a feature level.

@@ -1,7 +1,8 @@
-//! Overload control: bounds the bulk work in flight, so that coordination waits behind little of it.
+//! Overload control: bounds the work in flight, so that a lock waits behind little of it.
 //!
-//! Raft traffic, renewals and releases never queue here. Every other kind of work has a [`Pool`], whose excess is queued fairly
-//! and then shed before it has any effect. This file holds the limits; [`write`] and [`read`] apply them.
+//! Raft traffic, renewals and light releases never queue here. Every other kind of work has a [`Pool`], whose excess is queued
+//! fairly. Queue work waits for its turn; other excess is shed before it has any effect. Nothing ever sleeps, so bulk work gets
+//! all capacity that locks do not use. This file holds the limits; [`write`] and [`read`] apply them.
 
 mod read;
 mod ticket;
@@ -11,31 +12,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::log::Caller;
-use baton_recipes_core::priority::Priority;
+use baton_state_machine::cost;
 use metrics::{Gauge, counter, gauge};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::apply::lock_traffic::LockTraffic;
-use crate::base::fair_semaphore::{FairSemaphore, Flow, Permit, QueueLimits, Shed};
+use crate::base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
 use crate::base::log_throttle::LogThrottle;
-use crate::base::{core_thread, cpu_pressure, memory};
+use crate::base::{core_thread, memory};
 
 pub use read::{ReadTicket, Reservation};
 pub use ticket::{DetachedProposer, INTERNAL_CALLER, Proposer, WriteTicket};
 pub(super) use write::BULK_FLUSH_BYTES;
-pub use write::has_ranges;
 
-/// Bytes of acquisitions, and separately of bulk writes, that a member has in flight.
-const WRITE_WINDOW_BYTES: u64 = 8 << 20;
-/// The window for bulk writes during lock traffic. A lock's entry waits behind this much from each member.
-const TIGHT_WINDOW_BYTES: u64 = 64 << 10;
-/// The tight window is at least this much per millisecond of commit latency, so that slow disks and long links stay busy.
-const TIGHT_BYTES_PER_MS: u64 = 32 << 10;
-/// Minimum weight of a write.
-const ENTRY_BYTES: u64 = 256;
-/// Weight of each key that a write visits.
-const VISIT_BYTES: u64 = 32;
+/// The [cost] of the acquisitions that a member has in flight.
+const ACQUISITION_WINDOW: u64 = 64 * cost::LIGHT;
+/// The cost of the queue work, and separately of the bulk writes, that a member has in flight.
+const LOOSE_WINDOW: u64 = 32 * cost::LIGHT;
+/// Replaces [`LOOSE_WINDOW`] during lock traffic. A lock's entry waits behind this much from each pool of each member.
+const TIGHT_WINDOW: u64 = cost::LIGHT / 2;
+/// The tight window grows by this much per millisecond of commit latency, so that slow disks and long links stay busy.
+const TIGHT_WINDOW_PER_MS: u64 = 512;
+/// A release whose rows cost this much waits like queue work.
+const HEAVY_RELEASE: u64 = cost::LIGHT / 4;
 /// Maximum bytes of queued writes in each pool.
 const QUEUED_WRITE_BYTES: u64 = 256 << 20;
 /// Maximum wait in a long queue of writes. It outlasts a typical leader election.
@@ -70,18 +70,6 @@ const RESPONSE_BYTES: u64 = 256 << 20;
 /// The response budget and the queues of writes are each at most the memory limit divided by this.
 const MEMORY_DIVISOR: u64 = 16;
 
-/// A pool is overloaded, and not merely busy, if a request has waited this long for a seat.
-const OVERLOADED_WAIT: Duration = Duration::from_millis(20);
-/// Time for which a seat of an overloaded pool stays idle at [full throttle](cpu_pressure::throttle). It guarantees bulk work some
-/// throughput.
-const IDLE_SEAT: Duration = Duration::from_millis(200);
-/// Time that a bulk read runs between two rests.
-const BURST: Duration = Duration::from_millis(2);
-/// Length of such a rest at full throttle.
-const REST: Duration = Duration::from_millis(30);
-/// Shorter delays are skipped, because the timer would round them up.
-const DELAY_MIN: Duration = Duration::from_millis(1);
-
 /// The work that a read has turned out to need.
 #[derive(Clone, Copy, Debug)]
 struct Size {
@@ -93,6 +81,7 @@ struct Size {
 pub struct Overload {
     lock_traffic: Arc<LockTraffic>,
     acquisitions: Pool,
+    jobs: Pool,
     bulk_writes: Pool,
     medium_reads: Pool,
     large_reads: Pool,
@@ -104,44 +93,67 @@ pub struct Overload {
     logged: LogThrottle<&'static str>,
 }
 
+/// A kind of work that can queue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Class {
+    /// Lease grants, and entries in the wait queues of locks.
+    Acquire,
+    /// Claims and outcomes of jobs, and heavy releases.
+    Jobs,
+    /// Pushes, other writes and large reads.
+    Bulk,
+}
+
+impl Class {
+    /// Returns the `priority` label in metrics and in the server log.
+    fn label(self) -> &'static str {
+        match self {
+            Self::Acquire => "acquire",
+            Self::Jobs => "jobs",
+            Self::Bulk => "bulk",
+        }
+    }
+}
+
 /// A bounded resource and its queue.
 struct Pool {
     /// Names the resource in the server log.
     name: &'static str,
-    priority: Priority,
+    class: Class,
     semaphore: Arc<FairSemaphore>,
 }
 
 impl Overload {
     /// Creates the pools. Call it on the core thread, after the RPC threads have started.
     pub fn new(lock_traffic: Arc<LockTraffic>, request_timeout: Duration) -> Self {
-        let pool = |name, priority, capacity, limits| {
-            counter!("baton_requests_queued_total", "priority" => label(priority)).increment(0);
-            counter!("baton_requests_shed_total", "priority" => label(priority)).increment(0);
-            gauge!("baton_requests_waiting", "priority" => label(priority)).increment(0);
+        let pool = |name, class: Class, capacity, limits| {
+            counter!("baton_requests_queued_total", "priority" => class.label()).increment(0);
+            counter!("baton_requests_shed_total", "priority" => class.label()).increment(0);
+            gauge!("baton_requests_waiting", "priority" => class.label()).increment(0);
             Pool {
                 name,
-                priority,
+                class,
                 semaphore: FairSemaphore::new(capacity, limits),
             }
         };
         let writes = QueueLimits {
-            cost: memory::share(MEMORY_DIVISOR, QUEUED_WRITE_BYTES),
+            size: memory::share(MEMORY_DIVISOR, QUEUED_WRITE_BYTES),
             wait: WRITE_WAIT,
             wait_at_head: request_timeout,
         };
-        let reads = |cost| QueueLimits {
-            cost,
+        let reads = |size| QueueLimits {
+            size,
             wait: READ_WAIT,
             wait_at_head: READ_WAIT_AT_HEAD,
         };
         let seats = core_thread::rpc_thread_count().max(READ_SEATS_MIN) as u64;
         let budget = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES);
-        let (acquire, bulk) = (Priority::Acquire, Priority::Bulk);
+        let bulk = Class::Bulk;
         Self {
             lock_traffic,
-            acquisitions: pool("acquisitions", acquire, WRITE_WINDOW_BYTES, writes),
-            bulk_writes: pool("bulk writes", bulk, WRITE_WINDOW_BYTES, writes),
+            acquisitions: pool("acquisitions", Class::Acquire, ACQUISITION_WINDOW, writes),
+            jobs: pool("queue work", Class::Jobs, LOOSE_WINDOW, writes),
+            bulk_writes: pool("bulk writes", bulk, LOOSE_WINDOW, writes),
             medium_reads: pool("medium reads", bulk, seats, reads(QUEUED_READS)),
             large_reads: pool("large reads", bulk, seats, reads(QUEUED_READS)),
             responses: pool("response bytes", bulk, budget, reads(u64::MAX)),
@@ -152,42 +164,27 @@ impl Overload {
     }
 
     /// Queues in `pool` on behalf of `flow`.
-    async fn queue(&self, pool: &Pool, flow: Flow<'_>, cost: u64) -> Result<Permit, Shed> {
-        let priority = label(pool.priority);
+    async fn queue(
+        &self,
+        pool: &Pool,
+        flow: Flow<'_>,
+        demand: impl Into<Demand>,
+    ) -> Result<Permit, Shed> {
+        let priority = pool.class.label();
         counter!("baton_requests_queued_total", "priority" => priority).increment(1);
         let _waiting = Waiting::new(gauge!("baton_requests_waiting", "priority" => priority));
+        if pool.class == Class::Bulk {
+            core_thread::note_excess();
+        }
         // The core thread has room for few calls, and lock calls need it more.
         core_thread::leave().await;
-        let acquired = pool.semaphore.acquire(flow, cost).await;
-        acquired.map_err(|Shed| self.shed(pool.name, pool.priority, flow.user))
-    }
-
-    /// Queues for a seat in `pool`. During lock traffic, an overloaded pool of bulk work then leaves the seat idle for a while: a
-    /// lock passes through a dozen threads, and on a saturated machine it waits for a CPU at each of them.
-    async fn queue_for_seat(&self, pool: &Pool, flow: Flow<'_>, cost: u64) -> Result<Permit, Shed> {
-        let started = Instant::now();
-        let permit = self.queue(pool, flow, cost).await?;
-        if pool.priority == Priority::Bulk
-            && let Some(idle) = self.throttled(flow, IDLE_SEAT)
-            && started.elapsed() >= OVERLOADED_WAIT
-        {
-            tokio::time::sleep(idle).await;
-        }
-        Ok(permit)
-    }
-
-    /// Returns the part of the delay `full` that bulk work must now observe, if any.
-    fn throttled(&self, flow: Flow<'_>, full: Duration) -> Option<Duration> {
-        // A simulation has no connections.
-        let applies =
-            flow.connection != core_thread::NO_CONNECTION && self.lock_traffic.is_recent();
-        let delay = applies.then(|| full.mul_f64(cpu_pressure::throttle()));
-        delay.filter(|delay| *delay >= DELAY_MIN)
+        let acquired = pool.semaphore.acquire(flow, demand).await;
+        acquired.map_err(|Shed| self.shed(pool.name, pool.class, flow.user))
     }
 
     /// Records that a request was shed because of `limit`.
-    fn shed(&self, limit: &'static str, priority: Priority, user: &str) -> Shed {
-        let priority = label(priority);
+    fn shed(&self, limit: &'static str, class: Class, user: &str) -> Shed {
+        let priority = class.label();
         counter!("baton_requests_shed_total", "priority" => priority).increment(1);
         if self.logged.should_log(limit) {
             tracing::warn!(
@@ -206,15 +203,6 @@ fn flow_of(caller: &Caller) -> Flow<'_> {
     Flow {
         user: &caller.user,
         connection: core_thread::connection(),
-    }
-}
-
-fn label(priority: Priority) -> &'static str {
-    match priority {
-        Priority::Renewal => "renewal",
-        Priority::Release => "release",
-        Priority::Acquire => "acquire",
-        Priority::Bulk => "bulk",
     }
 }
 

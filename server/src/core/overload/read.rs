@@ -13,10 +13,10 @@ use baton_proto::log::Caller;
 use tokio::time::Instant;
 
 use super::{
-    BURST, MEDIUM_READ, Overload, PROBE_KEYS, Pool, REST, SMALL_READ, Size, TIGHT_SMALL_BYTES,
-    flow_of,
+    MEDIUM_READ, Overload, PROBE_KEYS, Pool, SMALL_READ, Size, TIGHT_SMALL_BYTES, flow_of,
 };
 use crate::base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
+use crate::base::time_slice::TimeSlice;
 use crate::core::{Core, ReadError};
 
 /// A response's share of the budget. As a response extension, it lasts until the transport has written the body.
@@ -34,7 +34,7 @@ impl Reservation {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Class {
+enum SizeClass {
     #[default]
     Small,
     Medium,
@@ -45,13 +45,12 @@ enum Class {
 #[derive(Default)]
 pub struct ReadTicket<'a> {
     limited: Option<(&'a Overload, Flow<'a>)>,
-    class: Class,
+    class: SizeClass,
     seat: Option<Permit>,
     /// Bytes that the budget could not cover at once.
     wanted_bytes: u64,
     reserved: Option<Permit>,
-    /// When the read last rested.
-    rested: Option<Instant>,
+    slice: TimeSlice,
     /// When the read began to queue, if that was before its read barrier.
     queued_early: Option<Instant>,
 }
@@ -78,6 +77,9 @@ impl Core {
         if request.range_end.is_empty() || !pools.iter().any(|pool| pool.semaphore.has_waiters()) {
             return Ok(());
         }
+        if request.revision > 0 {
+            self.state().loaded().require(request.revision).await;
+        }
         {
             let state = self.state().read();
             let allowed = state.may_read(Some(caller), request);
@@ -96,7 +98,7 @@ impl Core {
             ticket.queued_early = Some(Instant::now());
         } else {
             // A read that need not queue must not occupy a seat during its barrier.
-            (ticket.class, ticket.seat) = (Class::Small, None);
+            (ticket.class, ticket.seat) = (SizeClass::Small, None);
         }
         ticket.wait().await
     }
@@ -138,23 +140,23 @@ impl Overload {
         }
     }
 
-    fn class_of(&self, keys: usize, bytes: usize) -> Class {
+    fn class_of(&self, keys: usize, bytes: usize) -> SizeClass {
         let exceeds = |size: Size| keys > size.keys || bytes > size.bytes;
         if exceeds(MEDIUM_READ) {
-            Class::Large
+            SizeClass::Large
         } else if exceeds(SMALL_READ) || bytes > TIGHT_SMALL_BYTES && self.lock_traffic.is_recent()
         {
-            Class::Medium
+            SizeClass::Medium
         } else {
-            Class::Small
+            SizeClass::Small
         }
     }
 
-    fn seats(&self, class: Class) -> Option<&Pool> {
+    fn seats(&self, class: SizeClass) -> Option<&Pool> {
         match class {
-            Class::Small => None,
-            Class::Medium => Some(&self.medium_reads),
-            Class::Large => Some(&self.large_reads),
+            SizeClass::Small => None,
+            SizeClass::Medium => Some(&self.medium_reads),
+            SizeClass::Large => Some(&self.large_reads),
         }
     }
 
@@ -174,7 +176,7 @@ impl ReadTicket<'_> {
 
     /// Whether the read counts as bulk work.
     pub fn is_bulk(&self) -> bool {
-        self.class != Class::Small
+        self.class != SizeClass::Small
     }
 
     /// Tries to get the seat for a read that has visited `keys` and selected `bytes`. If this fails, the read must
@@ -227,21 +229,16 @@ impl ReadTicket<'_> {
             self.reserved = Some(Box::pin(room).await?);
         }
         if let Some(pool) = overload.seats(self.class).filter(|_| self.seat.is_none()) {
-            self.seat = Some(Box::pin(overload.queue_for_seat(pool, flow, 1)).await?);
+            self.seat = Some(Box::pin(overload.queue(pool, flow, 1)).await?);
         }
         Ok(())
     }
 
-    /// Lets other tasks run between two steps. During lock traffic, a bulk read also makes way for other threads.
+    /// Lets other tasks run between two steps. An exempt read may be maintenance that must not starve, so it gets time slices.
     pub async fn pause(&mut self) {
-        let is_due = self.is_bulk() && self.rested.is_none_or(|at| at.elapsed() >= BURST);
-        let limited = self.limited.filter(|_| is_due);
-        match limited.and_then(|(overload, flow)| overload.throttled(flow, REST)) {
-            Some(rest) => {
-                Box::pin(tokio::time::sleep(rest)).await;
-                self.rested = Some(Instant::now());
-            }
-            None => tokio::task::yield_now().await,
+        match self.is_limited() {
+            true => tokio::task::yield_now().await,
+            false => self.slice.pause().await,
         }
     }
 

@@ -9,10 +9,13 @@ use crate::base::fair_semaphore::Permit;
 /// of calls. Anything that a client asks to store needs a [`WriteTicket`].
 pub const INTERNAL_CALLER: Proposer<'static> = Proposer(None);
 
-/// An admitted write's share of its pool, from [`Core::admit_write`](crate::core::Core::admit_write). Hold it until the write is
+/// An admitted write's share of its pool, from [`Core::admit_op`](crate::core::Core::admit_op). Hold it until the write is
 /// applied.
+#[derive(Default)]
 pub struct WriteTicket {
     pub(super) _permit: Option<Permit>,
+    /// Room in the response budget, if the response may be large.
+    pub(super) response: Option<Permit>,
     /// When the write was admitted, if its commit latency sizes the tight window.
     pub(super) admitted: Option<Instant>,
 }

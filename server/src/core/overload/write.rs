@@ -1,34 +1,40 @@
-//! Admission of writes by priority and weight.
+//! Admission of writes by priority and [cost].
 
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
-use baton_proto::log::{Caller, Command};
 use baton_recipes_core::priority::{Priority, SMALL_BYTES};
+use baton_state_machine::cost;
 use futures_util::FutureExt;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    BACKLOG_ENTRIES, ENTRY_BYTES, MEMORY_DIVISOR, Overload, Pool, RESPONSE_BYTES,
-    TIGHT_BYTES_PER_MS, TIGHT_WINDOW_BYTES, VISIT_BYTES, WRITE_WINDOW_BYTES, WriteTicket, flow_of,
+    BACKLOG_ENTRIES, Class, HEAVY_RELEASE, LOOSE_WINDOW, MEMORY_DIVISOR, Overload, Pool,
+    RESPONSE_BYTES, TIGHT_WINDOW, TIGHT_WINDOW_PER_MS, WriteTicket, flow_of,
 };
-use crate::base::fair_semaphore::{Permit, Shed};
+use crate::apply::lock_traffic::is_queue_work;
+use crate::base::fair_semaphore::{Demand, Permit, Shed};
 use crate::base::memory;
 use crate::core::{Core, ProposeError};
 use crate::storage::flusher::QUEUE_BYTES_MAX;
+
+/// Memory that a queued write takes besides its content.
+const WAITER_BYTES: u64 = 256;
 
 /// Bytes of unwritten rows at which bulk writes wait, so that they rarely reach the limit at which all proposals do.
 pub(crate) const BULK_FLUSH_BYTES: u64 = QUEUE_BYTES_MAX / 4 * 3;
 
 impl WriteTicket {
-    /// Releases the ticket of a write that has committed.
-    pub fn committed(self, core: &Core) {
+    /// Releases the ticket of a write that has committed. Returns its room in the response budget, if it has any.
+    pub fn committed(self, core: &Core) -> Option<Permit> {
         if let Some(admitted) = self.admitted {
             let term = core.shared.leadership.borrow().term;
             core.shared.overload.record_commit(term, admitted.elapsed());
         }
+        self.response
     }
 }
 
@@ -41,67 +47,62 @@ impl Overload {
         }
     }
 
+    /// Returns the cost of the queue work, and of the bulk writes, that may be in flight now.
+    fn window(&self) -> u64 {
+        match self.lock_traffic.is_recent() {
+            true => self.tight_window(),
+            false => LOOSE_WINDOW,
+        }
+    }
+
     fn tight_window(&self) -> u64 {
         let latency = self.fastest_commit.lock().unwrap_or_default().1;
-        let bytes = latency.as_millis() as u64 * TIGHT_BYTES_PER_MS;
-        bytes.clamp(TIGHT_WINDOW_BYTES, WRITE_WINDOW_BYTES)
+        LOOSE_WINDOW.min(TIGHT_WINDOW + latency.as_millis() as u64 * TIGHT_WINDOW_PER_MS)
     }
 }
 
 impl Core {
-    /// Sheds a write if applying lags too far behind for its priority.
-    ///
-    /// # Errors
-    /// Too many committed entries are waiting to be applied.
-    pub fn check_backlog(&self, priority: Priority) -> Result<(), ProposeError> {
-        let backlog = || {
-            let status = self.raft_status();
-            status.committed.saturating_sub(status.applied)
-        };
-        if backlog_max(priority).is_some_and(|max| backlog() > max) {
-            return Err(self
-                .shared
-                .overload
-                .shed("apply backlog", priority, "")
-                .into());
-        }
-        Ok(())
+    /// Returns the cost of the queue work that this member now admits at once.
+    pub(crate) fn write_window(&self) -> u64 {
+        self.shared.overload.window()
     }
 
-    /// Prepares the admission of a write that visits ranges. Returns the weight of the keys that it visits besides those it names,
-    /// in bytes. If its response may be large, also waits for half of the response budget, because the size of the response is
-    /// unknown until the write is applied.
+    /// Waits until `op` may be proposed.
     ///
     /// # Errors
-    /// The write was shed.
-    pub async fn admit_ranges(
+    /// The write was shed, or the cluster makes no progress.
+    pub async fn admit_op(
         &self,
         caller: &Caller,
-        op: Op,
-    ) -> Result<(u64, Option<Permit>), ProposeError> {
-        /// Counting takes time too, and this many already fill the tight window.
-        const KEYS_MAX: usize = 4096;
-        let returns_pairs = match &op {
-            Op::DeleteRange(delete) => delete.prev_kv,
-            Op::Txn(txn) => returns_whole_range(txn),
-            _ => false,
+        priority: Priority,
+        op: &Op,
+    ) -> Result<WriteTicket, ProposeError> {
+        // Counting takes time too, and a costlier write fills the tight window anyway.
+        let cost = self.state().read().cost(op, 4 * cost::LIGHT);
+        let (bytes, is_queue_work) = (op.encoded_len() as u64, is_queue_work(op));
+        let class = match priority {
+            Priority::Bulk => Class::Bulk,
+            _ if is_queue_work => Class::Jobs,
+            Priority::Acquire => Class::Acquire,
+            _ if cost >= HEAVY_RELEASE + bytes / cost::UNIT_BYTES => Class::Jobs,
+            Priority::Renewal | Priority::Release => return Ok(WriteTicket::default()),
         };
-        let command = Command {
-            op: Some(op),
-            ..Command::default()
+        // The size of the response is unknown until the write is applied.
+        let response = match class == Class::Bulk && cost >= cost::LIGHT && returns_range(op) {
+            true => Some(Box::pin(self.reserve_response(caller)).await?),
+            false => None,
         };
-        let visited = self.state().read().keys_visited(&command, KEYS_MAX);
-        let weight = visited as u64 * VISIT_BYTES;
-        if !returns_pairs || visited < KEYS_MAX {
-            return Ok((weight, None));
-        }
-        let overload = &self.shared.overload;
-        let half = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES) / 2;
-        let room = overload.queue(&overload.responses, flow_of(caller), half);
-        Ok((weight, Some(room.await?)))
+        let demand = Demand {
+            cost: cost.max(bytes / cost::UNIT_BYTES),
+            size: WAITER_BYTES + bytes,
+            is_patient: is_queue_work || class == Class::Jobs,
+        };
+        let mut ticket = self.enter(caller, class, demand).await?;
+        ticket.response = response;
+        Ok(ticket)
     }
 
-    /// Waits until a write that weighs `bytes` may be proposed.
+    /// Like [`admit_op`](Self::admit_op), for the write of one key with `bytes` that is yet to be built.
     ///
     /// # Errors
     /// The write was shed.
@@ -111,46 +112,104 @@ impl Core {
         priority: Priority,
         bytes: u64,
     ) -> Result<WriteTicket, ProposeError> {
-        self.check_backlog(priority)?;
-        let overload = &self.shared.overload;
-        let is_tight = priority == Priority::Bulk && overload.lock_traffic.is_recent();
-        let pool = match priority {
-            Priority::Renewal | Priority::Release => {
-                return Ok(WriteTicket {
-                    _permit: None,
-                    admitted: None,
-                });
-            }
-            Priority::Acquire => &overload.acquisitions,
-            Priority::Bulk => &overload.bulk_writes,
+        let class = match priority {
+            Priority::Renewal | Priority::Release => return Ok(WriteTicket::default()),
+            Priority::Acquire => Class::Acquire,
+            Priority::Bulk => Class::Bulk,
         };
-        pool.semaphore.resize(match is_tight {
-            true => overload.tight_window(),
-            false => WRITE_WINDOW_BYTES,
-        });
-        let weight = bytes.max(ENTRY_BYTES);
-        let has_room = self.flusher_room(priority).now_or_never().is_some();
-        let permit = match has_room.then(|| pool.semaphore.try_acquire(weight)) {
+        let demand = Demand {
+            cost: cost::of_write(1, bytes),
+            size: WAITER_BYTES + bytes,
+            is_patient: false,
+        };
+        self.enter(caller, class, demand).await
+    }
+
+    async fn reserve_response(&self, caller: &Caller) -> Result<Permit, Shed> {
+        let overload = &self.shared.overload;
+        let half = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES) / 2;
+        overload
+            .queue(&overload.responses, flow_of(caller), half)
+            .await
+    }
+
+    async fn enter(
+        &self,
+        caller: &Caller,
+        class: Class,
+        demand: Demand,
+    ) -> Result<WriteTicket, ProposeError> {
+        if !demand.is_patient {
+            self.check_backlog(class)?;
+        }
+        let overload = &self.shared.overload;
+        let pool = match class {
+            Class::Acquire => &overload.acquisitions,
+            Class::Jobs => &overload.jobs,
+            Class::Bulk => &overload.bulk_writes,
+        };
+        // Acquisitions are small. The latency of large writes alone would overestimate the round trip.
+        let mut is_timed = true;
+        if class != Class::Acquire {
+            let window = overload.window();
+            pool.semaphore.resize(window);
+            is_timed = window < LOOSE_WINDOW;
+        }
+        let has_room = self.flusher_room(class).now_or_never().is_some();
+        let permit = match has_room.then(|| pool.semaphore.try_acquire(demand.cost)) {
             Some(Some(permit)) => permit,
             // Boxed, so that a write that is admitted at once reserves no space for it.
-            _ => Box::pin(self.queue_write(pool, caller, weight)).await?,
+            _ => Box::pin(self.queue_write(pool, caller, demand)).await?,
         };
         Ok(WriteTicket {
             _permit: Some(permit),
-            // Acquisitions are small. The latency of large writes alone would overestimate the round trip.
-            admitted: (is_tight || priority == Priority::Acquire).then(Instant::now),
+            response: None,
+            admitted: is_timed.then(Instant::now),
         })
     }
 
-    async fn queue_write(&self, pool: &Pool, caller: &Caller, weight: u64) -> Result<Permit, Shed> {
+    /// Sheds a write if too many committed entries are waiting to be applied.
+    fn check_backlog(&self, class: Class) -> Result<(), Shed> {
+        let status = self.raft_status();
+        let backlog_max = match class {
+            Class::Bulk => BACKLOG_ENTRIES,
+            Class::Acquire | Class::Jobs => 2 * BACKLOG_ENTRIES,
+        };
+        match status.committed.saturating_sub(status.applied) > backlog_max {
+            true => Err(self.shared.overload.shed("apply backlog", class, "")),
+            false => Ok(()),
+        }
+    }
+
+    async fn queue_write(
+        &self,
+        pool: &Pool,
+        caller: &Caller,
+        demand: Demand,
+    ) -> Result<Permit, ProposeError> {
         let overload = &self.shared.overload;
-        let permit = overload
-            .queue_for_seat(pool, flow_of(caller), weight)
-            .await?;
-        let room = self.flusher_room(pool.priority);
+        let permit = tokio::select! {
+            biased;
+            permit = overload.queue(pool, flow_of(caller), demand) => permit?,
+            () = self.until_stalled(), if demand.is_patient => return Err(ProposeError::Timeout),
+        };
+        let room = self.flusher_room(pool.class);
         match timeout(self.identity().request_timeout, room).await {
             Ok(()) => Ok(permit),
-            Err(_) => Err(overload.shed("state store", pool.priority, &caller.user)),
+            Err(_) => Err(overload
+                .shed("state store", pool.class, &caller.user)
+                .into()),
+        }
+    }
+
+    /// Returns once this member has applied nothing for a request timeout. The client should then try another member.
+    async fn until_stalled(&self) {
+        loop {
+            let before = *self.shared.applied.borrow();
+            sleep(self.identity().request_timeout).await;
+            if *self.shared.applied.borrow() == before {
+                return;
+            }
         }
     }
 
@@ -158,13 +217,13 @@ impl Core {
     /// bulk work, which must leave room for releases while the store is slow.
     pub async fn forward_backpressure(&self, bytes: usize) {
         if bytes > 2 * SMALL_BYTES {
-            self.flusher_room(Priority::Bulk).await;
+            self.flusher_room(Class::Bulk).await;
         }
         self.propose_backpressure().await;
     }
 
-    async fn flusher_room(&self, priority: Priority) {
-        if priority == Priority::Bulk {
+    async fn flusher_room(&self, class: Class) {
+        if class == Class::Bulk {
             self.shared.flusher.room(BULK_FLUSH_BYTES).await;
         }
     }
@@ -176,16 +235,15 @@ impl From<Shed> for ProposeError {
     }
 }
 
-/// Returns the number of unapplied entries beyond which a write is shed. Releases reduce the load, so they have no limit.
-fn backlog_max(priority: Priority) -> Option<u64> {
-    match priority {
-        Priority::Renewal | Priority::Release => None,
-        Priority::Acquire => Some(2 * BACKLOG_ENTRIES),
-        Priority::Bulk => Some(BACKLOG_ENTRIES),
+/// Whether the response to `op` has all pairs of a range.
+fn returns_range(op: &Op) -> bool {
+    match op {
+        Op::DeleteRange(delete) => delete.prev_kv && !delete.range_end.is_empty(),
+        Op::Txn(txn) => returns_whole_range(txn),
+        _ => false,
     }
 }
 
-/// Whether a transaction returns all pairs of a range.
 fn returns_whole_range(txn: &TxnRequest) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure);
     ops.any(|op| match &op.request {
@@ -196,18 +254,6 @@ fn returns_whole_range(txn: &TxnRequest) -> bool {
         Some(Request::RequestTxn(nested)) => returns_whole_range(nested),
         Some(Request::RequestPut(_)) | None => false,
     })
-}
-
-/// Whether a transaction compares, reads or deletes a range of keys.
-pub fn has_ranges(txn: &TxnRequest) -> bool {
-    let mut ops = txn.success.iter().chain(&txn.failure);
-    txn.compare.iter().any(|c| !c.range_end.is_empty())
-        || ops.any(|op| match &op.request {
-            Some(Request::RequestRange(range)) => !range.range_end.is_empty(),
-            Some(Request::RequestDeleteRange(delete)) => !delete.range_end.is_empty(),
-            Some(Request::RequestTxn(nested)) => has_ranges(nested),
-            Some(Request::RequestPut(_)) | None => false,
-        })
 }
 
 #[cfg(test)]
@@ -223,8 +269,8 @@ mod tests {
             overload.record_commit(term, Duration::from_millis(millis));
             overload.tight_window()
         };
-        assert_eq!(window_after(1, 0), TIGHT_WINDOW_BYTES);
-        assert_eq!(window_after(1, 50), TIGHT_WINDOW_BYTES, "slow under load");
-        assert_eq!(window_after(2, 50), 50 * TIGHT_BYTES_PER_MS);
+        assert_eq!(window_after(1, 0), TIGHT_WINDOW);
+        assert_eq!(window_after(1, 50), TIGHT_WINDOW, "slow under load");
+        assert_eq!(window_after(2, 50), TIGHT_WINDOW + 50 * TIGHT_WINDOW_PER_MS);
     }
 }

@@ -1,5 +1,7 @@
 //! Hashes the history that a compaction is about to remove, for [`HashKV`](crate::storage::compaction_hashes).
 
+use std::time::Duration;
+
 use crate::base::memory;
 use crate::core::admission::Admission;
 use crate::core::{Core, scan};
@@ -8,6 +10,8 @@ use crate::core::{Core, scan};
 const MEMORY_BYTES_MAX: u64 = 256 << 20;
 /// Memory that a hash needs for each row, apart from its key and value.
 const ROW_BYTES: u64 = 128;
+/// Interval at which a running hash checks whether the quota is running out.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Hashes the compactions up to `revision`, unless the history is large or its space is needed soon.
 pub(super) async fn before_removal(core: &Core, admission: &Admission, revision: i64) {
@@ -15,10 +19,18 @@ pub(super) async fn before_removal(core: &Core, admission: &Admission, revision:
     while let Some(compaction) = hashes.next_before_removal(revision) {
         let size = core.state().read().changes_size();
         let is_small = size.bytes + size.rows * ROW_BYTES <= memory::share(16, MEMORY_BYTES_MAX);
-        let hash = match is_small && !admission.is_nearly_full() {
-            true => scan::hash_before(core, compaction).await.ok(),
-            false => None,
+        let hash = tokio::select! {
+            biased;
+            () = until_nearly_full(admission) => None,
+            hash = scan::hash_before(core, compaction), if is_small => hash.ok(),
+            () = std::future::ready(()), if !is_small => None,
         };
         hashes.finish(compaction, hash);
+    }
+}
+
+async fn until_nearly_full(admission: &Admission) {
+    while !admission.is_nearly_full() {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

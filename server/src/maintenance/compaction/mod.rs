@@ -6,7 +6,7 @@
 //! | Apply | The state machine | Refuses reads below the compact revision from now on. Nothing is removed yet |
 //! | Hash | [`hash`] | Keeps the `HashKV` result from before the compaction |
 //! | Rewrite | [`rewrite`] | If few rows survive, copies them into a new state store |
-//! | Remove | [`Compactor`] | Trims the index in small batches, and deletes the rows unless the store was rewritten |
+//! | Remove | [`Compactor`] | Trims the index, with the help of the apply loop, and deletes the rows unless the store was rewritten |
 //! | Defragment | [`defrag`] | Rewrites the store or merges its files if most of their space is still unused |
 //!
 //! Only the first two steps are replicated. Each member runs the others at its own pace.
@@ -34,7 +34,6 @@ pub(super) async fn run(
             core.state(),
             core.compacted(),
             || core.apply_backpressure(),
-            |rows, rewritten| rewrite::remove(core, rows, rewritten),
             |revision| async move {
                 hash::before_removal(core, admission, revision).await;
                 rewrite::before_removal(core, compactor, admission, revision).await

@@ -11,6 +11,7 @@ use baton_state_machine::{ApplyError, CompactionPoint, HistorySize, HistorySurve
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 
+use crate::base::time_slice::in_slices;
 use crate::base::{client_capacity, memory, new_cluster};
 use crate::config::{AutoCompaction, Compaction};
 use crate::core::proposal::INTERNAL_CALLER;
@@ -22,7 +23,7 @@ const RECENT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum pause after a survey that found nothing to compact, and the pause after a failed proposal.
 const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// Number of keys visited per acquisition of the state's lock.
+/// Number of keys visited between two checks of the time slice.
 const KEY_BATCH: usize = 1000;
 
 /// Share of the memory limit that history may use, in percent.
@@ -97,9 +98,7 @@ impl Pressure {
         let (mut low, mut high) = (self.compact_revision.max(0), self.old_revision);
         while low < high {
             let mut survey = HistorySurvey::new(low, high);
-            while !survey.step(&core.state().read(), KEY_BATCH) {
-                tokio::task::yield_now().await;
-            }
+            in_slices(core.state(), |state| survey.step(state, KEY_BATCH)).await;
             let needed = HistorySize {
                 bytes: quota.excess(survey.total().bytes, self.trigger_percent, self.has_alarm),
                 memory: memory.excess(memory.used, self.trigger_percent, false),
@@ -185,9 +184,7 @@ pub(super) async fn run(core: &Core, compactor: &Compactor, settings: Compaction
             warned_percent = warn_if_fuller(&pressure, warned_percent);
             continue;
         }
-        let is_high = pressure.percent() >= pressure.trigger_percent;
-        compactor.set_urgent(is_high);
-        if !is_high || fruitless == Some(pressure) {
+        if pressure.percent() < pressure.trigger_percent || fruitless == Some(pressure) {
             continue;
         }
         // The sizes are meaningful only once earlier compactions have freed their share.

@@ -5,11 +5,12 @@
 
 use std::time::Duration;
 
-use baton_state_machine::{CompactCursor, RowChange, State, rows_before};
+use baton_state_machine::{CompactCursor, State, rows_before};
 
+use crate::base::time_slice::in_slices;
 use crate::core::Core;
 use crate::core::admission::Admission;
-use crate::storage::compactor::Compactor;
+use crate::storage::compactor::{Compactor, RemoveRows};
 use crate::storage::{LiveRows, out_of_space};
 
 /// Minimum unused space that justifies a rewrite or a defragmentation.
@@ -22,11 +23,11 @@ const LIVE_ROWS_MAX: usize = 2_000_000;
 const STAGGER: Duration = Duration::from_secs(2);
 /// The stagger grows by one [`STAGGER`] for each this many surviving bytes.
 const STAGGER_BYTES: u64 = 64 << 20;
-/// Number of keys visited per acquisition of the state's lock.
+/// Number of keys visited between two checks of the time slice.
 const KEY_BATCH: usize = 1000;
 
 /// Rewrites the state store before a compaction at `revision` removes anything from the state, which saves deleting its rows.
-/// Returns the generation of the state whose store needs no row deletions any more.
+/// Returns the way to delete the rows that still need it.
 ///
 /// The quota counts the size of the state, which cannot shrink until the rewrite is done. So the quota must have room for the
 /// writes in the meantime, which are assumed to be no larger than the copy.
@@ -35,13 +36,19 @@ pub async fn before_removal(
     compactor: &Compactor,
     admission: &Admission,
     revision: i64,
-) -> Option<u64> {
+) -> RemoveRows {
     let has_room = |live_bytes: u64| {
         let used = core.state().read().size_bytes();
         let quota = core.identity().quota_bytes;
         !admission.is_nearly_full() && quota.is_none_or(|quota| used + live_bytes < quota)
     };
-    rewrite(core, compactor, revision, has_room).await
+    let rewritten = rewrite(core, compactor, revision, has_room).await;
+    let core = core.clone();
+    Box::new(move |rows| {
+        if rewritten != Some(core.history().ring().generation()) {
+            core.remove_rows(rows);
+        }
+    })
 }
 
 /// Rewrites the state store after the removal, concurrently with later compactions. Returns whether it did.
@@ -50,13 +57,14 @@ pub async fn after_removal(core: &Core, compactor: &Compactor, revision: i64) ->
 }
 
 /// Rewrites the state store with only the rows that survive a compaction at `revision`, if they are few and `may_copy` accepts
-/// their size.
+/// their size. Returns the generation of the state whose store was rewritten.
 async fn rewrite(
     core: &Core,
     compactor: &Compactor,
     revision: i64,
     may_copy: impl Fn(u64) -> bool,
 ) -> Option<u64> {
+    core.state().loaded().require(0).await;
     let _one = core.rewriting()?;
     let generation = core.history().ring().generation();
     let before = core.disk_bytes();
@@ -91,14 +99,6 @@ async fn rewrite(
     }
 }
 
-/// Deletes compacted rows from the state store, unless the current generation is the one that was `rewritten`. The caller must
-/// hold the state's write lock.
-pub fn remove(core: &Core, rows: Vec<RowChange>, rewritten: Option<u64>) {
-    if rewritten != Some(core.history().ring().generation()) {
-        core.remove_rows(rows);
-    }
-}
-
 /// Estimates the bytes that survive a compaction at `revision`, from the mean row size.
 fn estimate_live_bytes(core: &Core, revision: i64) -> u64 {
     let state = core.state().read();
@@ -122,21 +122,17 @@ async fn find_live_rows(core: &Core, revision: i64) -> Option<LiveRows> {
     let (occupied, free) = (core.disk_bytes(), core.free_disk_bytes().ok()?);
     let mut live_bytes = estimate_recent_bytes(&core.state().read(), revision);
     let (mut cursor, mut keys) = (CompactCursor::new(), Vec::new());
-    while !cursor.is_done() {
-        live_bytes += core
-            .state()
-            .read()
-            .left_step(&mut cursor, KEY_BATCH, revision, &mut keys);
-        let is_little = is_mostly_unused(occupied, live_bytes)
+    let mut is_little = true;
+    in_slices(core.state(), |state| {
+        live_bytes += state.left_step(&mut cursor, KEY_BATCH, revision, &mut keys);
+        is_little = is_mostly_unused(occupied, live_bytes)
             && live_bytes <= LIVE_BYTES_MAX.min(free / 2)
             && keys.len() <= LIVE_ROWS_MAX;
-        if !is_little {
-            return None;
-        }
-        tokio::task::yield_now().await;
-    }
+        cursor.is_done() || !is_little
+    })
+    .await;
     let behind = rows_before(revision);
-    Some(LiveRows { keys, behind })
+    is_little.then_some(LiveRows { keys, behind })
 }
 
 /// Returns this member's position in the stagger: the number of members with a lower ID.

@@ -42,6 +42,9 @@ type Responses = BTreeMap<u64, StateHashResponse>;
 
 /// Returns this member's hash after the entry `index`, once it is applied. `None` if the member does not have that hash.
 pub async fn respond(core: &Core, kind: Kind, index: u64) -> Option<StateHashResponse> {
+    if !core.state().loaded().has_keys() {
+        return None;
+    }
     core.until_applied(index).await;
     let generation = core.history().ring().generation();
     let (hash, revision) = match kind {
@@ -112,7 +115,7 @@ async fn poll_running_hashes(core: &Core, polled: watch::Sender<Responses>) {
     }
 }
 
-/// Runs a full comparison when the interval is over, when a member has loaded a state that was not compared in this term, and
+/// Runs a full comparison when the interval is over, when a member has loaded a state that was not compared yet, and
 /// when a member's running hash is not comparable.
 async fn compare_when_due(
     core: &Core,
@@ -121,8 +124,7 @@ async fn compare_when_due(
 ) {
     let mut enforcer = Enforcer::default();
     // The incarnation in which each member was last compared.
-    let mut compared = BTreeMap::<u64, u64>::new();
-    let mut due = Instant::now();
+    let (mut compared, mut due) = last_comparison(core, interval).await;
     while polled.changed().await.is_ok() {
         let present = polled.borrow_and_update().clone();
         let restart_hash = present.values().any(|it| it.hash.is_none());
@@ -155,10 +157,36 @@ async fn compare_when_due(
                 .collect(),
             _ => BTreeMap::new(),
         };
-        due = Instant::now() + interval.unwrap_or(FULL_INTERVAL.max(took * PERIODIC_SHARE));
+        due = Instant::now() + pause_after(took, interval);
         sleep(took * TRIGGERED_SHARE).await;
         polled.mark_unchanged();
     }
+}
+
+fn pause_after(took: Duration, interval: Option<Duration>) -> Duration {
+    interval.unwrap_or(FULL_INTERVAL.max(took * PERIODIC_SHARE))
+}
+
+/// Returns the incarnations that an earlier leader has found to be consistent, and when the next comparison is due. A member keeps
+/// its last digest until it loads another state, so a leader change rereads nothing.
+async fn last_comparison(core: &Core, interval: Option<Duration>) -> (BTreeMap<u64, u64>, Instant) {
+    let digests = &core.shared.digests;
+    let Some((began, ended)) = digests.computed() else {
+        return (BTreeMap::new(), Instant::now());
+    };
+    let (index, members) = (digests.latest_index(), verdict::members(core).0);
+    let responses = query_all(members, POLL_TIMEOUT, |id| {
+        query_hash(core, id, Kind::Digest, index)
+    })
+    .await;
+    let own = responses
+        .get(&core.member_id())
+        .map(|it| (it.hash, it.revision));
+    let equal = responses
+        .iter()
+        .filter(|(_, it)| Some((it.hash, it.revision)) == own);
+    let compared = equal.map(|(id, it)| (*id, it.incarnation)).collect();
+    (compared, ended + pause_after(ended - began, interval))
 }
 
 /// Starts a full comparison. Returns the digests of the `present` members and the time that this member's took.

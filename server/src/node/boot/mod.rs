@@ -256,7 +256,17 @@ pub async fn start(
         ..LogOptions::default()
     };
     // Load the state concurrently with the WAL, because both are slow when large.
-    let state = found.map(|_| read_state(data_dir.path().to_owned(), config.values, background));
+    let load_failed = Marker::load_failed(&config.data_dir);
+    let may_defer_keys = members.len() > 1 && !config.force_new_cluster && !load_failed.exists();
+    let read = |_| {
+        read_state(
+            data_dir.path().to_owned(),
+            config.values,
+            may_defer_keys,
+            background,
+        )
+    };
+    let state = found.map(read);
     let log = Log::open(data_dir.log_disk(), options, Driver::Thread);
     let state = match state {
         Some(state) => Some(
@@ -307,6 +317,7 @@ pub async fn start(
     #[allow(clippy::disallowed_methods)] // Draws the seed for all other randomness.
     let options = NodeOptions {
         has_joined,
+        may_defer_keys,
         founding,
         tokens: ClusterTokens {
             bootstrap: origin.token,
@@ -335,6 +346,9 @@ pub async fn start(
     // Safe to remove: the member started, so its state is complete or the WAL completes it.
     if let Err(error) = data_dir.remove_quarantined_state() {
         tracing::warn!(%error, "cannot remove the damaged state store");
+    }
+    if let Err(error) = load_failed.clear() {
+        tracing::warn!(%error, "cannot remove the record of a failed load");
     }
     let data_dir = Arc::new(data_dir);
     tokio::spawn(upkeep::save_members(
@@ -422,6 +436,7 @@ pub fn options(
         name: config.name.clone(),
         client_urls: urls.map(|url| url.as_str().to_owned()).collect(),
         version: feature_level::published(config::ETCD_VERSION),
+        may_defer_keys: members.len() > 1,
         members,
         has_joined: false,
         founding: None,
@@ -433,6 +448,7 @@ pub fn options(
             election_timeout: config.election_timeout,
             snapshot_count: config.snapshot_count,
             catchup_entries: config.snapshot_catchup_entries,
+            retains_by_size: !config.is_snapshot_catchup_given,
             quota_bytes: config.quota_backend_bytes,
             seed,
         },
@@ -465,17 +481,24 @@ fn known_members(
 /// The state store, and the state if it was already loaded.
 type Opened = (FjallStore, Option<io::Result<State>>);
 
-/// Opens and loads the state store of a member that has run before.
+/// Opens the state store of a member that has run before, and loads it unless that is deferred.
 #[allow(clippy::disallowed_methods, reason = "reading blocks")]
 fn read_state(
     data_dir: PathBuf,
     values: ValueCacheLimits,
+    may_defer_keys: bool,
     background: &Handle,
 ) -> tokio::task::JoinHandle<Result<Opened, StateError>> {
     let runtime = background.clone();
     background.spawn_blocking(move || {
         let store = storage::open_state(&data_dir)?;
-        let loaded = runtime.block_on(recovery::load(&store, values));
+        if recovery::defers_keys(may_defer_keys, &store) {
+            return Ok((store, None));
+        }
+        let loaded = match storage::load::from_checkpoint(&*store.snapshot(), values) {
+            Some(state) => Ok(state),
+            None => runtime.block_on(recovery::load(&store, values)),
+        };
         Ok((store, Some(loaded)))
     })
 }

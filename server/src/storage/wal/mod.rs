@@ -366,6 +366,17 @@ impl Log {
             .filter(|_| inner.pending_truncations == 0)
     }
 
+    /// Returns the index from which the newest durable entries take about `bytes` on disk, or 0 if all take less.
+    pub fn first_within(&self, bytes: u64) -> u64 {
+        let mut total = 0;
+        let inner = self.shared.inner.lock();
+        let first = inner.content.locations.iter().rev().find(|batch| {
+            total += batch.len as u64;
+            total >= bytes
+        });
+        first.map_or(0, |batch| batch.first)
+    }
+
     /// Returns whether preallocating the next segment failed because the disk is full. The WAL keeps working until the current
     /// segment is full.
     pub fn space_low(&self) -> bool {

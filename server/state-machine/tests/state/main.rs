@@ -3,6 +3,7 @@
 mod alarms;
 mod auth;
 mod compaction;
+mod cost;
 mod counters;
 mod dedup;
 mod guards;

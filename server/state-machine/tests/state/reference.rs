@@ -15,8 +15,8 @@ use baton_proto::etcdserverpb::{
 use baton_proto::log::command::Op;
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{
-    ApplyError, CompactCursor, EventKind, HashKv, KeyRange, PastEvent, RangeScan, Response, Rev,
-    State, Table,
+    ApplyError, CompactCursor, EventKind, HashKv, KeyRange, Loading, PastEvent, RangeScan,
+    Response, Rev, State, Table, rows_before,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -24,7 +24,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-use crate::world::{IntoOp, Request, World, compact, expire, grant, revoke, when};
+use crate::world::{IntoOp, Request, World, compact, everything, expire, grant, revoke, when};
 
 type Pairs = BTreeMap<Bytes, KeyValue>;
 
@@ -794,5 +794,97 @@ fn directory_lookups_by_create_revision_match_the_reference_model() {
         let letters = b"ab/";
         let compared = std::panic::catch_unwind(|| compare_with_the_model(letters, seed, 400));
         assert!(compared.is_ok(), "seed {seed}");
+    }
+}
+
+/// Loads the rows that `is_needed` selects among those of revisions, and all others.
+fn load_some(world: &World, mut loading: Loading, is_needed: impl Fn(&Bytes) -> bool) -> Loading {
+    for (table, key, value) in world.rows.all() {
+        if table != Table::Rev || is_needed(&key) {
+            loading.add(table, key, value).unwrap();
+        }
+    }
+    loading
+}
+
+/// Writes during the listing of a checkpoint, after it, and while a restart from it restores the history.
+fn restart_from_a_checkpoint(seed: u64) {
+    let (mut whole, mut requests) = (
+        World::with_tiny_cache(),
+        Requests {
+            rng: StdRng::seed_from_u64(seed),
+            letters: b"abc/",
+            revision: 1,
+            compact_revision: -1,
+        },
+    );
+    // No entry is applied that reads history which is not loaded, or that compacts past the checkpoint.
+    let mut write = |worlds: &mut [&mut World], entries: usize| {
+        for _ in 0..entries {
+            requests.revision = worlds[0].state.revision();
+            let (op, from) = (requests.op(), worlds[0].state.history_from());
+            match &op.0 {
+                Some(Op::Compact(_)) => continue,
+                Some(Op::Txn(txn)) if State::oldest_read(txn) < from => continue,
+                _ => {}
+            }
+            let apply = |world: &mut &mut World| {
+                let applied = world.apply(op.clone());
+                (applied.outcome, applied.rows)
+            };
+            let outcomes = Vec::from_iter(worlds.iter_mut().map(apply));
+            assert!(outcomes.iter().all(|outcome| *outcome == outcomes[0]));
+        }
+    };
+    write(&mut [&mut whole], 100);
+    if seed.is_multiple_of(2) {
+        whole.apply(compact(whole.state.revision() / 2));
+        whole.compact_physically();
+    }
+    let (began, mut cursor, mut listed) = (whole.state.revision(), CompactCursor::new(), vec![]);
+    while !cursor.is_done() {
+        write(&mut [&mut whole], 2);
+        whole.state.live_step(&mut cursor, 2, began, &mut listed);
+    }
+    let ended = whole.state.revision();
+    write(&mut [&mut whole], 10);
+
+    let recent = Loading::keeping(whole.values).with_history_from(ended);
+    let is_listed = |key: &Bytes| listed.iter().any(|rev| rev.row_key()[..] == key[..]);
+    let recent = load_some(&whole, recent, |key| {
+        *key >= rows_before(began) || is_listed(key)
+    });
+    let mut restarted = World {
+        state: recent.finish().unwrap(),
+        rows: whole.rows.clone(),
+        ..World::with_tiny_cache()
+    };
+    let older = load_some(&whole, Loading::keeping(whole.values), |key| {
+        *key < rows_before(ended + 1)
+    });
+    let mut older = older.into_history();
+    loop {
+        write(&mut [&mut restarted, &mut whole], 2);
+        for revision in [ended, whole.state.revision()] {
+            let all = || RangeRequest {
+                revision,
+                ..everything()
+            };
+            assert_eq!(restarted.range(all()), whole.range(all()));
+        }
+        if restarted.state.restore_history(&mut older, 2).unwrap() {
+            break;
+        }
+    }
+    assert_eq!(restarted.state, whole.state);
+    assert_eq!(restarted.state.size_bytes(), whole.state.size_bytes());
+    assert_eq!(restarted.hash(0), whole.hash(0));
+}
+
+#[test]
+fn a_state_that_is_loaded_from_a_checkpoint_equals_the_whole_one() {
+    for seed in 0..200 {
+        let restarted = std::panic::catch_unwind(|| restart_from_a_checkpoint(seed));
+        assert!(restarted.is_ok(), "seed {seed}");
     }
 }

@@ -1,5 +1,6 @@
 //! Test fixture: a state with its stored rows, and request builders.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 use baton_proto::etcdserverpb as pb;
@@ -14,9 +15,10 @@ use baton_proto::log::{
     GrantLease, KeepHistory, RemoveGuard, RemoveQuota, SetQuota, V2Change, V2Expire,
 };
 use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::job_queue::{Dir, split_key};
 use baton_state_machine::{
     Applied, ApplyError, Archive, CompactCursor, Event, EventKind, HashKv, KeyRange, Loading,
-    PastEvent, Rev, RowChange, State, Table, ValueCacheLimits, rows_before,
+    PastEvent, Rev, RowChange, State, Table, ValueCacheLimits, cost, rows_before,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -80,6 +82,40 @@ impl Archive for Rows {
     }
 }
 
+/// Adds up the cost of the values that an entry fetches.
+struct Metered<'a>(&'a Rows, Cell<u64>);
+
+impl Archive for Metered<'_> {
+    fn read(&self, rev: Rev) -> KeyValue {
+        let pair = self.0.read(rev);
+        let cost = cost::FETCH + pair.encoded_len() as u64 / cost::UNIT_BYTES;
+        self.1.set(self.1.get() + cost);
+        pair
+    }
+}
+
+/// The estimated cost of an entry, and the cost of the rows and bytes that it did write and fetch.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Cost {
+    pub estimate: u64,
+    pub work: u64,
+}
+
+impl Cost {
+    /// Factor by which the work and the estimate may differ.
+    const ERROR: u64 = 3;
+    /// An error of this size does not matter for any entry.
+    const SLACK: u64 = cost::LIGHT / 8;
+
+    pub fn is_underestimated(self) -> bool {
+        self.work > self.estimate * Self::ERROR + Self::SLACK
+    }
+
+    pub fn is_overestimated(self) -> bool {
+        self.estimate > self.work * Self::ERROR + Self::SLACK
+    }
+}
+
 #[derive(Debug, Default)]
 pub struct World {
     pub state: State,
@@ -92,6 +128,8 @@ pub struct World {
     /// Feature level of the commands.
     pub level: u32,
     pub values: ValueCacheLimits,
+    /// The cost of the last command.
+    pub cost: Cost,
 }
 
 impl World {
@@ -121,9 +159,24 @@ impl World {
             ..command(op)
         };
         let before = self.state.revision();
+        let op = command.op.as_ref();
+        let estimate = op.map_or(cost::ENTRY, |op| self.state.cost(op, u32::MAX.into()));
+        let archive = Metered(&self.rows, Cell::new(0));
         let applied = self
             .state
-            .apply_reading(self.term, &command, &self.rows, true);
+            .apply_reading(self.term, &command, &archive, true);
+        let bytes = applied.rows.iter().map(RowChange::bytes).sum();
+        let work = cost::of_write(applied.rows.len() as u64, bytes);
+        // Fetches do not count here, because the entry may have evicted values since the estimate.
+        let written = Cost { estimate, work };
+        assert!(
+            !written.is_underestimated() || dead_letters(&command, &applied),
+            "{written:?}"
+        );
+        self.cost = Cost {
+            estimate,
+            work: work + archive.1.get(),
+        };
         self.rows.write(&applied.rows);
         assert_eq!(applied.revision, self.state.revision());
         let revisions = applied.events.iter().map(|events| events.revision);
@@ -228,6 +281,13 @@ impl World {
             .load(&mut self.rows.all())
             .unwrap()
     }
+}
+
+/// Whether a claim has moved abandoned jobs to the dead-letter queue, which no estimate foresees.
+fn dead_letters(command: &Command, applied: &Applied) -> bool {
+    let mut events = applied.events.iter().flat_map(|it| it.events.iter());
+    matches!(&command.op, Some(Op::QueueStep(step)) if step.finish.is_empty())
+        && events.any(|event| matches!(split_key(&event.kv.key), Some((_, Dir::Dead))))
 }
 
 /// The operation of a command.

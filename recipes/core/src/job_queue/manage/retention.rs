@@ -1,13 +1,13 @@
 //! Deleting dead and completed jobs that have outlived the retention of their queue's policy.
 
-use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
+use baton_proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use prost::Message;
 
 use super::entry::Entry;
 use super::queues::stored_policy;
-use super::reader::{Reader, read_one};
+use super::reader::{Reader, read_each, read_one, with_value};
 use super::remove::take_batch;
 use super::walk::{next_priority, subdirectory};
 use crate::job_queue::policy::BATCH_MAX;
@@ -23,6 +23,8 @@ pub struct Expiry {
     dir: Dir,
     /// The lowest priority that may still have expired jobs.
     priority: u32,
+    /// Maximum number of jobs in one transaction.
+    batch: usize,
 }
 
 impl Expiry {
@@ -35,6 +37,16 @@ impl Expiry {
             keys,
             dir,
             priority: 0,
+            batch: BATCH_MAX,
+        }
+    }
+
+    /// Lets each transaction delete up to `jobs` jobs. It may then have more operations than a server accepts from a client.
+    #[must_use]
+    pub fn with_batch(self, jobs: usize) -> Self {
+        Self {
+            batch: jobs.max(1),
+            ..self
         }
     }
 
@@ -58,21 +70,51 @@ impl Expiry {
             return Ok(None);
         };
         while let Some(priority) = next_priority(reader, keys, self.dir, self.priority).await? {
-            let dir = self.dir;
-            let oldest = |limit| read_one(reader, keys.oldest(dir, &subdirectory(priority), limit));
-            let ops = match self.dir {
-                // Workers' clocks differ, so a few expired jobs may follow one that has not expired.
-                Dir::Dead => expired_dead(keys, oldest(BATCH_MAX).await?.kvs, cutoff),
-                // Completed jobs can be large, and most passes find none that has expired.
-                _ if expired_completed(oldest(1).await?.kvs, cutoff).is_empty() => Vec::new(),
-                _ => expired_completed(oldest(BATCH_MAX).await?.kvs, cutoff),
-            };
+            let ops = self.expired(reader, priority, cutoff).await?;
             self.priority = priority + u32::from(ops.is_empty());
             if !ops.is_empty() {
                 return Ok(Some(when(vec![if_modified(&keys.policy(), revision)], ops)));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the operations that delete the oldest expired jobs of one priority.
+    async fn expired<R: Reader>(
+        &self,
+        reader: &R,
+        priority: u32,
+        cutoff: u64,
+    ) -> Result<Vec<RequestOp>, R::Error> {
+        let oldest = |limit| self.keys.oldest(self.dir, &subdirectory(priority), limit);
+        // Completed jobs can be large, and most passes find none that has expired.
+        if self.dir == Dir::Done
+            && expired_completed(read_one(reader, oldest(1)).await?.kvs, cutoff).is_empty()
+        {
+            return Ok(Vec::new());
+        }
+        let keys = RangeRequest {
+            keys_only: true,
+            ..oldest(self.batch)
+        };
+        let mut ops = Vec::new();
+        // Reading by pages bounds the memory for the values.
+        for page in read_one(reader, keys).await?.kvs.chunks(BATCH_MAX) {
+            let reads = page.iter().map(|pair| [with_value(pair.key.clone())]);
+            let pairs = read_each(reader, reads.collect()).await?.into_iter();
+            let pairs = pairs.flat_map(|[read]| read.range.kvs).collect();
+            // Workers' clocks differ, so a few expired jobs may follow one that has not expired.
+            let expired = match self.dir {
+                Dir::Dead => expired_dead(&self.keys, pairs, cutoff),
+                _ => expired_completed(pairs, cutoff),
+            };
+            let is_last = expired.len() < page.len();
+            ops.extend(expired);
+            if is_last {
+                break;
+            }
+        }
+        Ok(ops)
     }
 }
 

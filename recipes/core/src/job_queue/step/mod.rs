@@ -20,7 +20,9 @@ mod view;
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{QueueClaim, QueueDelivery, QueueFinish, QueueStep, QueueStepResult};
+use baton_proto::log::{
+    QueueClaim, QueueDelivery, QueueFinish, QueuePush, QueueStep, QueueStepResult,
+};
 
 pub use claim::{Outlook, PROMOTE_MAX, delivered, outlook};
 pub use completion::Completion;
@@ -295,6 +297,11 @@ fn with_attempts(view: &impl View, attempts: u32) -> Policy {
     })
 }
 
+/// Whether a job has nothing but a payload and a priority, so that a single key stores it.
+pub fn is_plain(job: &QueuePush) -> bool {
+    job.group.is_empty() && job.key.is_empty() && job.due == 0 && !push::has_options(job)
+}
+
 /// Estimates the bytes that a step adds to the store, given the overhead of one key-value pair.
 pub fn stored_bytes(step: &QueueStep, pair_overhead: u64) -> u64 {
     /// Length of a job's key without the queue's name, rounded up.
@@ -303,8 +310,7 @@ pub fn stored_bytes(step: &QueueStep, pair_overhead: u64) -> u64 {
     let pushes = step.push.iter().map(|job| {
         let headers = job.headers.iter().map(|it| it.0.len() + it.1.len());
         let metadata = job.group.len() + job.key.len() + headers.sum::<usize>();
-        let is_plain = metadata == 0 && job.due == 0 && !push::has_options(job);
-        pair(job.payload.len()) + if is_plain { 0 } else { 2 * pair(metadata) }
+        pair(job.payload.len()) + if is_plain(job) { 0 } else { 2 * pair(metadata) }
     });
     let results = step.finish.iter().flat_map(|finish| &finish.results);
     let results = results.map(|result| pair(result.key.len() + result.value.len()));

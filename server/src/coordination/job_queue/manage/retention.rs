@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::manage::Expiry;
-use tokio::time::{Instant, sleep};
+use baton_recipes_core::job_queue::policy::BATCH_MAX;
+use baton_state_machine::cost;
+use tokio::time::sleep;
 
 use super::local::Local;
 use super::names::queues;
@@ -16,8 +18,14 @@ use crate::rpc::error::RpcError;
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// The pause after a round is this many times the round's duration, which bounds the cost of checking many queues.
-const PAUSE_FACTOR: u32 = 50;
+/// The pause after a round grows by this much for each queue, which bounds the cost of checking many queues.
+const PAUSE_PER_QUEUE: Duration = Duration::from_millis(1);
+/// Maximum number of jobs in one transaction. The index finds no more of the oldest keys without a scan.
+const BATCH_JOBS_MAX: usize = 4096;
+/// Upper bound on the size of the operations that delete one job, without the name of its queue.
+const JOB_BYTES: usize = 512;
+/// Number of times that those operations repeat the name.
+const NAMES_PER_JOB: usize = 4;
 
 /// Maximum transactions per queue and round, so that one backlog does not hold up the other queues.
 const ROUND_TXNS: usize = 16;
@@ -27,9 +35,10 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
     let mut pause = PAUSE_MIN;
     loop {
         sleep(pause).await;
-        let (started, mut has_backlog) = (Instant::now(), false);
+        let (mut checked, mut has_backlog) = (0, false);
         for keys in queues(coordinator.core(), None) {
             tokio::task::consume_budget().await;
+            checked += 1;
             let queue = Queue { keys };
             for dir in Expiry::DIRS {
                 match expire(coordinator, &queue, dir).await {
@@ -43,7 +52,7 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
         }
         pause = match has_backlog {
             true => Duration::ZERO,
-            false => (started.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX),
+            false => (PAUSE_PER_QUEUE * checked).clamp(PAUSE_MIN, PAUSE_MAX),
         };
     }
 }
@@ -54,7 +63,8 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
     if queue.count(coordinator, dir) == 0 {
         return Ok(false);
     }
-    let (local, mut expiry) = (Local::internal(coordinator), Expiry::new(keys.clone(), dir));
+    let local = Local::internal(coordinator);
+    let mut expiry = Expiry::new(keys.clone(), dir).with_batch(batch_len(coordinator, queue));
     for _ in 0..ROUND_TXNS {
         let Some(txn) = expiry.next(&local, now(coordinator)).await? else {
             return Ok(false);
@@ -62,4 +72,16 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
         core.propose(INTERNAL_CALLER, txn).await?;
     }
     Ok(true)
+}
+
+/// Returns the number of jobs to delete with one commit: more than all members can finish with one, so that the sweep cannot fall
+/// behind the workers.
+fn batch_len(coordinator: &Coordinator, queue: &Queue) -> usize {
+    let core = coordinator.core();
+    let admitted = core.write_window() * core.voters().len() as u64;
+    // Finishing a job writes at least twice as many rows as deleting its record.
+    let jobs = (admitted / (2 * cost::ROW)) as usize;
+    let job_bytes = JOB_BYTES + NAMES_PER_JOB * queue.keys.name().len();
+    let fitting = core.identity().request_bytes_max / job_bytes;
+    jobs.clamp(4 * BATCH_MAX, BATCH_JOBS_MAX).min(fitting)
 }

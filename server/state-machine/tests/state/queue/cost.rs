@@ -1,8 +1,51 @@
-//! Measures how the cost of a job scales with the queue's length, its claims and its priorities.
+//! The cost of queue steps: its estimate, and how it scales with the queue's length, its claims and its priorities.
 
 use super::*;
+use crate::cost::assert_heavy_and_accurate;
 use crate::waiters_cost::mean;
 use crate::world::command;
+
+#[test]
+fn the_estimate_of_a_large_step_matches_its_work() {
+    const WORKERS: usize = 10;
+    let kinds: [fn(usize) -> QueuePush; 3] = [
+        |_| job("a plain job"),
+        |number| QueuePush {
+            group: number.to_string(),
+            ..job("a grouped job")
+        },
+        |number| QueuePush {
+            group: number.to_string(),
+            key: number.to_string(),
+            ..job("a unique job")
+        },
+    ];
+    for kind in kinds {
+        for action in [Action::Acknowledge, Action::Fail, Action::Return] {
+            for new in [World::new, World::with_tiny_cache] {
+                let mut world = new();
+                world.apply(grant(LEASE, 60));
+                world.step_after(0, push((0..WORKERS * 60).map(kind)));
+                assert_heavy_and_accurate(&world, "a push");
+                let claims = QueueStep {
+                    claims: vec![worker(LEASE, 60); WORKERS],
+                    ..step()
+                };
+                let jobs = world.step_after(0, claims).jobs;
+                assert_heavy_and_accurate(&world, "claims");
+                world.step_after(0, finish(&jobs, action));
+                assert_heavy_and_accurate(&world, action.as_str_name());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_claim_from_an_empty_queue_is_estimated_as_empty() {
+    let mut world = world();
+    world.take(60);
+    assert!(!world.cost.is_overestimated(), "{:?}", world.cost);
+}
 
 /// Applies a step without the fixture's checks, which visit the whole state.
 fn apply(world: &mut World, mut step: QueueStep) -> Vec<pb::Job> {

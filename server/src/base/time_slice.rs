@@ -1,0 +1,61 @@
+//! Time slices for long background reads.
+//!
+//! A task that yields after a fixed amount of work gets one turn per batch of entries, and starves when the batches are long. A
+//! slice therefore lasts as long as the task has just had to wait: up to half of a busy thread, and next to nothing of an idle
+//! one. In simulation no time passes, so a slice is always a single step.
+
+use std::time::Duration;
+
+use baton_state_machine::State;
+use tokio::time::Instant;
+
+use super::state_lock::StateLock;
+
+/// Maximum length of a slice, which bounds the delay that it causes for a lock.
+const SLICE_MAX: Duration = Duration::from_millis(1);
+
+/// The time until which a task may run without yielding. The default slice is over.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct TimeSlice(Option<Instant>);
+
+impl TimeSlice {
+    /// Begins the slice of a task that has been waiting since `paused`.
+    fn after(paused: Instant) -> Self {
+        let now = Instant::now();
+        Self(Some(now + SLICE_MAX.min(now - paused)))
+    }
+
+    fn is_over(self) -> bool {
+        self.0.is_none_or(|end| Instant::now() >= end)
+    }
+
+    /// Yields and begins the next slice if this one is over.
+    pub async fn pause(&mut self) {
+        if self.is_over() {
+            let paused = Instant::now();
+            tokio::task::yield_now().await;
+            *self = Self::after(paused);
+        }
+    }
+}
+
+/// Calls `step` until it returns true. Holds the state's read lock for one slice at a time.
+pub async fn in_slices(state: &StateLock, mut step: impl FnMut(&State) -> bool) {
+    let mut paused = Instant::now();
+    loop {
+        {
+            let state = state.read();
+            let slice = TimeSlice::after(paused);
+            loop {
+                if step(&state) {
+                    return;
+                }
+                if slice.is_over() {
+                    break;
+                }
+            }
+        }
+        paused = Instant::now();
+        tokio::task::yield_now().await;
+    }
+}

@@ -1,0 +1,73 @@
+//! A member that has restarted, but has not loaded its keys yet.
+
+use baton_proto::etcdserverpb::lease_client::LeaseClient;
+use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest};
+use batond::core::proposal::INTERNAL_CALLER;
+use futures_util::stream;
+use tokio::time::{sleep, timeout};
+
+use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, put_request, services, with_seeds};
+
+/// Leaves a bare quorum that includes a member which cannot load its keys. Returns that member.
+async fn with_loading_member(cluster: &Cluster) -> u64 {
+    let leader = cluster.leader();
+    let core = cluster.core(leader).unwrap();
+    let grant = LeaseGrantRequest { id: 7, ttl: 3600 };
+    core.propose(INTERNAL_CALLER, grant).await.unwrap();
+    // A small store is loaded before Raft starts.
+    for number in 0..40 {
+        let put = PutRequest {
+            value: vec![0; 32 << 10].into(),
+            lease: 7,
+            ..put_request(format!("{number}"))
+        };
+        core.propose(INTERNAL_CALLER, put).await.unwrap();
+    }
+    let follower = |nth: u64| (leader + nth - 1) % MEMBERS + 1;
+    let loading = follower(1);
+    sleep(ELECTION).await;
+    cluster.core(loading).unwrap().state_view().await.unwrap();
+    for member in [loading, follower(2), follower(3)] {
+        cluster.crash(member).await;
+    }
+    cluster.disks(loading).hang_flusher(true);
+    cluster.start_member(loading).await;
+    loading
+}
+
+#[test]
+fn a_member_restores_quorum_before_it_has_loaded_its_keys() {
+    with_seeds(3, |_, cluster| async move {
+        let loading = with_loading_member(&cluster).await;
+        sleep(5 * ELECTION).await;
+        let leader = cluster.core(cluster.leader()).unwrap();
+        let mut leases = LeaseClient::new(services(&cluster, cluster.leader()));
+        let renewal = stream::iter([LeaseKeepAliveRequest { id: 7 }]);
+        let mut responses = leases.lease_keep_alive(renewal).await.unwrap().into_inner();
+        let renewed = timeout(ELECTION, responses.message()).await.unwrap();
+        assert_eq!(renewed.unwrap().unwrap().ttl, 3600);
+        let core = cluster.core(loading).unwrap();
+        assert!(!core.state().loaded().has_keys());
+
+        cluster.disks(loading).hang_flusher(false);
+        let put = leader.propose(INTERNAL_CALLER, put_request("new"));
+        put.await.unwrap();
+        core.read_barrier().await.unwrap();
+        assert_eq!(all_keys(&core), all_keys(&leader));
+        cluster.compare_hashes();
+    });
+}
+
+#[test]
+fn a_member_without_its_keys_votes_but_does_not_become_the_leader() {
+    with_seeds(3, |_, cluster| async move {
+        let old = cluster.leader();
+        let loading = with_loading_member(&cluster).await;
+        cluster.crash(old).await;
+        cluster.start_member(old).await;
+        sleep(10 * ELECTION).await;
+        assert_ne!(cluster.leader(), loading);
+        let core = cluster.core(loading).unwrap();
+        assert!(!core.state().loaded().has_keys());
+    });
+}
