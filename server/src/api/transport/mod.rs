@@ -13,6 +13,7 @@ mod read_ahead;
 mod thread_placement;
 mod threads;
 mod tls;
+mod turns;
 mod wake_batch;
 mod write_coalescing;
 

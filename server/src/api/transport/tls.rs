@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use rustix::net::RecvFlags;
 use tokio::io::Interest;
-use tokio::sync::Mutex;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 
 use super::listen::{Socket, Stream};
 use super::thread_placement::Placement;
-use super::{ClientCertificate, ListenerContext};
+use super::{ClientCertificate, ListenerContext, turns};
 use crate::base::ack_timeout::ConnectionAckTimeout;
 
 /// Timeout for protocol detection and the TLS handshake. Same as in etcd.
@@ -88,7 +87,11 @@ async fn handshake(
     let ip = address.map(|address| address.ip());
     let ack_timeout = stream.ack_timeout.clone();
     if shared.protocols.are_for_clients() {
-        wait_for_turn().await;
+        turns::for_handshake().await;
+        // In a reconnect storm, the handshakes of clients that have given up would keep the others waiting until they give up too.
+        if has_closed(&mut stream).await? {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
     }
     let (stream, name) = Box::pin(tls.accept(stream, ip)).await?;
     Ok(Opened {
@@ -98,16 +101,6 @@ async fn handshake(
         certificate: name.map(|common_name| ClientCertificate { common_name }),
         ack_timeout,
     })
-}
-
-/// Admits one handshake per pass over this thread's ready tasks. The clients of a failed member all reconnect at once, and each
-/// step of a renewal would otherwise queue behind the public-key operations of hundreds of handshakes.
-async fn wait_for_turn() {
-    thread_local! {
-        static TURN: Arc<Mutex<()>> = Arc::default();
-    }
-    let _turn = TURN.with(Arc::clone).lock_owned().await;
-    tokio::task::yield_now().await;
 }
 
 impl Opened {
@@ -120,6 +113,15 @@ impl Opened {
             certificate: None,
         }
     }
+}
+
+/// Whether the peer has closed a connection that has unread data.
+async fn has_closed(stream: &mut Stream) -> io::Result<bool> {
+    let ready = match stream.socket()? {
+        Either::Left(stream) => stream.ready(Interest::READABLE).await,
+        Either::Right(stream) => stream.ready(Interest::READABLE).await,
+    };
+    Ok(ready?.is_read_closed())
 }
 
 /// Waits for the first byte and returns it without consuming it.

@@ -3,6 +3,9 @@
 //! A cross-thread handoff needs a wakeup, which costs more than most calls. So connections use as few threads as the load
 //! allows: the core thread while they are few and make only brief calls, otherwise one RPC thread, doubling whenever a thread
 //! is saturated. A connection migrates together with its calls.
+//!
+//! A connection whose calls [queue as bulk work](core_thread::note_excess) keeps its thread busy, and a busy thread also waits
+//! longest for a CPU. While other connections are active too, each of the two kinds therefore gets half of the RPC threads.
 
 pub(super) mod offload;
 
@@ -10,12 +13,13 @@ use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use super::turns;
 use super::wake_batch::batched;
 use crate::base::clock;
 use crate::base::core_thread::{self, Thread};
@@ -40,6 +44,10 @@ const WINDOW: Duration = Duration::from_millis(50);
 const POLLS_PER_SAMPLE: u32 = 64;
 /// Cooldown after a saturation before scaling down.
 const SCALE_DOWN_COOLDOWN: Duration = Duration::from_secs(1);
+/// Time after a queued bulk call during which its connection counts as bulk, in milliseconds.
+const BULK_MS: u64 = 1000;
+/// Time after any other call during which threads are reserved for such calls, in milliseconds. It spans a renewal interval.
+const ORDINARY_MS: u64 = 5000;
 
 /// Runtimes that serve connections. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -56,6 +64,10 @@ struct Inner {
     started_at: Instant,
     /// Time of the last saturation, in milliseconds since `started_at`.
     saturated_at: AtomicU64,
+    /// Time until which any connection counts as bulk, in the same unit. 0 saves reading the clock.
+    bulk_until: AtomicU64,
+    /// Time until which the other connections count as active.
+    ordinary_until: AtomicU64,
     /// Connections and calls on the core's thread.
     core_tasks: AtomicUsize,
 }
@@ -79,6 +91,8 @@ impl Runtimes {
             next: AtomicUsize::new(0),
             started_at: Instant::now(),
             saturated_at: AtomicU64::new(0),
+            bulk_until: AtomicU64::new(0),
+            ordinary_until: AtomicU64::new(0),
             core_tasks: AtomicUsize::new(0),
         }))
     }
@@ -111,11 +125,26 @@ impl Runtimes {
         }
     }
 
+    fn now(&self) -> u64 {
+        self.0.started_at.elapsed().as_millis() as u64
+    }
+
+    /// Returns the time if any connection counts as bulk.
+    fn now_if_bulk(&self) -> Option<u64> {
+        let until = self.0.bulk_until.load(Ordering::Relaxed);
+        let now = (until > 0).then(|| self.now())?;
+        if now >= until {
+            let bulk_until = &self.0.bulk_until;
+            let _ = bulk_until.compare_exchange(until, 0, Ordering::Relaxed, Ordering::Relaxed);
+        }
+        Some(now).filter(|now| *now < until)
+    }
+
     /// Adjusts the number of threads in use, given whether thread `thread_id` is saturated and the process's CPU utilization.
     fn rescale(&self, thread_id: ThreadId, is_saturated: bool, process: u64) {
         let Inner { core, threads, .. } = &*self.0;
         let before = self.0.active_threads.load(Ordering::Relaxed);
-        let now = self.0.started_at.elapsed().as_millis() as u64;
+        let now = self.now();
         let fewer = (before / 2).max(usize::from(core.is_none()));
         let wanted = if is_saturated {
             self.0.saturated_at.store(now, Ordering::Relaxed);
@@ -205,6 +234,8 @@ pub(super) struct Placement {
     brief_calls: AtomicIsize,
     /// Long calls in progress.
     long_calls: AtomicUsize,
+    /// Time until which the connection counts as bulk.
+    bulk_until: AtomicU64,
     /// Whether the next call is brief.
     is_next_brief: AtomicBool,
 }
@@ -217,6 +248,7 @@ impl Placement {
             moves: AtomicUsize::new(0),
             brief_calls: AtomicIsize::new(0),
             long_calls: AtomicUsize::new(0),
+            bulk_until: AtomicU64::new(0),
             is_next_brief: AtomicBool::new(false),
         })
     }
@@ -228,11 +260,41 @@ impl Placement {
     /// Declares whether the call that is about to [begin](Self::begin) is brief.
     pub fn expect(&self, is_brief: bool) {
         self.is_next_brief.store(is_brief, Ordering::Relaxed);
+        if let Some(now) = self.runtimes.now_if_bulk()
+            && now >= self.bulk_until.load(Ordering::Relaxed)
+        {
+            let ordinary_until = &self.runtimes.0.ordinary_until;
+            ordinary_until.store(now + ORDINARY_MS, Ordering::Relaxed);
+        }
         if is_brief {
             self.brief_calls.fetch_add(1, Ordering::Relaxed);
         } else {
             self.brief_calls.fetch_min(0, Ordering::Relaxed);
         }
+    }
+
+    fn note_excess(&self) {
+        let until = self.runtimes.now() + BULK_MS;
+        self.bulk_until.store(until, Ordering::Relaxed);
+        self.runtimes.0.bulk_until.store(until, Ordering::Relaxed);
+    }
+
+    fn is_bulk(&self) -> bool {
+        let now = self.runtimes.now_if_bulk();
+        now.is_some_and(|now| now < self.bulk_until.load(Ordering::Relaxed))
+    }
+
+    /// Returns the connection's RPC thread if the threads are divided between bulk and other connections.
+    fn divided_thread(&self) -> Option<ThreadId> {
+        let (inner, now) = (&self.runtimes.0, self.runtimes.now_if_bulk()?);
+        let half = inner.threads.len() / 2;
+        if half == 0 || now >= inner.ordinary_until.load(Ordering::Relaxed) {
+            return None;
+        }
+        Some(match now < self.bulk_until.load(Ordering::Relaxed) {
+            true => ThreadId(1 + half + self.number % (inner.threads.len() - half)),
+            false => ThreadId(1 + self.number % half),
+        })
     }
 
     /// Returns the thread for a task that currently runs on `from`.
@@ -250,7 +312,9 @@ impl Placement {
             && self.long_calls.load(Ordering::Relaxed) == 0;
         match is_for_core {
             true => CORE,
-            false => ThreadId(1 + self.number % active_threads.max(1)),
+            false => self
+                .divided_thread()
+                .unwrap_or(ThreadId(1 + self.number % active_threads.max(1))),
         }
     }
 
@@ -308,6 +372,8 @@ struct PlacedTask {
     thread_id: ThreadId,
     is_connection: bool,
     long: Option<LongCall>,
+    /// A bulk connection's wait for its turn.
+    turn: Option<Work>,
 }
 
 impl PlacedTask {
@@ -331,6 +397,7 @@ impl PlacedTask {
             thread_id,
             is_connection,
             long,
+            turn: None,
         }
     }
 
@@ -396,6 +463,11 @@ impl Future for PlacedTask {
         if this.try_migrate() {
             return Poll::Ready(());
         }
+        if this.is_connection && this.placement.is_bulk() {
+            let turn = this.turn.get_or_insert_with(|| Box::pin(turns::for_bulk()));
+            ready!(turn.as_mut().poll(context));
+        }
+        this.turn = None;
         let Some(work) = &mut this.work else {
             return Poll::Ready(());
         };
@@ -412,6 +484,9 @@ impl Future for PlacedTask {
             this.placement
                 .brief_calls
                 .store(-PENALTY, Ordering::Relaxed);
+        }
+        if requests.is_excess {
+            this.placement.note_excess();
         }
         if requests.takes_long {
             this.placement.brief_calls.fetch_min(0, Ordering::Relaxed);
@@ -491,6 +566,22 @@ mod tests {
         }
         drop(client);
         assert_eq!(receiver.recv().await, None);
+        threads.stop();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn bulk_connections_get_their_own_threads_only_while_others_are_active() {
+        let (threads, runtimes) = runtimes();
+        runtimes.set_active_threads(2);
+        let [first, second, bulk] = [(); 3].map(|()| Placement::new(&runtimes));
+        let placed = || [&first, &second, &bulk].map(|it| it.choose_thread(None, false).0);
+        bulk.note_excess();
+        bulk.expect(false);
+        assert_eq!(placed(), [1, 2, 1]);
+        second.expect(true);
+        assert_eq!(placed(), [1, 1, 2]);
+        tokio::time::advance(Duration::from_millis(BULK_MS)).await;
+        assert_eq!(placed(), [1, 2, 1]);
         threads.stop();
     }
 
