@@ -116,8 +116,10 @@ enum Command {
     Shards(acceptance::shards::Options),
     /// Checks that locks stay held and fast beside a million jobs, bulk overload and mass deletions, and that each of these keeps
     /// most of its throughput.
-    #[command(alias = "overload")]
     Mixed(acceptance::mixed::Options),
+    /// The same as `mixed --only bulk`.
+    #[command(hide = true)]
+    Overload(acceptance::mixed::Overload),
     /// Checks that an hour of locks and jobs under a small storage quota causes no failed request and no memory or disk growth.
     Soak(acceptance::soak::Options),
 }
@@ -173,6 +175,7 @@ async fn run(command: Command) -> Result<()> {
         Command::SessionClients { plan } => acceptance::fleet::process::run(&plan).await,
         Command::Shards(options) => acceptance::shards::run(&options).await,
         Command::Mixed(options) => acceptance::mixed::run(&options).await,
+        Command::Overload(options) => acceptance::mixed::run(&options.into()).await,
         Command::Soak(options) => acceptance::soak::run(&options).await,
         Command::Worker(worker) => jobs::work(&worker).await,
     }

@@ -23,7 +23,7 @@ use super::verdict::{self, Column};
 use crate::report::digits;
 use crate::{host, target};
 use neighbours::{Baselines, Neighbour};
-use supervisor::{HOLDERS, Supervisor};
+use supervisor::Supervisor;
 
 /// Number of clients of a neighbour, each with its own connection. For jobs, each client is a worker.
 const CLIENTS: usize = 64;
@@ -36,8 +36,14 @@ const BACKOFF: Duration = Duration::from_millis(100);
 #[derive(Args)]
 pub struct Options {
     /// The server executable. Default: batond next to this executable.
-    #[arg(long)]
+    #[arg(long, alias = "a")]
     server: Option<PathBuf>,
+    /// Number of lock holders, each with a session of 3 s.
+    #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(1..))]
+    holders: u32,
+    /// Offered bulk load, as a multiple of its closed-loop maximum.
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
+    factor: u32,
     /// Runs only these neighbours, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Neighbour>,
@@ -61,6 +67,31 @@ pub struct Options {
     quota_mib: Option<u32>,
     #[command(flatten)]
     shape: Shape,
+}
+
+/// The command line of the released `overload` command.
+#[derive(Args)]
+pub struct Overload {
+    #[command(flatten)]
+    mixed: Options,
+    /// Has no effect, because etcd cannot serve the holders' sessions.
+    #[arg(long)]
+    b: Option<PathBuf>,
+    /// Has no effect: only Baton is measured.
+    #[arg(long)]
+    alone: bool,
+}
+
+impl From<Overload> for Options {
+    fn from(overload: Overload) -> Self {
+        if overload.b.is_some() {
+            println!("Ignoring --b: only Baton is measured");
+        }
+        Self {
+            only: vec![Neighbour::Bulk],
+            ..overload.mixed
+        }
+    }
 }
 
 impl Options {
@@ -116,7 +147,7 @@ pub async fn run(options: &Options) -> Result<()> {
         None => Baselines::measure(&deployment.access(), options, &mut report).await?,
     };
     let kill_every = options.kill_leader_every.map(Duration::from_secs);
-    let mut supervisor = Supervisor::start(deployment, kill_every).await?;
+    let mut supervisor = Supervisor::start(deployment, options.holders, kill_every).await?;
     match options.saturate.map(Duration::from_secs) {
         Some(time) => saturation::run(&mut supervisor, options.jobs(), time, &mut report).await?,
         None => neighbours::run(&mut supervisor, &baselines, options, &mut report).await?,
@@ -133,7 +164,7 @@ pub async fn run(options: &Options) -> Result<()> {
         "Holders' sessions / locks lost",
         format!("{leases} / {locks}"),
     );
-    let criterion = format!("none of the {HOLDERS} holders lost its lock");
+    let criterion = format!("none of the {} holders lost its lock", options.holders);
     report.criteria.push((leases + locks == 0, criterion));
     verdict::print_table(&[(version, report.rows)]);
     verdict::judge(&report.criteria)

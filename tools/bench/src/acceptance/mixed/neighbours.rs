@@ -20,14 +20,12 @@ const SHARE_MIN: f64 = 0.6;
 const TREND_MIN: f64 = 0.8;
 /// The closed-loop concurrencies of the bulk baseline. The best throughput is the maximum.
 const BULK_CONCURRENCIES: [usize; 3] = [12, 48, 192];
-/// Offered bulk load, as a multiple of the maximum.
-const BULK_FACTOR: f64 = 3.0;
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
 pub enum Neighbour {
     /// Pushes a backlog of jobs, half of them in ordered groups, and drains it with 64 workers.
     Jobs,
-    /// Offers bulk writes and large reads, open loop, at three times their closed-loop maximum.
+    /// Offers bulk writes and large reads, open loop, at a multiple of their closed-loop maximum.
     Bulk,
     /// Fills a prefix with keys and removes them with one range deletion, in a closed loop.
     Deletions,
@@ -158,7 +156,8 @@ impl Neighbour {
                 Ok(rate)
             }
             Self::Bulk => {
-                let (bulk, offered) = (Bulk::new(clients, options.shape), maximum * BULK_FACTOR);
+                let bulk = Bulk::new(clients, options.shape);
+                let offered = maximum * f64::from(options.factor);
                 let tally = bulk.open_loop(offered, time).await?;
                 let rate = |count: u64| count as f64 / time.as_secs_f64();
                 let rates = |counts: [u64; 2]| counts.map(|it| digits(rate(it))).join(" / ");

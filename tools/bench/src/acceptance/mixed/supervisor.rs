@@ -14,7 +14,6 @@ use crate::acceptance::sampling::Sample;
 use crate::acceptance::verdict::per_member;
 use crate::usage::Usage;
 
-pub const HOLDERS: u32 = 1000;
 const HOLDER_TTL: Duration = Duration::from_secs(3);
 const SETUP_LIMIT: Duration = Duration::from_secs(300);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,14 +28,18 @@ pub struct Supervisor {
 
 impl Supervisor {
     /// Returns once every holder has acquired its lock.
-    pub async fn start(deployment: Deployment, kill_every: Option<Duration>) -> Result<Self> {
-        println!("Starting {HOLDERS} holders");
-        let holders = Fleet::start(&deployment.fleet_plan(HOLDERS, HOLDER_TTL, SETUP_LIMIT)?)?;
+    pub async fn start(
+        deployment: Deployment,
+        count: u32,
+        kill_every: Option<Duration>,
+    ) -> Result<Self> {
+        println!("Starting {count} holders");
+        let holders = Fleet::start(&deployment.fleet_plan(count, HOLDER_TTL, SETUP_LIMIT)?)?;
         holders.acquired().await;
         let acquired = holders.counts().acquired;
         ensure!(
-            acquired == HOLDERS as usize,
-            "only {acquired} of {HOLDERS} holders acquired their lock"
+            acquired == count as usize,
+            "only {acquired} of {count} holders acquired their lock"
         );
         Ok(Self {
             holders,
