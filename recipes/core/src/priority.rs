@@ -7,6 +7,7 @@ use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use baton_proto::log::QueueStep;
+use baton_proto::log::command::Op;
 
 use crate::job_queue::{Dir, split_key};
 use crate::wait_queue::keys::{session_lease, split_last};
@@ -115,6 +116,30 @@ impl Priority {
             None => Self::Bulk,
         }
     }
+}
+
+/// Whether `op` changes a job queue, with a step or, as portable clients do, with plain writes.
+pub fn is_queue_work(op: &Op) -> bool {
+    match op {
+        Op::QueueStep(_) => true,
+        Op::Put(put) => is_queue_key(&put.key),
+        Op::Txn(txn) => changes_queue(txn),
+        _ => false,
+    }
+}
+
+fn changes_queue(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    ops.any(|op| match &op.request {
+        Some(Request::RequestPut(put)) => is_queue_key(&put.key),
+        Some(Request::RequestDeleteRange(delete)) => is_queue_key(&delete.key),
+        Some(Request::RequestTxn(nested)) => changes_queue(nested),
+        Some(Request::RequestRange(_)) | None => false,
+    })
+}
+
+fn is_queue_key(key: &[u8]) -> bool {
+    key.starts_with(crate::job_queue::PREFIX.as_bytes())
 }
 
 /// The context of an operation within its transaction.

@@ -3,11 +3,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use baton_proto::etcdserverpb::TxnRequest;
-use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::command::Op;
-use baton_recipes_core::job_queue::PREFIX;
-use baton_recipes_core::priority::Priority;
+use baton_recipes_core::priority::{Priority, is_queue_work};
 use tokio::time::Instant;
 
 /// Time for which an acquisition counts as recent.
@@ -51,33 +48,10 @@ impl LockTraffic {
     }
 }
 
-/// Whether `op` changes a job queue, with a step or, as portable clients do, with plain writes.
-pub fn is_queue_work(op: &Op) -> bool {
-    match op {
-        Op::QueueStep(_) => true,
-        Op::Put(put) => is_queue_key(&put.key),
-        Op::Txn(txn) => changes_queue(txn),
-        _ => false,
-    }
-}
-
-fn changes_queue(txn: &TxnRequest) -> bool {
-    let mut ops = txn.success.iter().chain(&txn.failure);
-    ops.any(|op| match &op.request {
-        Some(Request::RequestPut(put)) => is_queue_key(&put.key),
-        Some(Request::RequestDeleteRange(delete)) => is_queue_key(&delete.key),
-        Some(Request::RequestTxn(nested)) => changes_queue(nested),
-        Some(Request::RequestRange(_)) | None => false,
-    })
-}
-
-fn is_queue_key(key: &[u8]) -> bool {
-    key.starts_with(PREFIX.as_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use baton_proto::etcdserverpb::PutRequest;
+    use baton_recipes_core::job_queue::PREFIX;
 
     use super::*;
 

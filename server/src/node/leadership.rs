@@ -5,7 +5,6 @@ use std::sync::Arc;
 use baton_proto::log::Expire;
 use baton_proto::log::command::Op;
 use baton_state_machine::{State, cost};
-use futures_util::future::BoxFuture;
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
 
@@ -133,63 +132,55 @@ async fn lead(core: &Core, lessor: &Lessor, term: u64) {
 
 pub(super) async fn run_lessor(core: Core, lessor: Arc<Lessor>) {
     lessor
-        .run(in_light_parts(&core, |expire| {
-            let (core, lessor) = (core.clone(), Arc::clone(&lessor));
-            async move {
-                reach(Point::LeaseExpire).await;
-                if expire.lease_ids.is_empty() {
-                    let is_committed = core.commit_in_term(expire.term, Op::Expire(expire)).await;
-                    return is_committed.then_some(()).ok_or(ProposeError::Timeout);
-                }
-                core.caught_up().await.ok_or(ProposeError::Timeout)?;
-                let mut leadership = core.leadership();
-                let Expire {
-                    term, lease_ids, ..
-                } = expire.clone();
-                let superseded = async move {
-                    if planted(Mutant::StaleExpiry) {
-                        std::future::pending::<()>().await;
-                    }
-                    tokio::select! {
-                        _ = leadership.wait_for(|l| l.term != term) => {}
-                        () = lessor.outdated(&lease_ids) => {}
-                    }
-                };
-                // Never retry while the first proposal may still be applied: the lease ID may have been granted again by
-                // then.
-                core.propose_until_known(INTERNAL_CALLER, expire, superseded)
-                    .await
-                    .map(|_| ())
-            }
-        }))
+        .run(|expire| propose_in_parts(&core, &lessor, expire))
         .await;
 }
 
-/// Wraps `propose` so that it expires leases in [light](cost::LIGHT) entries, or one heavy lease at a time. Locks then commit
-/// in between.
-fn in_light_parts<'a, F: Future<Output = Result<(), ProposeError>> + Send>(
-    core: &'a Core,
-    propose: impl Fn(Expire) -> F + Clone + Send + Sync + 'a,
-) -> impl Fn(Expire) -> BoxFuture<'a, Result<(), ProposeError>> {
-    move |mut expire| {
-        let propose = propose.clone();
-        Box::pin(async move {
-            while expire.lease_ids.len() > 1 {
-                let len = async { light_prefix(&core.state().read(), &expire.lease_ids) };
-                let len = pausable(len).await;
-                if len == expire.lease_ids.len() {
-                    break;
-                }
-                let part = Expire {
-                    term: expire.term,
-                    lease_ids: expire.lease_ids.drain(..len).collect(),
-                    left: Vec::new(),
-                };
-                propose(part).await?;
-            }
-            propose(expire).await
-        })
+/// Expires leases in [light](cost::LIGHT) entries, or one heavy lease at a time. Locks then commit in between.
+async fn propose_in_parts(
+    core: &Core,
+    lessor: &Lessor,
+    mut expire: Expire,
+) -> Result<(), ProposeError> {
+    while expire.lease_ids.len() > 1 {
+        let len = pausable(async { light_prefix(&core.state().read(), &expire.lease_ids) }).await;
+        if len == expire.lease_ids.len() {
+            break;
+        }
+        let part = Expire {
+            term: expire.term,
+            lease_ids: expire.lease_ids.drain(..len).collect(),
+            left: Vec::new(),
+        };
+        propose(core, lessor, part).await?;
     }
+    propose(core, lessor, expire).await
+}
+
+async fn propose(core: &Core, lessor: &Lessor, expire: Expire) -> Result<(), ProposeError> {
+    reach(Point::LeaseExpire).await;
+    if expire.lease_ids.is_empty() {
+        let is_committed = core.commit_in_term(expire.term, Op::Expire(expire)).await;
+        return is_committed.then_some(()).ok_or(ProposeError::Timeout);
+    }
+    core.caught_up().await.ok_or(ProposeError::Timeout)?;
+    let mut leadership = core.leadership();
+    let Expire {
+        term, lease_ids, ..
+    } = expire.clone();
+    let superseded = async move {
+        if planted(Mutant::StaleExpiry) {
+            std::future::pending::<()>().await;
+        }
+        tokio::select! {
+            _ = leadership.wait_for(|l| l.term != term) => {}
+            () = lessor.outdated(&lease_ids) => {}
+        }
+    };
+    // Never retry while the first proposal may still be applied: the lease ID may have been granted again by then.
+    core.propose_until_known(INTERNAL_CALLER, expire, superseded)
+        .await
+        .map(|_| ())
 }
 
 /// Returns how many of `leases` a light entry can end. At least 1.

@@ -85,7 +85,7 @@ impl Context {
         caller: &Caller,
         request: P,
     ) -> Result<Committed<P::Response>, RpcError> {
-        let ticket = self.core.admit_write(caller, Priority::Release, 0).await?;
+        let ticket = WriteTicket::at_once();
         Ok(self.core.propose(ticket.by(caller), request).await?)
     }
 
@@ -96,9 +96,8 @@ impl Context {
         caller: &Caller,
         cost: u64,
     ) -> Result<WriteTicket, RpcError> {
-        let priority = Priority::Acquire;
-        self.admission.space_for(cost, priority).await?;
-        Ok(self.core.admit_write(caller, priority, cost).await?)
+        self.admission.space_for(cost, Priority::Acquire).await?;
+        Ok(self.core.admit_acquisition(caller, cost).await?)
     }
 }
 

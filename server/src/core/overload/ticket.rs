@@ -11,7 +11,6 @@ pub const INTERNAL_CALLER: Proposer<'static> = Proposer(None);
 
 /// An admitted write's share of its pool, from [`Core::admit_op`](crate::core::Core::admit_op). Hold it until the write is
 /// applied.
-#[derive(Default)]
 pub struct WriteTicket {
     pub(super) _permit: Option<Permit>,
     /// Room in the response budget, if the response may be large.
@@ -21,6 +20,15 @@ pub struct WriteTicket {
 }
 
 impl WriteTicket {
+    /// Returns the ticket of a light release, a handoff or an administrative change, which is never queued or shed.
+    pub fn at_once() -> Self {
+        Self {
+            _permit: None,
+            response: None,
+            admitted: None,
+        }
+    }
+
     /// Proposes with the permissions of `caller`.
     pub fn by<'a>(&'a self, caller: &'a Caller) -> Proposer<'a> {
         Proposer(Some(caller))

@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
-use baton_recipes_core::priority::{Priority, SMALL_BYTES};
+use baton_recipes_core::priority::{Priority, SMALL_BYTES, is_queue_work};
 use baton_state_machine::cost;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
@@ -15,7 +15,6 @@ use super::{
     BACKLOG_ENTRIES, Class, HEAVY_RELEASE, LOOSE_WINDOW, MEMORY_DIVISOR, Overload, Pool,
     RESPONSE_BYTES, TIGHT_WINDOW, TIGHT_WINDOW_PER_MS, WriteTicket, flow_of,
 };
-use crate::apply::lock_traffic::is_queue_work;
 use crate::base::fair_semaphore::{Demand, Permit, Shed};
 use crate::base::memory;
 use crate::core::{Core, ProposeError};
@@ -85,7 +84,7 @@ impl Core {
             _ if is_queue_work => Class::Jobs,
             Priority::Acquire => Class::Acquire,
             _ if cost >= HEAVY_RELEASE + bytes / cost::UNIT_BYTES => Class::Jobs,
-            Priority::Renewal | Priority::Release => return Ok(WriteTicket::default()),
+            Priority::Renewal | Priority::Release => return Ok(WriteTicket::at_once()),
         };
         // The size of the response is unknown until the write is applied.
         let response = match class == Class::Bulk && cost >= cost::LIGHT && returns_range(op) {
@@ -102,27 +101,21 @@ impl Core {
         Ok(ticket)
     }
 
-    /// Like [`admit_op`](Self::admit_op), for the write of one key with `bytes` that is yet to be built.
+    /// Like [`admit_op`](Self::admit_op), for an acquisition of one key with `bytes` that is yet to be built.
     ///
     /// # Errors
     /// The write was shed.
-    pub async fn admit_write(
+    pub async fn admit_acquisition(
         &self,
         caller: &Caller,
-        priority: Priority,
         bytes: u64,
     ) -> Result<WriteTicket, ProposeError> {
-        let class = match priority {
-            Priority::Renewal | Priority::Release => return Ok(WriteTicket::default()),
-            Priority::Acquire => Class::Acquire,
-            Priority::Bulk => Class::Bulk,
-        };
         let demand = Demand {
             cost: cost::of_write(1, bytes),
             size: WAITER_BYTES + bytes,
             is_patient: false,
         };
-        self.enter(caller, class, demand).await
+        self.enter(caller, Class::Acquire, demand).await
     }
 
     async fn reserve_response(&self, caller: &Caller) -> Result<Permit, Shed> {
@@ -171,9 +164,9 @@ impl Core {
     /// Sheds a write if too many committed entries are waiting to be applied.
     fn check_backlog(&self, class: Class) -> Result<(), Shed> {
         let status = self.raft_status();
-        let backlog_max = match class {
-            Class::Bulk => BACKLOG_ENTRIES,
-            Class::Acquire | Class::Jobs => 2 * BACKLOG_ENTRIES,
+        let backlog_max = match class == Class::Bulk {
+            true => BACKLOG_ENTRIES,
+            false => 2 * BACKLOG_ENTRIES,
         };
         match status.committed.saturating_sub(status.applied) > backlog_max {
             true => Err(self.shared.overload.shed("apply backlog", class, "")),

@@ -19,11 +19,13 @@ pub(super) async fn before_removal(core: &Core, admission: &Admission, revision:
     while let Some(compaction) = hashes.next_before_removal(revision) {
         let size = core.state().read().changes_size();
         let is_small = size.bytes + size.rows * ROW_BYTES <= memory::share(16, MEMORY_BYTES_MAX);
-        let hash = tokio::select! {
-            biased;
-            () = until_nearly_full(admission) => None,
-            hash = scan::hash_before(core, compaction), if is_small => hash.ok(),
-            () = std::future::ready(()), if !is_small => None,
+        let hash = match is_small {
+            true => tokio::select! {
+                biased;
+                () = until_nearly_full(admission) => None,
+                hash = scan::hash_before(core, compaction) => hash.ok(),
+            },
+            false => None,
         };
         hashes.finish(compaction, hash);
     }

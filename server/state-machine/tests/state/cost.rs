@@ -1,14 +1,15 @@
 //! Compares the cost model with the work of large entries. [`World`] checks that no entry of any test is underestimated, so these
 //! tests add the sizes at which an error would show, and check the other direction too.
 
-use baton_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest};
+use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
+use baton_proto::etcdserverpb::{Compare, DeleteRangeRequest, RangeRequest};
 use baton_proto::log::command::Op;
 use baton_proto::log::{V2Action, V2Change, V2Expire};
 use baton_state_machine::cost::{LIGHT, ROW};
 
 use crate::world::{
-    IntoOp, Request, World, bytes, delete, delete_range, expire, get, grant, ignoring_value,
-    leased, put, range, revoke, txn, when, with_previous,
+    IntoOp, Request, World, bytes, delete, delete_range, expire, get, grant, if_created,
+    ignoring_value, leased, put, range, revoke, txn, when, with_previous,
 };
 
 const KEYS: usize = 1000;
@@ -129,6 +130,30 @@ fn a_read_of_few_keys_in_a_large_range_is_light() {
     };
     let read = Op::Txn(txn([first.op()]));
     assert!(world.state.cost(&read, LIGHT) < LIGHT / 16);
+}
+
+#[test]
+fn a_condition_on_a_range_visits_all_its_keys() {
+    let world = filled(World::new());
+    let unchanged = Compare {
+        result: CompareResult::Less.into(),
+        target: CompareTarget::Mod.into(),
+        target_union: Some(TargetUnion::ModRevision(i64::MAX)),
+        ..if_created("k/", "k0", 0)
+    };
+    let check = Op::Txn(when(vec![unchanged], vec![], vec![]));
+    assert!(world.state.cost(&check, LIGHT) >= KEYS as u64);
+}
+
+#[test]
+fn a_limited_read_visits_all_keys_of_a_range_whose_size_is_unknown() {
+    let world = filled(World::new());
+    let first = RangeRequest {
+        limit: 1,
+        ..range("k", "l")
+    };
+    let read = Op::Txn(txn([first.op()]));
+    assert!(world.state.cost(&read, LIGHT) >= KEYS as u64);
 }
 
 #[test]

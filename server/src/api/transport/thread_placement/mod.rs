@@ -261,7 +261,7 @@ impl Placement {
     pub fn expect(&self, is_brief: bool) {
         self.is_next_brief.store(is_brief, Ordering::Relaxed);
         if let Some(now) = self.runtimes.now_if_bulk()
-            && now >= self.bulk_until.load(Ordering::Relaxed)
+            && !self.is_bulk_at(now)
         {
             let ordinary_until = &self.runtimes.0.ordinary_until;
             ordinary_until.store(now + ORDINARY_MS, Ordering::Relaxed);
@@ -281,7 +281,11 @@ impl Placement {
 
     fn is_bulk(&self) -> bool {
         let now = self.runtimes.now_if_bulk();
-        now.is_some_and(|now| now < self.bulk_until.load(Ordering::Relaxed))
+        now.is_some_and(|now| self.is_bulk_at(now))
+    }
+
+    fn is_bulk_at(&self, now: u64) -> bool {
+        now < self.bulk_until.load(Ordering::Relaxed)
     }
 
     /// Returns the connection's RPC thread if the threads are divided between bulk and other connections.
@@ -291,7 +295,7 @@ impl Placement {
         if half == 0 || now >= inner.ordinary_until.load(Ordering::Relaxed) {
             return None;
         }
-        Some(match now < self.bulk_until.load(Ordering::Relaxed) {
+        Some(match self.is_bulk_at(now) {
             true => ThreadId(1 + half + self.number % (inner.threads.len() - half)),
             false => ThreadId(1 + self.number % half),
         })

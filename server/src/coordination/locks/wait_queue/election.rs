@@ -1,7 +1,6 @@
 //! Waiting as a candidate with a priority. The rules are in [`baton_recipes_core::wait_queue::election`].
 
 use baton_proto::log::Caller;
-use baton_recipes_core::priority::Priority;
 use baton_recipes_core::txn::delete;
 use baton_recipes_core::wait_queue::Position;
 use baton_recipes_core::wait_queue::election::{if_best, same_priority};
@@ -14,6 +13,7 @@ use super::foreign_keys::OnForeignKey;
 use super::position::queue_of;
 use super::waiter::{WaitError, Waiter};
 use crate::coordination::common::ChangeListener;
+use crate::core::overload::WriteTicket;
 
 /// Returns the candidates with a better priority than `candidate`, and those with the same.
 fn rivals(candidate: &Position) -> (KeyRange, KeyRange) {
@@ -60,8 +60,7 @@ impl WaitQueues {
             let is_handed = |state: &State| state.create_revision(&leader.key).is_some();
             self.until_eligible(candidacy, &queue, is_handed, &handover, OnForeignKey::Fail)
                 .await?;
-            // A handoff is never queued.
-            let ticket = core.admit_write(caller, Priority::Release, 0).await?;
+            let ticket = WriteTicket::at_once();
             let enqueue = Enqueue {
                 conditions: if_best(election, &candidate.key, candidacy.create_revision),
                 also: Some(Box::new(delete(&candidate.key))),

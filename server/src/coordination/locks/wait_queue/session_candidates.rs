@@ -1,7 +1,6 @@
 //! Candidates with a priority in client-renewed sessions. No call owns their keys, so any member can advance their [`Stage`].
 
 use baton_proto::log::Caller;
-use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{Stage, StoredHold, term_key, term_token};
 use baton_recipes_core::wait_queue::election::leader_key_of;
 use baton_state_machine::State;
@@ -12,6 +11,7 @@ use super::foreign_keys::OnForeignKey;
 use super::position::{keys_under, queue_of};
 use super::waiter::{WaitError, Waiter};
 use crate::coordination::common::ChangeListener;
+use crate::core::overload::WriteTicket;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, scan};
 
@@ -83,8 +83,7 @@ impl WaitQueues {
         let candidate = scan::pair(core, key).await?;
         let candidate = candidate.filter(|candidate| candidate.mod_revision == hold.token);
         if let Some(txn) = candidate.and_then(|candidate| hold.promote(&candidate)) {
-            // A handoff is never queued.
-            let ticket = core.admit_write(caller, Priority::Release, 0).await?;
+            let ticket = WriteTicket::at_once();
             core.propose(ticket.by(caller), txn).await?;
         }
         Ok(())
