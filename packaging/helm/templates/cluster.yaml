@@ -85,6 +85,8 @@ spec:
           labelSelector:
             matchLabels: { app: {{ $name | quote }} }
       {{- end }}
+      # A member with many clients moves them to the other members first.
+      terminationGracePeriodSeconds: 90
       containers:
         - name: batond
           {{- include "baton.container" (list .Values.image .Values.resources) | nindent 10 }}

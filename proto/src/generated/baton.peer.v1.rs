@@ -626,6 +626,9 @@ pub struct LeaseRenewResponse {
     /// The TTL of each lease in `more_ids`. Empty from an earlier release.
     #[prost(int64, repeated, tag = "2")]
     pub more_ttls: ::prost::alloc::vec::Vec<i64>,
+    /// Whether many renewals in the cluster are late.
+    #[prost(bool, tag = "3")]
+    pub is_congested: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRemainingRequest {

@@ -6,6 +6,7 @@ pub(crate) mod client_capacity;
 pub mod clock;
 pub mod cluster_clock;
 pub(crate) mod cluster_version;
+pub mod congestion;
 pub(crate) mod core_thread;
 pub(crate) mod fair_semaphore;
 pub mod feature_level;

@@ -554,6 +554,7 @@ impl Acceptor {
             Some(mut ttls) => reply::Answer::LeaseRenew(LeaseRenewResponse {
                 ttl: ttls.remove(0),
                 more_ttls: ttls,
+                is_congested: self.lessor.congestion().is_present(),
             }),
             None => not_leader(),
         }

@@ -473,7 +473,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     if *stop_requested.borrow() && !*differs.borrow() && !is_only_voter {
         let has_handed_over = !core.is_leader();
         tokio::select! {
-            () = clients.drain(&handlers.limiter) => {}
+            () = clients.drain(&handlers.limiter, member.node.lessor().congestion()) => {}
             _ = differs.wait_for(|differs| *differs) => {}
         }
         // Leadership can return during a long drain.

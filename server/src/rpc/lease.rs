@@ -145,6 +145,7 @@ impl Context {
 
     /// Like [`renew`](Self::renew), but may wait briefly to share its request with concurrent renewals.
     pub(crate) async fn renew_in_batch(&self, id: i64) -> Result<i64, RpcError> {
+        let _timer = self.core.time_renewal();
         // On the leader, the lease must not expire while its renewal waits for the batch.
         self.lessor.extend(id);
         let ttl = self.core.lease_view().ttl(id).unwrap_or_default();
@@ -198,6 +199,9 @@ impl Context {
         };
         let (first, rest) = ids.split_first()?;
         let reply = forward(*first, rest.to_vec()).await?;
+        if reply.is_congested {
+            self.lessor.congestion().adopt();
+        }
         let mut ttls = reply.more_ttls;
         if ttls.len() != rest.len() {
             // A leader of an earlier release renews only the first lease of a request.

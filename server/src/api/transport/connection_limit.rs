@@ -20,7 +20,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::drain_pace::{self, DrainPace};
 use crate::base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
+use crate::base::congestion::Congestion;
 use crate::base::{memory, platform};
 
 /// Descriptors reserved for files, as in etcd, capped at half the limit. A multi-gigabyte state store needs about 50 for open
@@ -41,11 +43,10 @@ const MONITORING_MAX: u64 = 1024;
 /// Minimum time between two searches for idle connections, each of which visits all connections.
 const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
-/// Number of connections that a stopping member closes at once, if that takes at most [`DRAIN_BATCHES_MAX`] batches.
-const DRAIN_BATCH: usize = 100;
-/// Keeps a whole shutdown within Kubernetes' default grace period of 30 s.
-const DRAIN_BATCHES_MAX: usize = 75;
-const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
+/// A stopping member closes up to this many connections at once, without a drain.
+const DRAIN_MIN: usize = 100;
+/// Interval between the progress messages of a drain.
+const DRAIN_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum wait for streams after the last batch. It exceeds the renewal interval of a session with the default TTL.
 const DRAIN_STREAMS_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -144,24 +145,47 @@ impl ConnectionLimiter {
         Ok(limiter)
     }
 
-    /// Closes the clients' connections in batches, and waits until few remain. A client fails over at its next call, and then
-    /// closes its streams. If all clients reconnected at once, their TLS handshakes could delay renewals past the deadline.
-    pub(super) async fn drain(&self) {
-        let table = &self.shared.table;
-        let mut clients: Vec<_> = table.lock().connections.values().cloned().collect();
-        clients.retain(|connection| connection.is_client);
-        if clients.len() <= DRAIN_BATCH {
+    /// Closes the clients' connections at a [safe pace](drain_pace), and waits until few remain. A client fails over at its next
+    /// call, and then closes its streams.
+    pub(super) async fn drain(&self, congestion: &Congestion) {
+        let mut open = self.open_clients();
+        if open.len() <= DRAIN_MIN {
             return;
         }
-        tracing::info!(connections = clients.len(), "draining client connections");
-        for batch in clients.chunks(DRAIN_BATCH.max(clients.len().div_ceil(DRAIN_BATCHES_MAX))) {
-            batch.iter().for_each(|connection| connection.evict());
-            tokio::time::sleep(DRAIN_INTERVAL).await;
+        let (mut pace, mut next_log) = (DrainPace::new(open.len()), Instant::now());
+        while !open.is_empty() {
+            let (connections, are_renewals_late) = (open.len(), congestion.is_present());
+            if next_log <= Instant::now() {
+                tracing::info!(
+                    connections,
+                    are_renewals_late,
+                    "draining client connections"
+                );
+                next_log += DRAIN_LOG_INTERVAL;
+            }
+            // The longest-idle connections renew next, so the effect of closing them shows soonest.
+            let batch = pace.next_batch(connections, are_renewals_late);
+            open.select_nth_unstable_by_key(batch - 1, |(order, _)| *order);
+            open[..batch].iter().for_each(|(_, it)| it.evict());
+            tokio::time::sleep(drain_pace::INTERVAL).await;
+            open = self.open_clients();
         }
         let deadline = Instant::now() + DRAIN_STREAMS_TIMEOUT;
-        while table.lock().connections.len() > DRAIN_BATCH && Instant::now() < deadline {
-            tokio::time::sleep(DRAIN_INTERVAL).await;
+        while self.shared.table.lock().connections.len() > DRAIN_MIN && Instant::now() < deadline {
+            tokio::time::sleep(drain_pace::INTERVAL).await;
         }
+    }
+
+    /// Returns the clients' connections that are not closing, each with whether it is busy and when its last call ended.
+    fn open_clients(&self) -> Vec<((bool, Instant), Arc<Connection>)> {
+        let table = self.shared.table.lock();
+        let clients = table.connections.values().filter(|it| it.is_client);
+        let open = clients.filter_map(|connection| {
+            let activity = connection.activity.lock();
+            let order = (activity.calls > 0, activity.idle_since);
+            (!activity.is_closing).then(|| (order, Arc::clone(connection)))
+        });
+        open.collect()
     }
 
     /// Creates a limiter for a process that may open `limit` files.
@@ -569,17 +593,22 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_drain_closes_client_connections_one_batch_at_a_time() {
-        let limiter = limiter();
-        let peer = limiter.take(10, false).unwrap();
-        let clients = [(); 2 * DRAIN_BATCH].map(|()| limiter.take(10, true).unwrap());
-        let mut drain = pin!(limiter.drain());
-        let _ = tokio::time::timeout(DRAIN_INTERVAL / 2, &mut drain).await;
-        let is_evicted = |slot: &&Slot| slot.connection.activity.lock().is_closing;
-        assert_eq!(clients.iter().filter(is_evicted).count(), DRAIN_BATCH);
+    async fn a_drain_closes_the_longest_idle_clients_first_and_no_peer() {
+        let (limiter, congestion) = (limiter(), Congestion::default());
+        let take = |is_client| limiter.take(10, is_client).unwrap();
+        let (peer, stream, recent) = (take(false), take(true), take(true));
+        let idle = [(); DRAIN_MIN].map(|()| take(true));
+        let _call = stream.begin_call();
+        tokio::time::advance(Duration::from_millis(1)).await;
+        drop(recent.begin_call());
+        let mut drain = pin!(limiter.drain(&congestion));
+        let _ = tokio::time::timeout(drain_pace::INTERVAL / 2, &mut drain).await;
+        let is_evicted = |slot: &Slot| slot.connection.activity.lock().is_closing;
+        assert!(idle.iter().any(is_evicted) && !idle.iter().all(is_evicted));
+        assert!(!is_evicted(&stream) && !is_evicted(&recent));
         drain.await;
-        assert_eq!(clients.iter().filter(is_evicted).count(), clients.len());
-        assert!(!is_evicted(&&peer));
+        assert!(idle.iter().chain([&stream, &recent]).all(is_evicted));
+        assert!(!is_evicted(&peer));
     }
 
     #[tokio::test(start_paused = true)]

@@ -12,11 +12,12 @@
 //! missed one gives the full TTL.
 //!
 //! A retraction waits behind all bulk writes in the Raft log, and load is also what makes renewals late. The leader therefore
-//! postpones announcements while [commits are slow](Lessor::note_slow_commit).
+//! postpones announcements while [commits are slow](Lessor::note_slow_commit) or [many renewals are late](Lessor::congestion).
 //!
 //! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
 
 mod bindings;
+mod cadence;
 mod unapplied;
 mod view;
 
@@ -36,7 +37,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::base::chaos::{Mutant, delay_expiry, now, planted};
+use crate::base::congestion::Congestion;
 use crate::base::core_thread;
+use cadence::Cadence;
 
 /// Time that a lease outlives its TTL. It covers the transit of the response, so the lease does not expire early for a client
 /// that counts the TTL from the response's arrival.
@@ -49,7 +52,7 @@ const TIMER_BATCH_MAX: usize = 2000;
 const RETRY: Duration = Duration::from_millis(200);
 /// Percentage of its TTL after which an unrenewed lease counts as quiet.
 const QUIET_PERCENT: u32 = 40;
-/// Time after a slow commit, in election timeouts, during which no lease is announced.
+/// Time after a sign of congestion, in election timeouts, during which no lease is announced.
 const CONGESTED_TIMEOUTS: u32 = 5;
 /// Maximum delay of an expiry, in election timeouts, while a blocked thread may have unread renewals.
 const DRAIN_TIMEOUTS: u32 = 30;
@@ -68,6 +71,7 @@ pub struct Lessor {
     /// Signals that a lease was removed, announcements were committed, or leadership was lost.
     ended: Notify,
     unapplied: Mutex<Unapplied>,
+    congestion: Congestion,
     renewed: Counter,
 }
 
@@ -139,6 +143,7 @@ struct Lease {
     timer: Instant,
     /// The expiry has been proposed, so the lease can no longer be renewed.
     ending: bool,
+    cadence: Cadence,
 }
 
 impl Lease {
@@ -170,6 +175,7 @@ impl Primary {
             deadline,
             timer: deadline,
             ending: false,
+            cadence: Cadence::default(),
         };
         lease.timer = lease.next_timer();
         self.timers.insert((lease.timer, id));
@@ -259,6 +265,7 @@ impl Lessor {
             queued: Notify::new(),
             ended: Notify::new(),
             unapplied: Mutex::default(),
+            congestion: Congestion::default(),
             renewed: counter!("etcd_debugging_lease_renewed_total"),
         }
     }
@@ -318,6 +325,12 @@ impl Lessor {
         if let Some(primary) = self.primary.lock().as_mut() {
             primary.congested_until = Some(now() + self.election_timeout * CONGESTED_TIMEOUTS);
         }
+    }
+
+    /// Tells whether many renewals in the cluster are late, be it because of their clients, their members or the network. A
+    /// follower learns this from the responses to its renewals.
+    pub fn congestion(&self) -> &Congestion {
+        &self.congestion
     }
 
     /// Drops all deadlines, because this member is no longer the leader.
@@ -448,7 +461,7 @@ impl Lessor {
                 if primary.extend(id) {
                     self.queued.notify_one();
                 }
-                let Some(lease) = primary.leases.get(&id) else {
+                let Some(lease) = primary.leases.get_mut(&id) else {
                     return Ok(10 * i64::from(planted(Mutant::KeepaliveAfterRevoke)));
                 };
                 // Otherwise this renewal would wait forever.
@@ -456,6 +469,8 @@ impl Lessor {
                     primary.announcements.committed + primary.announcements.uncommitted.len();
                 assert!(lease.retracted_at <= queued, "a retraction was lost");
                 if !lease.ending && primary.announcements.committed >= lease.retracted_at {
+                    let is_late = lease.cadence.observe(now(), lease.ttl);
+                    self.congestion.record(is_late);
                     return Ok(self.acknowledge(lease.ttl));
                 }
             }
@@ -562,6 +577,9 @@ impl Lessor {
         let Some(primary) = primary.as_mut().filter(|primary| primary.complete) else {
             return (None, None);
         };
+        if self.congestion.is_present() {
+            primary.congested_until = Some(now() + self.election_timeout * CONGESTED_TIMEOUTS);
+        }
         let (due, next) = primary.take_due(cutoff, EXPIRE_BATCH_MAX);
         if !primary.announcements.uncommitted.is_empty() {
             self.queued.notify_one();

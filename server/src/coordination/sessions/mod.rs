@@ -47,6 +47,7 @@ pub(crate) async fn open(
         return Err(RpcError::InvalidSessionRequest(why.into()));
     }
     client_capacity::admit(Demand::Session).map_err(|_| RpcError::MemberFull)?;
+    coordinator.core().admit_session(caller)?;
     if !supports(coordinator, WITH_SESSIONS).await? {
         return Err(RpcError::SessionsUnsupported);
     }

@@ -2,9 +2,10 @@
 //!
 //! Raft traffic, renewals and light releases never queue here. Every other kind of work has a [`Pool`], whose excess is queued
 //! fairly. Queue work waits for its turn; other excess is shed before it has any effect. Nothing ever sleeps, so bulk work gets
-//! all capacity that locks do not use. This file holds the limits; [`write`] and [`read`] apply them.
+//! all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`sessions`] apply them.
 
 mod read;
+mod sessions;
 mod ticket;
 mod write;
 
@@ -18,6 +19,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::apply::lock_traffic::LockTraffic;
+use crate::base::congestion::Congestion;
 use crate::base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
 use crate::base::log_throttle::LogThrottle;
 use crate::base::{core_thread, memory};
@@ -86,6 +88,7 @@ pub struct Overload {
     medium_reads: Pool,
     large_reads: Pool,
     responses: Pool,
+    slow_renewals: Congestion,
     /// A Raft term, and the lowest commit latency that was measured in it.
     fastest_commit: Mutex<Option<(u64, Duration)>>,
     /// The latest start of a read barrier that a queued read has passed.
@@ -157,6 +160,7 @@ impl Overload {
             medium_reads: pool("medium reads", bulk, seats, reads(QUEUED_READS)),
             large_reads: pool("large reads", bulk, seats, reads(QUEUED_READS)),
             responses: pool("response bytes", bulk, budget, reads(u64::MAX)),
+            slow_renewals: Congestion::default(),
             fastest_commit: Mutex::default(),
             barrier_passed: Mutex::default(),
             logged: LogThrottle::default(),

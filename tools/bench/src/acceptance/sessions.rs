@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use baton_test_cluster::process::Program;
 use clap::{Args, value_parser};
+use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::costs::Costs;
@@ -19,6 +20,8 @@ use crate::report::digits;
 use crate::usage::Usage;
 
 const PROGRESS: Duration = Duration::from_secs(5);
+/// The time that systemd and the Helm chart give a member to stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 #[derive(Args)]
 pub struct Options {
@@ -298,7 +301,9 @@ async fn perform(
         Phase::RollingRestart => {
             for member in 0..deployment.cluster.members.len() {
                 println!("  restarting m{member}");
-                deployment.cluster.members[member].terminate().await?;
+                let stopping = &mut deployment.cluster.members[member];
+                stopping.signal(Signal::TERM);
+                stopping.ended(STOP_TIMEOUT).await?;
                 restart(deployment, member, monitor).await?;
                 sleep(ttl / 2).await;
             }

@@ -1,0 +1,78 @@
+//! The rate at which a stopping member moves its clients to other members.
+//!
+//! Each client that moves costs a few TLS handshakes. If these make renewals time out, more clients reconnect, and sessions expire.
+//! The rate therefore rises only while the cluster's renewals are on time.
+
+use std::time::Duration;
+
+/// Time between two batches.
+pub(super) const INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum number of batches. Keeps a whole shutdown within systemd's default timeout of 90 s, which the chart uses too.
+const BATCHES_MAX: u32 = 375;
+/// Size of the first batch.
+const FIRST_BATCH: f64 = 20.0;
+/// Growth of a batch, as a share of all connections. Without congestion, a drain then fits Kubernetes' default of 30 s.
+const INCREASE: f64 = 1.0 / 8000.0;
+/// Factor by which a batch shrinks under congestion.
+const DECREASE: f64 = 0.8;
+
+pub(super) struct DrainPace {
+    batch: f64,
+    increase: f64,
+    batches_left: u32,
+}
+
+impl DrainPace {
+    pub(super) fn new(connections: usize) -> Self {
+        Self {
+            batch: FIRST_BATCH,
+            increase: connections as f64 * INCREASE,
+            batches_left: BATCHES_MAX,
+        }
+    }
+
+    /// Returns how many of the `open` connections to close now.
+    pub(super) fn next_batch(&mut self, open: usize, is_congested: bool) -> usize {
+        if self.batches_left <= 1 {
+            return open;
+        }
+        // Meets the deadline at an even rate, because an SDK closes its second connection by itself.
+        let needed = open as f64 / f64::from(2 * self.batches_left);
+        self.batches_left -= 1;
+        self.batch = needed.max(match is_congested {
+            true => self.batch * DECREASE,
+            false => self.batch + self.increase,
+        });
+        open.min(self.batch.ceil() as usize)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the batches for `clients` that have `each` connections, of which the member closes one.
+    fn batches(clients: usize, each: usize, is_congested: bool) -> Vec<usize> {
+        let (mut pace, mut left) = (DrainPace::new(clients * each), clients);
+        let next = || {
+            let batch = (left > 0).then(|| pace.next_batch(left * each, is_congested).min(left))?;
+            left -= batch;
+            Some(batch)
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn without_congestion_a_drain_of_any_size_takes_under_25_seconds() {
+        for clients in [101, 5000, 1_000_000] {
+            let time = INTERVAL * batches(clients, 1, false).len() as u32;
+            assert!(time < Duration::from_secs(25), "{clients}: {time:?}");
+        }
+    }
+
+    #[test]
+    fn under_congestion_sessions_move_evenly_until_the_deadline() {
+        let batches = batches(100 * BATCHES_MAX as usize, 2, true);
+        assert_eq!(batches, [100; BATCHES_MAX as usize]);
+    }
+}
