@@ -14,6 +14,9 @@ use super::state_lock::StateLock;
 /// Maximum length of a slice, which bounds the delay that it causes for a lock.
 const SLICE_MAX: Duration = Duration::from_millis(1);
 
+/// Replaces [`SLICE_MAX`] for maintenance that has waited much longer, typically for a heavy entry. A lock has then waited too.
+const CATCH_UP_MAX: Duration = Duration::from_millis(50);
+
 /// The time until which a task may run without yielding. The default slice is over.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct TimeSlice(Option<Instant>);
@@ -23,6 +26,12 @@ impl TimeSlice {
     fn after(paused: Instant) -> Self {
         let now = Instant::now();
         Self(Some(now + SLICE_MAX.min(now - paused)))
+    }
+
+    /// Like [`after`](Self::after), but keeps a third of the time however heavy the entries are.
+    fn of_maintenance(paused: Instant) -> Self {
+        let catch_up = Instant::now() + CATCH_UP_MAX.min(paused.elapsed() / 2);
+        Self(Self::after(paused).0.max(Some(catch_up)))
     }
 
     fn is_over(self) -> bool {
@@ -45,7 +54,7 @@ pub async fn in_slices(state: &StateLock, mut step: impl FnMut(&State) -> bool) 
     loop {
         {
             let state = state.read();
-            let slice = TimeSlice::after(paused);
+            let slice = TimeSlice::of_maintenance(paused);
             loop {
                 if step(&state) {
                     return;

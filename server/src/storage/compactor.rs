@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_state_machine::{CompactCursor, RowChange, State, cost};
+use baton_state_machine::{CompactCursor, RowChange, State};
 use metrics::{Gauge, counter, gauge, histogram};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
@@ -23,8 +23,6 @@ const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Number of compacted rows that each written row pays for.
 const REMOVALS_PER_ROW: usize = 2;
-/// Maximum number of rows that one batch of entries removes. The following batches pay the rest.
-const REMOVALS_PER_BATCH: usize = REMOVALS_PER_ROW * (cost::LIGHT / cost::ROW) as usize;
 
 /// The revisions that in-flight reads are using. Nothing visible at a pinned revision is removed.
 ///
@@ -131,8 +129,6 @@ struct Pass {
     /// revisions in between.
     revision: i64,
     cursor: CompactCursor,
-    /// Number of removals that written rows have yet to pay for.
-    owed: usize,
     remove_rows: RemoveRows,
 }
 
@@ -145,13 +141,8 @@ impl std::fmt::Debug for Removal {
 impl Removal {
     /// Advances the pass in proportion to the number of rows that a batch of entries has `written`.
     pub fn advance_for(&self, state: &mut State, written: usize) {
-        if let Some(pass) = self.0.lock().as_mut() {
-            pass.owed += written * REMOVALS_PER_ROW;
-            let paid = pass.owed.min(REMOVALS_PER_BATCH);
-            pass.owed -= paid;
-            if paid > 0 {
-                pass.advance(state, paid);
-            }
+        if written > 0 {
+            self.advance(state, written * REMOVALS_PER_ROW);
         }
     }
 
@@ -292,7 +283,6 @@ impl Compactor {
         *self.removal.0.lock() = Some(Pass {
             revision,
             cursor: CompactCursor::new(),
-            owed: 0,
             remove_rows,
         });
         let _passing = Passing(&self.removal);
@@ -395,7 +385,6 @@ mod tests {
         let removal = Removal(Mutex::new(Some(Pass {
             revision,
             cursor: CompactCursor::new(),
-            owed: 0,
             remove_rows: Box::new(drop),
         })));
         let mut removed_by = |written| {
@@ -405,10 +394,7 @@ mod tests {
         };
         assert_eq!(removed_by(0), 0);
         assert_eq!(removed_by(10), 10 * REMOVALS_PER_ROW);
-        // The batches that follow a heavy one pay the rest of its share.
-        assert_eq!(removed_by(REMOVALS_PER_BATCH), REMOVALS_PER_BATCH);
-        assert_eq!(removed_by(0), REMOVALS_PER_BATCH);
-        assert_eq!(removed_by(0), 0);
+        assert_eq!(removed_by(2000), 2000 * REMOVALS_PER_ROW, "a heavy entry");
     }
 
     #[test]
