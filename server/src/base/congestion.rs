@@ -8,9 +8,9 @@ use tokio::time::Instant;
 /// Period over which renewals are counted.
 const WINDOW: Duration = Duration::from_millis(500);
 /// Number of late renewals in a window that can mean congestion. A few slow clients do not.
-const LATE_MIN: u32 = 20;
+const LATE_MIN: usize = 20;
 /// Percentage of late renewals that means congestion.
-const LATE_PERCENT: u32 = 10;
+const LATE_PERCENT: usize = 10;
 /// Time for which congestion lasts after its last sign.
 const LINGER: Duration = Duration::from_secs(1);
 
@@ -21,20 +21,20 @@ pub struct Congestion(Mutex<Counts>);
 #[derive(Debug, Default)]
 struct Counts {
     window_end: Option<Instant>,
-    renewals: u32,
-    late: u32,
+    renewals: usize,
+    late: usize,
     congested_until: Option<Instant>,
 }
 
 impl Congestion {
-    /// Counts a renewal.
-    pub fn record(&self, is_late: bool) {
+    /// Counts `count` renewals.
+    pub fn record(&self, count: usize, is_late: bool) {
         let (now, mut counts) = (Instant::now(), self.0.lock());
         if counts.window_end.is_none_or(|end| end <= now) {
             (counts.window_end, counts.renewals, counts.late) = (Some(now + WINDOW), 0, 0);
         }
-        counts.renewals += 1;
-        counts.late += u32::from(is_late);
+        counts.renewals += count;
+        counts.late += count * usize::from(is_late);
         if counts.late >= LATE_MIN && counts.late * 100 >= counts.renewals * LATE_PERCENT {
             counts.congested_until = Some(now + LINGER);
         }
@@ -56,9 +56,10 @@ impl Congestion {
 mod tests {
     use super::*;
 
-    fn after(punctual: u32, late: u32) -> Congestion {
+    fn after(punctual: usize, late: usize) -> Congestion {
         let congestion = Congestion::default();
-        (0..punctual + late).for_each(|renewal| congestion.record(renewal >= punctual));
+        congestion.record(punctual, false);
+        congestion.record(late, true);
         congestion
     }
 
@@ -73,7 +74,7 @@ mod tests {
     async fn congestion_ends_and_its_late_renewals_are_forgotten() {
         let congestion = after(0, LATE_MIN);
         tokio::time::advance(LINGER).await;
-        congestion.record(true);
+        congestion.record(1, true);
         assert!(!congestion.is_present());
     }
 }

@@ -56,6 +56,7 @@ impl Ids {
 impl Renew for Context {
     /// Renews one or more leases locally or through the leader, retrying across leader changes.
     async fn renew_all(&self, ids: &[i64]) -> Result<Vec<i64>, RpcError> {
+        let timer = self.core.time_renewals(ids.len());
         let attempts = async {
             loop {
                 let ttls = match self.core.is_leader() {
@@ -75,6 +76,7 @@ impl Renew for Context {
         let first = self
             .within_request_timeout(select(attempts, fallback))
             .await?;
+        timer.succeed();
         Ok(first.factor_first().0)
     }
 }
@@ -145,7 +147,6 @@ impl Context {
 
     /// Like [`renew`](Self::renew), but may wait briefly to share its request with concurrent renewals.
     pub(crate) async fn renew_in_batch(&self, id: i64) -> Result<i64, RpcError> {
-        let _timer = self.core.time_renewal();
         // On the leader, the lease must not expire while its renewal waits for the batch.
         self.lessor.extend(id);
         let ttl = self.core.lease_view().ttl(id).unwrap_or_default();

@@ -90,6 +90,8 @@ fn a_member_sheds_new_sessions_while_it_is_slow_to_renew() {
         let given_up = timeout(ELECTION * 3 / 5, fleet.renew_after(Duration::ZERO)).await;
         assert!(given_up.is_err());
         cluster.heal();
+        // The member's batches notice that their clients have given up.
+        sleep(Duration::from_millis(1)).await;
         let refusal = fleet.open().await.unwrap_err();
         assert_eq!(refusal.message(), "etcdserver: too many requests");
         fleet.renew_after(INTERVAL).await;

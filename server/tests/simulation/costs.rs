@@ -4,6 +4,7 @@
 
 use std::fmt::Write as _;
 use std::ops::Range;
+use std::time::Duration;
 
 use allocation_counter::measure;
 use baton_proto::etcdserverpb::kv_client::KvClient;
@@ -23,10 +24,11 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
+use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use crate::sim_cluster::{Cluster, MEMBERS, serve, services};
+use crate::sim_cluster::{Cluster, MEMBERS, serve, services, with_cluster};
 
 /// Current costs. Update them from the test's output when a change justifies an increase or brings a decrease. Group commit
 /// depends on the seed: with other seeds, 1,000 puts take 58 to 94 fsyncs.
@@ -57,6 +59,8 @@ const KEYS: usize = 200;
 const CLIENTS: usize = 64;
 /// Number of workers beside a lock. Together they offer several times the work that a member admits.
 const WORKERS: usize = 24;
+/// Shorter than a commit.
+const TICK: Duration = Duration::from_millis(1);
 
 #[test]
 fn no_request_costs_more_than_its_baseline() {
@@ -71,6 +75,40 @@ fn no_request_costs_more_than_its_baseline() {
         );
     }
     assert!(!has_grown, "a cost exceeds its baseline:\n{table}");
+}
+
+#[test]
+fn a_large_close_neither_waits_for_the_workers_nor_ends_with_its_call() {
+    with_cluster(SEED, |cluster| async move {
+        cluster.publish_all().await;
+        let leader = cluster.leader();
+        let mut member = BatonClient::new(serve(&cluster, leader));
+        let session = open_session(member.clone()).await;
+        for id in 1..=400 {
+            lock(member.clone(), session, id, &id.to_string()).await;
+        }
+        push(member.clone(), 60 * WORKERS).await;
+        let workers = work(member.clone(), WORKERS);
+        let core = cluster.core(leader).expect("a member");
+        let revision = || core.state().read().revision();
+        let close = async {
+            let before = revision();
+            // Each worker first opens its session.
+            while revision() <= before + WORKERS as i64 {
+                sleep(TICK).await;
+            }
+            let call = member.close_session(pb::CloseSessionRequest { session });
+            assert!(timeout(TICK, call).await.is_err());
+            while core.state().read().lease(session).is_some() {
+                sleep(TICK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = workers => panic!("the session outlasted all jobs"),
+            () = close => {}
+        }
+    });
 }
 
 /// Measures the costs, in the order of [`BASELINE`].
@@ -166,15 +204,19 @@ async fn open_session(mut member: BatonClient<AuthInterceptor>) -> i64 {
     opened.into_inner().session
 }
 
-async fn lock_and_unlock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64) {
+async fn lock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64, name: &str) {
     let acquire = pb::AcquireRequest {
         session,
         id,
-        what: Some(pb::acquire_request::What::Lock("lock".into())),
+        what: Some(pb::acquire_request::What::Lock(name.into())),
         ..Default::default()
     };
     let status = member.acquire(acquire).await.expect("a lock").into_inner();
     assert_eq!(status.state(), pb::hold_status::State::Held);
+}
+
+async fn lock_and_unlock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64) {
+    lock(member.clone(), session, id, "lock").await;
     let release = pb::ReleaseHoldRequest { session, id };
     member.release_hold(release).await.expect("a release");
 }

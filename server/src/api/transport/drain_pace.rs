@@ -13,6 +13,8 @@ const BATCHES_MAX: u32 = 375;
 const FIRST_BATCH: f64 = 20.0;
 /// Growth of a batch, as a share of all connections. Without congestion, a drain then fits Kubernetes' default of 30 s.
 const INCREASE: f64 = 1.0 / 8000.0;
+/// Minimum growth, so that a small drain recovers from congestion within seconds.
+const INCREASE_MIN: f64 = 0.5;
 /// Factor by which a batch shrinks under congestion.
 const DECREASE: f64 = 0.8;
 
@@ -26,7 +28,7 @@ impl DrainPace {
     pub(super) fn new(connections: usize) -> Self {
         Self {
             batch: FIRST_BATCH,
-            increase: connections as f64 * INCREASE,
+            increase: INCREASE_MIN.max(connections as f64 * INCREASE),
             batches_left: BATCHES_MAX,
         }
     }

@@ -470,7 +470,7 @@ impl Lessor {
                 assert!(lease.retracted_at <= queued, "a retraction was lost");
                 if !lease.ending && primary.announcements.committed >= lease.retracted_at {
                     let is_late = lease.cadence.observe(now(), lease.ttl);
-                    self.congestion.record(is_late);
+                    self.congestion.record(1, is_late);
                     return Ok(self.acknowledge(lease.ttl));
                 }
             }

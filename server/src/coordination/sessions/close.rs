@@ -30,26 +30,36 @@ pub(crate) async fn close(
     request: pb::CloseSessionRequest,
 ) -> Result<pb::CloseSessionResponse, RpcError> {
     let id = check_session(request.session)?;
-    let is_large = is_large_session(&coordinator.core().state().read(), id);
-    if is_large {
-        core_thread::leave().await;
-        coordinator.rpc.check_lease(caller, Access::Write, id)?;
+    if !is_large_session(&coordinator.core().state().read(), id) {
+        return revoke(coordinator, caller, id).await;
+    }
+    core_thread::leave().await;
+    coordinator.rpc.check_lease(caller, Access::Write, id)?;
+    // A task, so that the holds are released even if the client's timeout is shorter than the close.
+    let (coordinator, caller) = (coordinator.clone(), caller.clone());
+    let closing = tokio::spawn(core_thread::pausable(async move {
         // The revocation also deletes the keys that a part may not, such as those under a write guard.
-        if let Err(error) = Box::pin(delete_in_parts(coordinator, caller, id)).await {
+        if let Err(error) = delete_in_parts(&coordinator, &caller, id).await {
             tracing::debug!(
                 lease = id,
                 ?error,
                 "cannot close a session in parts; revoking its lease"
             );
         }
-    }
-    match coordinator
-        .rpc
-        .write(caller, LeaseRevokeRequest { id })
-        .await
-    {
+        revoke(&coordinator, &caller, id).await
+    }));
+    let closed = closing.await.unwrap_or(Err(RpcError::Stopped));
+    closed.map_err(after_partial_effect)
+}
+
+async fn revoke(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    id: i64,
+) -> Result<pb::CloseSessionResponse, RpcError> {
+    let request = LeaseRevokeRequest { id };
+    match coordinator.rpc.write(caller, request).await {
         Ok(_) | Err(RpcError::LeaseNotFound) => Ok(pb::CloseSessionResponse {}),
-        Err(error) if is_large => Err(after_partial_effect(error)),
         Err(error) => Err(error),
     }
 }

@@ -2,10 +2,10 @@
 //!
 //! Raft traffic, renewals and light releases never queue here. Every other kind of work has a [`Pool`], whose excess is queued
 //! fairly. Queue work waits for its turn; other excess is shed before it has any effect. Nothing ever sleeps, so bulk work gets
-//! all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`sessions`] apply them.
+//! all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`renewals`] apply them.
 
 mod read;
-mod sessions;
+mod renewals;
 mod ticket;
 mod write;
 
@@ -30,13 +30,15 @@ pub(super) use write::BULK_FLUSH_BYTES;
 
 /// The [cost] of the acquisitions that a member has in flight.
 const ACQUISITION_WINDOW: u64 = 64 * cost::LIGHT;
-/// The cost of the queue work, and separately of the bulk writes, that a member has in flight.
+/// The cost that a member has in flight of each of these: heavy releases, queue work and bulk writes.
 const LOOSE_WINDOW: u64 = 32 * cost::LIGHT;
 /// Replaces [`LOOSE_WINDOW`] during lock traffic. A lock's entry waits behind this much from each pool of each member.
 const TIGHT_WINDOW: u64 = cost::LIGHT / 2;
 /// The tight window grows by this much per millisecond of commit latency, so that slow disks and long links stay busy.
 const TIGHT_WINDOW_PER_MS: u64 = 512;
-/// A release whose rows cost this much waits like queue work.
+/// Replaces the windows and the response budget while renewals are slow. Any request fills it, so they run one at a time.
+const MINIMAL_CAPACITY: u64 = 1;
+/// A release whose rows cost this much needs room in its own window.
 const HEAVY_RELEASE: u64 = cost::LIGHT / 4;
 /// Maximum bytes of queued writes in each pool.
 const QUEUED_WRITE_BYTES: u64 = 256 << 20;
@@ -69,6 +71,8 @@ const READ_WAIT: Duration = Duration::from_secs(1);
 const READ_WAIT_AT_HEAD: Duration = Duration::from_secs(60);
 /// Bytes of responses in flight. Encoding takes up to five times as much memory.
 const RESPONSE_BYTES: u64 = 256 << 20;
+/// Replaces [`RESPONSE_BYTES`] during lock traffic. If the clients cannot keep up, a larger budget fills with responses that time out.
+const TIGHT_RESPONSE_BYTES: u64 = 16 << 20;
 /// The response budget and the queues of writes are each at most the memory limit divided by this.
 const MEMORY_DIVISOR: u64 = 16;
 
@@ -83,17 +87,35 @@ struct Size {
 pub struct Overload {
     lock_traffic: Arc<LockTraffic>,
     acquisitions: Pool,
+    releases: Pool,
     jobs: Pool,
     bulk_writes: Pool,
     medium_reads: Pool,
     large_reads: Pool,
     responses: Pool,
     slow_renewals: Congestion,
-    /// A Raft term, and the lowest commit latency that was measured in it.
-    fastest_commit: Mutex<Option<(u64, Duration)>>,
+    fastest_commit: LowestLatency,
+    fastest_renewal: LowestLatency,
     /// The latest start of a read barrier that a queued read has passed.
     barrier_passed: Mutex<Option<Instant>>,
     logged: LogThrottle<&'static str>,
+}
+
+/// A Raft term, and the lowest latency that was measured in it. Another leader may be further away.
+#[derive(Default)]
+struct LowestLatency(Mutex<Option<(u64, Duration)>>);
+
+impl LowestLatency {
+    fn record(&self, term: u64, latency: Duration) {
+        let mut fastest = self.0.lock();
+        if fastest.is_none_or(|(in_term, lowest)| in_term != term || latency < lowest) {
+            *fastest = Some((term, latency));
+        }
+    }
+
+    fn get(&self) -> Duration {
+        self.0.lock().unwrap_or_default().1
+    }
 }
 
 /// A kind of work that can queue.
@@ -101,7 +123,9 @@ pub struct Overload {
 enum Class {
     /// Lease grants, and entries in the wait queues of locks.
     Acquire,
-    /// Claims and outcomes of jobs, and heavy releases.
+    /// Heavy releases. They free locks, so they must not wait for a backlog of jobs.
+    Release,
+    /// Claims and outcomes of jobs.
     Jobs,
     /// Pushes, other writes and large reads.
     Bulk,
@@ -112,6 +136,7 @@ impl Class {
     fn label(self) -> &'static str {
         match self {
             Self::Acquire => "acquire",
+            Self::Release => "release",
             Self::Jobs => "jobs",
             Self::Bulk => "bulk",
         }
@@ -155,16 +180,37 @@ impl Overload {
         Self {
             lock_traffic,
             acquisitions: pool("acquisitions", Class::Acquire, ACQUISITION_WINDOW, writes),
+            releases: pool("heavy releases", Class::Release, LOOSE_WINDOW, writes),
             jobs: pool("queue work", Class::Jobs, LOOSE_WINDOW, writes),
             bulk_writes: pool("bulk writes", bulk, LOOSE_WINDOW, writes),
             medium_reads: pool("medium reads", bulk, seats, reads(QUEUED_READS)),
             large_reads: pool("large reads", bulk, seats, reads(QUEUED_READS)),
             responses: pool("response bytes", bulk, budget, reads(u64::MAX)),
             slow_renewals: Congestion::default(),
-            fastest_commit: Mutex::default(),
+            fastest_commit: LowestLatency::default(),
+            fastest_renewal: LowestLatency::default(),
             barrier_passed: Mutex::default(),
             logged: LogThrottle::default(),
         }
+    }
+
+    /// Returns the capacity of a pool in the current conditions.
+    fn capacity(&self, loose: u64, tight: impl FnOnce() -> u64) -> u64 {
+        if self.slow_renewals.is_present() {
+            MINIMAL_CAPACITY
+        } else if self.lock_traffic.is_recent() {
+            loose.min(tight())
+        } else {
+            loose
+        }
+    }
+
+    /// Adapts the response budget to the current conditions, and returns its size.
+    fn resize_responses(&self) -> u64 {
+        let loose = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES);
+        let budget = self.capacity(loose, || TIGHT_RESPONSE_BYTES);
+        self.responses.semaphore.resize(budget);
+        budget
     }
 
     /// Queues in `pool` on behalf of `flow`.
@@ -177,7 +223,8 @@ impl Overload {
         let priority = pool.class.label();
         counter!("baton_requests_queued_total", "priority" => priority).increment(1);
         let _waiting = Waiting::new(gauge!("baton_requests_waiting", "priority" => priority));
-        if pool.class == Class::Bulk {
+        // A client with one request at a time cannot flood a thread, and its connection may also carry its renewals.
+        if pool.class == Class::Bulk && pool.semaphore.has_waiter_of(flow) {
             core_thread::note_excess();
         }
         // The core thread has room for few calls, and lock calls need it more.

@@ -199,6 +199,7 @@ impl ReadTicket<'_> {
         let Some((overload, _)) = self.limited.filter(|_| bytes > TIGHT_SMALL_BYTES) else {
             return true;
         };
+        overload.resize_responses();
         let (budget, bytes) = (&overload.responses.semaphore, bytes as u64);
         self.reserved = match self.reserved {
             // The read has had its turn, even if the range has grown since.

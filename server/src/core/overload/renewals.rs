@@ -1,7 +1,8 @@
-//! Admission of new sessions: a member that is slow to renew its sessions takes no more of them.
+//! Times this member's renewals. While many are slow, it admits no new sessions and next to no other work that can wait.
 //!
-//! The signal is this member's own response time. Renewals that arrive late do not count, or the slow clients of one tenant could
-//! keep out all others.
+//! Renewals that merely arrive late do not count, or the slow clients of one tenant could hold up all others.
+
+use std::time::Duration;
 
 use baton_proto::log::Caller;
 use tokio::time::Instant;
@@ -9,24 +10,40 @@ use tokio::time::Instant;
 use super::Class;
 use crate::core::{Core, ProposeError};
 
-/// RAII guard that records the duration of a renewal, also if its client gives up.
+/// Delay from which a renewal is slow, beyond twice the fastest one. An SDK with a TTL of 3 s fails over after 600 ms.
+const SLOW: Duration = Duration::from_millis(250);
+
+/// RAII guard that records the duration of renewals, also if their clients give up.
 pub(crate) struct RenewalTimer<'a> {
     core: &'a Core,
+    count: usize,
     started: Instant,
+}
+
+impl RenewalTimer<'_> {
+    /// Records that the leader has responded.
+    pub(crate) fn succeed(self) {
+        let shared = &self.core.shared;
+        let term = shared.leadership.borrow().term;
+        let fastest = &shared.overload.fastest_renewal;
+        fastest.record(term, self.started.elapsed());
+    }
 }
 
 impl Drop for RenewalTimer<'_> {
     fn drop(&mut self) {
-        let is_late = self.started.elapsed() > self.core.identity().election_timeout / 2;
-        self.core.shared.overload.slow_renewals.record(is_late);
+        let overload = &self.core.shared.overload;
+        let is_slow = self.started.elapsed() > SLOW + 2 * overload.fastest_renewal.get();
+        overload.slow_renewals.record(self.count, is_slow);
     }
 }
 
 impl Core {
-    /// Starts timing the renewal of a session.
-    pub(crate) fn time_renewal(&self) -> RenewalTimer<'_> {
+    /// Starts timing a request that renews `count` leases.
+    pub(crate) fn time_renewals(&self, count: usize) -> RenewalTimer<'_> {
         RenewalTimer {
             core: self,
+            count,
             started: Instant::now(),
         }
     }

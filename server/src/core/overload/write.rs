@@ -1,7 +1,5 @@
 //! Admission of writes by priority and [cost].
 
-use std::time::Duration;
-
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::Caller;
@@ -12,11 +10,10 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    BACKLOG_ENTRIES, Class, HEAVY_RELEASE, LOOSE_WINDOW, MEMORY_DIVISOR, Overload, Pool,
-    RESPONSE_BYTES, TIGHT_WINDOW, TIGHT_WINDOW_PER_MS, WriteTicket, flow_of,
+    BACKLOG_ENTRIES, Class, HEAVY_RELEASE, LOOSE_WINDOW, Overload, Pool, TIGHT_WINDOW,
+    TIGHT_WINDOW_PER_MS, WriteTicket, flow_of,
 };
 use crate::base::fair_semaphore::{Demand, Permit, Shed};
-use crate::base::memory;
 use crate::core::{Core, ProposeError};
 use crate::storage::flusher::QUEUE_BYTES_MAX;
 
@@ -31,32 +28,21 @@ impl WriteTicket {
     pub fn committed(self, core: &Core) -> Option<Permit> {
         if let Some(admitted) = self.admitted {
             let term = core.shared.leadership.borrow().term;
-            core.shared.overload.record_commit(term, admitted.elapsed());
+            let fastest = &core.shared.overload.fastest_commit;
+            fastest.record(term, admitted.elapsed());
         }
         self.response
     }
 }
 
 impl Overload {
-    fn record_commit(&self, term: u64, latency: Duration) {
-        let mut fastest = self.fastest_commit.lock();
-        // Another leader may be further away.
-        if fastest.is_none_or(|(in_term, lowest)| in_term != term || latency < lowest) {
-            *fastest = Some((term, latency));
-        }
-    }
-
     /// Returns the cost of the queue work, and of the bulk writes, that may be in flight now.
     fn window(&self) -> u64 {
-        match self.lock_traffic.is_recent() {
-            true => self.tight_window(),
-            false => LOOSE_WINDOW,
-        }
+        self.capacity(LOOSE_WINDOW, || self.tight_window())
     }
 
     fn tight_window(&self) -> u64 {
-        let latency = self.fastest_commit.lock().unwrap_or_default().1;
-        LOOSE_WINDOW.min(TIGHT_WINDOW + latency.as_millis() as u64 * TIGHT_WINDOW_PER_MS)
+        TIGHT_WINDOW + self.fastest_commit.get().as_millis() as u64 * TIGHT_WINDOW_PER_MS
     }
 }
 
@@ -83,7 +69,7 @@ impl Core {
             Priority::Bulk => Class::Bulk,
             _ if is_queue_work => Class::Jobs,
             Priority::Acquire => Class::Acquire,
-            _ if cost >= HEAVY_RELEASE + bytes / cost::UNIT_BYTES => Class::Jobs,
+            _ if cost >= HEAVY_RELEASE + bytes / cost::UNIT_BYTES => Class::Release,
             Priority::Renewal | Priority::Release => return Ok(WriteTicket::at_once()),
         };
         // The size of the response is unknown until the write is applied.
@@ -94,7 +80,7 @@ impl Core {
         let demand = Demand {
             cost: cost.max(bytes / cost::UNIT_BYTES),
             size: WAITER_BYTES + bytes,
-            is_patient: is_queue_work || class == Class::Jobs,
+            is_patient: is_queue_work || class == Class::Release,
         };
         let mut ticket = self.enter(caller, class, demand).await?;
         ticket.response = response;
@@ -120,7 +106,7 @@ impl Core {
 
     async fn reserve_response(&self, caller: &Caller) -> Result<Permit, Shed> {
         let overload = &self.shared.overload;
-        let half = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES) / 2;
+        let half = overload.resize_responses().div_ceil(2);
         overload
             .queue(&overload.responses, flow_of(caller), half)
             .await
@@ -138,6 +124,7 @@ impl Core {
         let overload = &self.shared.overload;
         let pool = match class {
             Class::Acquire => &overload.acquisitions,
+            Class::Release => &overload.releases,
             Class::Jobs => &overload.jobs,
             Class::Bulk => &overload.bulk_writes,
         };
@@ -252,14 +239,28 @@ fn returns_whole_range(txn: &TxnRequest) -> bool {
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
+    use std::time::Duration;
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_renewals_leave_room_for_one_write_and_one_response() {
+        let overload = Overload::new(Arc::default(), Duration::MAX);
+        overload.slow_renewals.record(100, true);
+        overload.resize_responses();
+        overload.bulk_writes.semaphore.resize(overload.window());
+        for pool in [&overload.bulk_writes, &overload.responses] {
+            let permits = [cost::LIGHT, 1].map(|cost| pool.semaphore.try_acquire(cost));
+            assert!(matches!(permits, [Some(_), None]), "{}", pool.name);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn the_tight_window_follows_the_fastest_commit_of_the_term() {
         let overload = Overload::new(Arc::default(), Duration::MAX);
         let window_after = |term, millis| {
-            overload.record_commit(term, Duration::from_millis(millis));
+            let latency = Duration::from_millis(millis);
+            overload.fastest_commit.record(term, latency);
             overload.tight_window()
         };
         assert_eq!(window_after(1, 0), TIGHT_WINDOW);

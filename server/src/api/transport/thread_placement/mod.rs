@@ -45,7 +45,7 @@ const POLLS_PER_SAMPLE: u32 = 64;
 /// Cooldown after a saturation before scaling down.
 const SCALE_DOWN_COOLDOWN: Duration = Duration::from_secs(1);
 /// Time after a queued bulk call during which its connection counts as bulk, in milliseconds.
-const BULK_MS: u64 = 1000;
+const BULK_MS: u64 = 3000;
 /// Time after any other call during which threads are reserved for such calls, in milliseconds. It spans a renewal interval.
 const ORDINARY_MS: u64 = 5000;
 
@@ -464,6 +464,10 @@ impl Future for PlacedTask {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
         sample_load(&this.placement.runtimes, this.thread_id);
+        // A connection that waits for its turn queues no calls. It must not take its backlog to the threads of the others.
+        if this.turn.is_some() && !this.placement.is_bulk() {
+            this.placement.note_excess();
+        }
         if this.try_migrate() {
             return Poll::Ready(());
         }
@@ -513,6 +517,7 @@ impl Future for PlacedTask {
 mod tests {
     use std::os::unix::net::UnixStream;
 
+    use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::mpsc;
 
@@ -587,6 +592,18 @@ mod tests {
         tokio::time::advance(Duration::from_millis(BULK_MS)).await;
         assert_eq!(placed(), [1, 2, 1]);
         threads.stop();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_connection_stays_bulk_while_it_waits_for_its_turn() {
+        let placement = Placement::new(&Runtimes::one(Handle::current()));
+        placement.note_excess();
+        let connection = Box::pin(std::future::pending());
+        let mut task = PlacedTask::new(connection, &placement, ThreadId(1), true, None);
+        assert!((&mut task).now_or_never().is_none());
+        tokio::time::advance(Duration::from_millis(BULK_MS)).await;
+        assert!((&mut task).now_or_never().is_none());
+        assert!(placement.is_bulk());
     }
 
     #[tokio::test]
