@@ -25,8 +25,8 @@ impl Monitor {
         self.get("/livez").await.is_ok()
     }
 
-    /// Whether the member has published its feature level and serves clients. Until then, a connection waits in the listen
-    /// queue, where nothing reacts to its end.
+    /// Whether the member has published its feature level and serves clients. Until then, a connection is refused or waits in
+    /// the listen queue, where nothing reacts to its end.
     pub(crate) async fn accepts_clients(self) -> bool {
         let attempt = async {
             let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.client_port)).await?;

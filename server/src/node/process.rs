@@ -317,8 +317,10 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     let clients = bind_clients(&config)?;
     let peers = config.dev.map(|_| bind_for_dev(&mut config, &clients));
     let (peers, config) = (peers.transpose()?, &config);
-    // Autopilot can wait indefinitely. A refused client fails over at once, but one in the accept queue would time out.
-    let clients = config.autopilot.is_none().then_some(clients);
+    // A restart can take seconds, and autopilot can wait indefinitely. A refused client fails over at once, but one in the accept
+    // queue would time out, and could lose its session.
+    let is_restart = matches!(crate::storage::read_identity(&config.data_dir), Ok(Some(_)));
+    let mut clients = (config.autopilot.is_none() && !is_restart).then_some(clients);
     let bind_monitors = || bind(&config.addresses.listen_metrics, config.socket_reuse_port);
     let monitors = match config.autopilot {
         Some(_) => Either::Left(boot::start_probes(config, limiter.clone(), tls.clone())?),
@@ -438,6 +440,16 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
                 .await;
         }
     };
+    // An orchestrator may start the peers that this member waits for only once its port is open, as etcd's is.
+    let listen_without_quorum = async {
+        while clients.is_none() && config.autopilot.is_none() {
+            tokio::time::sleep(2 * config.election_timeout).await;
+            if core.leadership().borrow().leader == 0 {
+                clients = bind_clients(config).ok();
+            }
+        }
+        std::future::pending().await
+    };
     tokio::select! {
         biased;
         exit = end(config, &core, &mut stop_requested, &mut differs) => {
@@ -446,6 +458,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
             return Ok(exit.unless_stop_requested(&stop_requested));
         }
         () = pausable(ready) => {}
+        () = listen_without_quorum => {}
     }
     let clients = clients.map_or_else(|| bind_clients(config), Ok)?;
     tracing::info!("ready to serve client requests");

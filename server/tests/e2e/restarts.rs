@@ -1,5 +1,6 @@
-//! Restarts of a member with much history: it starts from a checkpoint, and loads the history afterwards.
+//! Restarts of a member. With much history, it starts from a checkpoint, and loads the history afterwards.
 
+use std::net::TcpStream;
 use std::path::PathBuf;
 
 use baton_proto::etcdserverpb as pb;
@@ -101,4 +102,32 @@ async fn a_damaged_checkpoint_is_ignored() {
     std::fs::write(&file, &bytes[..bytes.len() - 12]).unwrap();
     start_member(&mut cluster, 0).await;
     assert_eq!(pairs_at(&cluster.members[0].client(), 0).await, expected);
+}
+
+/// Kills all members, restarts the first with `flags`, and waits until it listens for its peers.
+async fn restarted_without_quorum(flags: &[String]) -> Cluster {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    for member in &mut cluster.members {
+        member.kill();
+    }
+    cluster.members[0].start_with(flags).unwrap();
+    until_listening(&cluster.members[0].peer_address()).await;
+    cluster
+}
+
+async fn until_listening(address: &str) {
+    until("an open port", async || TcpStream::connect(address).is_ok()).await;
+}
+
+#[tokio::test]
+async fn a_restarted_member_refuses_clients_before_it_is_ready() {
+    let cluster = restarted_without_quorum(&["--election-timeout=50000".to_owned()]).await;
+    let error = TcpStream::connect(cluster.members[0].address()).unwrap_err();
+    assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused);
+}
+
+#[tokio::test]
+async fn a_restarted_member_that_finds_no_leader_opens_its_client_port() {
+    let cluster = restarted_without_quorum(&[]).await;
+    until_listening(&cluster.members[0].address()).await;
 }
