@@ -87,19 +87,20 @@ impl Passwords {
         let hash = hash.unwrap_or_else(|| dummy_hash(self.cost));
         let verified = Arc::clone(&self.verified);
         let fingerprint = verified.fingerprint(&password, &hash);
-        if verified.contains(&fingerprint) {
-            return Ok(can_match);
-        }
         let verify = move || {
-            // Another login of the same user may have been ahead in the queue.
-            let matches =
-                verified.contains(&fingerprint) || bcrypt::verify(password, &hash).unwrap_or(false);
+            let matches = bcrypt::verify(password, &hash).unwrap_or(false);
             if matches && can_match {
                 verified.insert(fingerprint);
             }
             matches && can_match
         };
-        self.work(verify).await
+        // After a restart, all clients of a user log in at once, and the renewals of etcd's clients wait for that. The first
+        // check ends all their waits, instead of each taking its turn.
+        tokio::select! {
+            biased;
+            () = self.verified.until_contains(&fingerprint) => Ok(can_match),
+            matches = self.work(verify) => matches,
+        }
     }
 
     #[allow(clippy::disallowed_methods)] // bcrypt blocks for about 100 ms.
@@ -171,6 +172,19 @@ mod tests {
         assert_eq!(verify("right", &hash).await, Ok(true));
         assert_eq!(verify("wrong", &hash).await, Err(PasswordError::Busy));
         assert_eq!(verify("right", &changed).await, Err(PasswordError::Busy));
+    }
+
+    #[tokio::test]
+    async fn a_queued_login_ends_without_its_turn_once_its_password_is_verified() {
+        let passwords = Passwords::new(4);
+        passwords.permits.forget_permits(usize::MAX);
+        let mut queued = Box::pin(passwords.verify("right".into(), Some("hash".into())));
+        for (password, is_ready) in [(b"other", false), (b"right", true)] {
+            assert!(futures_util::poll!(queued.as_mut()).is_pending());
+            let verified = &passwords.verified;
+            verified.insert(verified.fingerprint(password, "hash"));
+            assert_eq!(futures_util::poll!(queued.as_mut()).is_ready(), is_ready);
+        }
     }
 
     /// Uses a hash from older etcd releases, which accepted passwords of any length.

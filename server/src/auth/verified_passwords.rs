@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use parking_lot::Mutex;
 use ring::hmac;
+use tokio::sync::Notify;
 
 /// Maximum number of entries.
 const CAPACITY: usize = 20_000;
@@ -17,6 +18,7 @@ pub(super) type Fingerprint = [u8; 32];
 pub(super) struct VerifiedPasswords {
     key: hmac::Key,
     entries: Mutex<BTreeSet<Fingerprint>>,
+    inserted: Notify,
 }
 
 impl VerifiedPasswords {
@@ -25,6 +27,7 @@ impl VerifiedPasswords {
         Self {
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<[u8; 32]>()),
             entries: Mutex::default(),
+            inserted: Notify::new(),
         }
     }
 
@@ -35,8 +38,15 @@ impl VerifiedPasswords {
         fingerprint
     }
 
-    pub(super) fn contains(&self, fingerprint: &Fingerprint) -> bool {
-        self.entries.lock().contains(fingerprint)
+    /// Waits until the cache has `fingerprint`.
+    pub(super) async fn until_contains(&self, fingerprint: &Fingerprint) {
+        loop {
+            let inserted = self.inserted.notified();
+            if self.entries.lock().contains(fingerprint) {
+                return;
+            }
+            inserted.await;
+        }
     }
 
     pub(super) fn insert(&self, fingerprint: Fingerprint) {
@@ -51,5 +61,6 @@ impl VerifiedPasswords {
             entries.remove(&next.unwrap_or_default());
         }
         entries.insert(fingerprint);
+        self.inserted.notify_waiters();
     }
 }
