@@ -47,8 +47,13 @@ impl Congestion {
 
     /// Whether many renewals have been late recently.
     pub fn is_present(&self) -> bool {
+        self.was_present_within(Duration::ZERO)
+    }
+
+    /// Whether congestion is present, or ended less than `time` ago.
+    pub fn was_present_within(&self, time: Duration) -> bool {
         let until = self.0.lock().congested_until;
-        until.is_some_and(|until| Instant::now() < until)
+        until.is_some_and(|until| Instant::now() < until + time)
     }
 }
 

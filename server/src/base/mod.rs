@@ -19,3 +19,4 @@ pub(crate) mod new_cluster;
 pub(crate) mod platform;
 pub mod state_lock;
 pub(crate) mod time_slice;
+pub(crate) mod turns;

@@ -76,8 +76,9 @@ impl Renew for Context {
         let first = self
             .within_request_timeout(select(attempts, fallback))
             .await?;
-        timer.succeed();
-        Ok(first.factor_first().0)
+        let (ttls, _) = first.factor_first();
+        timer.succeed(&ttls);
+        Ok(ttls)
     }
 }
 

@@ -14,7 +14,6 @@ mod read_ahead;
 mod thread_placement;
 mod threads;
 mod tls;
-mod turns;
 mod wake_batch;
 mod write_coalescing;
 

@@ -12,8 +12,9 @@ use tokio_util::either::Either;
 
 use super::listen::{Socket, Stream};
 use super::thread_placement::Placement;
-use super::{ClientCertificate, ListenerContext, turns};
+use super::{ClientCertificate, ListenerContext};
 use crate::base::ack_timeout::ConnectionAckTimeout;
+use crate::base::turns;
 
 /// Timeout for protocol detection and the TLS handshake. Same as in etcd.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

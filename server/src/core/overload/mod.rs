@@ -36,6 +36,10 @@ const LOOSE_WINDOW: u64 = 32 * cost::LIGHT;
 const TIGHT_WINDOW: u64 = cost::LIGHT / 2;
 /// The tight window grows by this much per millisecond of commit latency, so that slow disks and long links stay busy.
 const TIGHT_WINDOW_PER_MS: u64 = 512;
+/// Divides the tight window after renewals were delayed. Their sessions would not survive the added load of a failover.
+const NARROW_DIVISOR: u64 = 4;
+/// Time for which the window stays narrow. Narrowing ends the delays, so a short time would make the window oscillate.
+const NARROW_TIME: Duration = Duration::from_secs(30);
 /// Replaces the windows and the response budget while renewals are slow. Any request fills it, so they run one at a time.
 const MINIMAL_CAPACITY: u64 = 1;
 /// A release whose rows cost this much needs room in its own window.
@@ -93,6 +97,7 @@ pub struct Overload {
     medium_reads: Pool,
     large_reads: Pool,
     responses: Pool,
+    delayed_renewals: Congestion,
     slow_renewals: Congestion,
     fastest_commit: LowestLatency,
     fastest_renewal: LowestLatency,
@@ -186,6 +191,7 @@ impl Overload {
             medium_reads: pool("medium reads", bulk, seats, reads(QUEUED_READS)),
             large_reads: pool("large reads", bulk, seats, reads(QUEUED_READS)),
             responses: pool("response bytes", bulk, budget, reads(u64::MAX)),
+            delayed_renewals: Congestion::default(),
             slow_renewals: Congestion::default(),
             fastest_commit: LowestLatency::default(),
             fastest_renewal: LowestLatency::default(),

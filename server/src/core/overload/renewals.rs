@@ -1,4 +1,5 @@
-//! Times this member's renewals. While many are slow, it admits no new sessions and next to no other work that can wait.
+//! Times this member's renewals. After many were delayed, it narrows its windows. While many are slow, it admits no new sessions
+//! and next to no other work that can wait.
 //!
 //! Renewals that merely arrive late do not count, or the slow clients of one tenant could hold up all others.
 
@@ -7,11 +8,15 @@ use std::time::Duration;
 use baton_proto::log::Caller;
 use tokio::time::Instant;
 
-use super::Class;
+use super::{Class, Overload};
 use crate::core::{Core, ProposeError};
 
 /// Delay from which a renewal is slow, beyond twice the fastest one. An SDK with a TTL of 3 s fails over after 600 ms.
 const SLOW: Duration = Duration::from_millis(250);
+/// A renewal counts as delayed from this much per second of its TTL.
+const DELAYED_PER_SECOND: Duration = Duration::from_millis(15);
+/// Shorter TTLs count as this many seconds, so that one tenant's choice cannot narrow the windows of a healthy member.
+const TTL_MIN: i64 = 3;
 
 /// RAII guard that records the duration of renewals, also if their clients give up.
 pub(crate) struct RenewalTimer<'a> {
@@ -21,12 +26,23 @@ pub(crate) struct RenewalTimer<'a> {
 }
 
 impl RenewalTimer<'_> {
-    /// Records that the leader has responded.
-    pub(crate) fn succeed(self) {
+    /// Records that the leader has responded with these TTLs in seconds.
+    pub(crate) fn succeed(self, ttls: &[i64]) {
         let shared = &self.core.shared;
         let term = shared.leadership.borrow().term;
-        let fastest = &shared.overload.fastest_renewal;
-        fastest.record(term, self.started.elapsed());
+        shared.overload.renewed(term, self.started.elapsed(), ttls);
+    }
+}
+
+impl Overload {
+    pub(super) fn renewed(&self, term: u64, took: Duration, ttls: &[i64]) {
+        self.fastest_renewal.record(term, took);
+        let delay = took.saturating_sub(2 * self.fastest_renewal.get());
+        let safe_ttl = delay.div_duration_f32(DELAYED_PER_SECOND) as i64 + 1;
+        let is_delayed = |ttl: &&i64| **ttl > 0 && TTL_MIN.max(**ttl) < safe_ttl;
+        let delayed = ttls.iter().filter(is_delayed).count();
+        self.delayed_renewals.record(ttls.len() - delayed, false);
+        self.delayed_renewals.record(delayed, true);
     }
 }
 

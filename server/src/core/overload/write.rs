@@ -10,10 +10,11 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    BACKLOG_ENTRIES, Class, HEAVY_RELEASE, LOOSE_WINDOW, Overload, Pool, TIGHT_WINDOW,
-    TIGHT_WINDOW_PER_MS, WriteTicket, flow_of,
+    BACKLOG_ENTRIES, Class, HEAVY_RELEASE, LOOSE_WINDOW, NARROW_DIVISOR, NARROW_TIME, Overload,
+    Pool, TIGHT_WINDOW, TIGHT_WINDOW_PER_MS, WriteTicket, flow_of,
 };
 use crate::base::fair_semaphore::{Demand, Permit, Shed};
+use crate::base::turns;
 use crate::core::{Core, ProposeError};
 use crate::storage::flusher::QUEUE_BYTES_MAX;
 
@@ -38,7 +39,11 @@ impl WriteTicket {
 impl Overload {
     /// Returns the cost of the queue work, and of the bulk writes, that may be in flight now.
     fn window(&self) -> u64 {
-        self.capacity(LOOSE_WINDOW, || self.tight_window())
+        let window = self.capacity(LOOSE_WINDOW, || self.tight_window());
+        match self.delayed_renewals.was_present_within(NARROW_TIME) {
+            true => window.min(self.tight_window() / NARROW_DIVISOR),
+            false => window,
+        }
     }
 
     fn tight_window(&self) -> u64 {
@@ -173,6 +178,10 @@ impl Core {
             permit = overload.queue(pool, flow_of(caller), demand) => permit?,
             () = self.until_stalled(), if demand.is_patient => return Err(ProposeError::Timeout),
         };
+        // A session that fails over needs a handshake before it can renew.
+        if matches!(pool.class, Class::Jobs | Class::Bulk) {
+            turns::after_handshakes().await;
+        }
         let room = self.flusher_room(pool.class);
         match timeout(self.identity().request_timeout, room).await {
             Ok(()) => Ok(permit),
@@ -253,6 +262,32 @@ mod tests {
             let permits = [cost::LIGHT, 1].map(|cost| pool.semaphore.try_acquire(cost));
             assert!(matches!(permits, [Some(_), None]), "{}", pool.name);
         }
+    }
+
+    /// Returns the pools after 100 renewals of leases with this `ttl` have taken `millis` longer than usual.
+    fn after_renewals(ttl: i64, millis: u64) -> Overload {
+        let overload = Overload::new(Arc::default(), Duration::MAX);
+        overload.renewed(1, Duration::ZERO, &[ttl]);
+        overload.renewed(1, Duration::from_millis(millis), &[ttl; 100]);
+        overload
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_delay_of_renewals_that_narrows_the_window_grows_with_their_ttl() {
+        let narrows = |ttl, millis| after_renewals(ttl, millis).window() < TIGHT_WINDOW;
+        for (ttl, harmless, harmful) in [(1, 40, 50), (3, 40, 50), (10, 140, 160)] {
+            assert!(!narrows(ttl, harmless) && narrows(ttl, harmful), "{ttl}");
+        }
+        assert!(!narrows(0, 200), "these leases have ended");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_narrow_window_outlasts_the_delays_and_then_widens() {
+        let overload = after_renewals(3, 50);
+        tokio::time::advance(NARROW_TIME).await;
+        assert_eq!(overload.window(), TIGHT_WINDOW / NARROW_DIVISOR);
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(overload.window(), LOOSE_WINDOW);
     }
 
     #[tokio::test(start_paused = true)]

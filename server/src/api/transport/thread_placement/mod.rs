@@ -19,10 +19,9 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use super::turns;
 use super::wake_batch::batched;
-use crate::base::clock;
 use crate::base::core_thread::{self, Thread};
+use crate::base::{clock, turns};
 
 /// Consecutive brief calls after which a connection may run on the core thread.
 const BRIEF_CALLS: isize = 4;

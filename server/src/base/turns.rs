@@ -1,0 +1,75 @@
+//! Lets costly work take turns on a thread that also serves locks and renewals.
+//!
+//! Each step of a renewal waits for one pass over its thread's ready tasks. A pass must therefore not include the public-key
+//! operations of hundreds of handshakes, or megabytes of requests from each overloading connection.
+
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+use super::time_slice::TimeSlice;
+
+// Separate queues, or the handshake of a session that fails over would wait for every bulk connection.
+thread_local! {
+    static HANDSHAKES: Arc<Mutex<TimeSlice>> = Arc::default();
+    static BULK: Arc<Mutex<()>> = Arc::default();
+}
+
+/// Waits until a TLS handshake may begin. Handshakes get a share of the thread's time, because a pass can take long: a client whose
+/// member has failed cannot renew its session before its handshake.
+pub(crate) async fn for_handshake() {
+    let turns = HANDSHAKES.with(Arc::clone);
+    turns.lock().await.pause_keeping_share().await;
+}
+
+/// Waits for the handshakes that are queued on this thread.
+pub(crate) async fn after_handshakes() {
+    let turns = HANDSHAKES.with(Arc::clone);
+    if turns.try_lock().is_err() {
+        // A heavy entry may pause the caller, which must not then block the queue.
+        let _ = tokio::spawn(async move { drop(turns.lock().await) }).await;
+    }
+}
+
+/// Waits until a connection with queued bulk calls may be polled. Admits one caller per pass.
+pub(crate) async fn for_bulk() {
+    let turns = BULK.with(Arc::clone);
+    let _turn = turns.lock().await;
+    tokio::task::yield_now().await;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::time::Duration;
+
+    use futures_util::poll;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const LONG: Duration = Duration::from_secs(60);
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_long_pass_handshakes_get_half_as_long() {
+        let mut first = pin!(for_handshake());
+        assert!(poll!(&mut first).is_pending());
+        tokio::time::advance(Duration::from_millis(20)).await;
+        first.await;
+        for _ in 0..10 {
+            assert!(poll!(pin!(for_handshake())).is_ready());
+            tokio::time::advance(Duration::from_millis(1)).await;
+        }
+        assert!(poll!(pin!(for_handshake())).is_pending());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn work_waits_for_queued_handshakes_without_blocking_later_ones() {
+        let (mut earlier, mut work) = (pin!(for_handshake()), pin!(after_handshakes()));
+        assert!(poll!(&mut earlier).is_pending());
+        assert!(timeout(LONG, &mut work).await.is_err());
+        earlier.await;
+        assert!(timeout(LONG, for_handshake()).await.is_ok());
+        assert!(timeout(LONG, work).await.is_ok());
+    }
+}
