@@ -256,7 +256,7 @@ impl Finish {
     }
 
     /// The condition under which the recorded successor is still accurate, if the job leaves a group.
-    pub(super) fn successor_unchanged(&self) -> Option<Compare> {
+    fn successor_unchanged(&self) -> Option<Compare> {
         Some(self.successor.as_ref()?.unchanged.clone())
     }
 

@@ -1,6 +1,6 @@
 //! Proposing a queue step: the Raft log entry that pushes or finishes jobs, and then claims jobs.
 
-use baton_proto::log::{Caller, QueueFinish, QueueStep, QueueStepResult};
+use baton_proto::log::{Caller, QueueStep};
 use baton_recipes_core::job_queue::step::{needs_job_options, stored_bytes};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
@@ -22,14 +22,14 @@ const ENTRY_OVERHEAD_BYTES: usize = 96;
 /// Upper bound on the size of an item's tag and length.
 const ITEM_OVERHEAD_BYTES: usize = 5;
 
-/// Whether all members apply steps.
-pub(super) fn has_steps(coordinator: &Coordinator) -> bool {
-    coordinator.has_level(feature_level::WITH_QUEUE_STEPS)
-}
-
 /// Whether all members apply the options of jobs and policies.
 pub(crate) fn has_job_options(coordinator: &Coordinator) -> bool {
     coordinator.has_level(feature_level::WITH_JOB_OPTIONS)
+}
+
+/// Makes a step follow the newest rules that all members know.
+pub(crate) fn select_rules(coordinator: &Coordinator, step: &mut QueueStep) {
+    step.has_job_options = has_job_options(coordinator);
 }
 
 /// The room that is left in a step.
@@ -42,10 +42,7 @@ pub(super) struct Room {
 impl Room {
     /// Reserves room for `message`, which counts as this many items. Returns false if it does not fit.
     pub(super) fn take(&mut self, message: &impl Message, items: usize) -> bool {
-        self.take_bytes(message.encoded_len() + ITEM_OVERHEAD_BYTES, items)
-    }
-
-    pub(super) fn take_bytes(&mut self, bytes: usize, items: usize) -> bool {
+        let bytes = message.encoded_len() + ITEM_OVERHEAD_BYTES;
         let fits = items <= self.items && bytes <= self.bytes;
         if fits {
             self.items -= items;
@@ -76,38 +73,27 @@ impl Queue {
         }
     }
 
-    /// Commits a step.
-    ///
-    /// If `caller` has a request ID, the step's result is remembered with `note(None)`. Where the step has to be
-    /// [emulated](super::fallback), only `note(Some(result))` is remembered.
-    pub(crate) async fn step<N: Message>(
+    /// Commits a step. If `caller` has a request ID, the step's result is remembered with `note`.
+    pub(crate) async fn step(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         mut step: QueueStep,
-        note: impl Fn(Option<&QueueStepResult>) -> N,
+        note: &impl Message,
     ) -> Result<QueueStepOutcome, RpcError> {
-        step.has_job_options = has_job_options(coordinator);
-        // A member that has not applied a job's claim may not know of the upgrade either, and would drop the job's options.
-        let is_behind = |finish: &QueueFinish| {
-            finish.fencing_token > coordinator.core().state().read().revision()
-        };
-        if !step.has_job_options && step.finish.iter().any(is_behind) {
+        select_rules(coordinator, &mut step);
+        if !step.has_job_options {
+            // A member that has not applied the latest versions would refuse the step, or drop the options of its jobs.
             Box::pin(coordinator.core().read_barrier()).await?;
-            step.has_job_options = has_job_options(coordinator);
+            select_rules(coordinator, &mut step);
         }
         if !step.has_job_options && needs_job_options(&step) {
             return Err(RpcError::MembersTooOld);
         }
-        let outcome = if step.has_job_options || has_steps(coordinator) {
-            let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
-            let caller = with_note(caller, &note(None));
-            let committed = coordinator.rpc.write_planned(&caller, step, priority, cost);
-            committed.await?.response
-        } else {
-            // Boxed, so that a call reserves no space for it.
-            Box::pin(self.emulate(coordinator, caller, step, note)).await?
-        };
+        let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
+        let caller = with_note(caller, note);
+        let committed = coordinator.rpc.write_planned(&caller, step, priority, cost);
+        let outcome = committed.await?.response;
         let bytes: usize = outcome.jobs.iter().map(Message::encoded_len).sum();
         if bytes as u64 > core_thread::BRIEF_BYTES {
             core_thread::leave().await;

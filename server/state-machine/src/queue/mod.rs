@@ -239,7 +239,7 @@ impl State {
     }
 
     /// Plans the next transaction of a step without running it. Returns `None` if the step is complete.
-    pub fn plan_queue_step(&self, planner: &Planner<'_>, archive: &dyn Archive) -> Option<Plan> {
+    fn plan_queue_step(&self, planner: &Planner<'_>, archive: &dyn Archive) -> Option<Plan> {
         planner.plan(
             &self
                 .queue_view(planner.keys(), archive)

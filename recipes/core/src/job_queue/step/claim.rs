@@ -10,7 +10,7 @@ use super::rate::RateLimit;
 use super::{Phase, Plan, Planner, View, run_of, with_attempts};
 use crate::job_queue::policy::BATCH_MAX;
 use crate::job_queue::{Candidate, Dir, Disposition, HeldJob, JobMetadata, Keys, Policy, promote};
-use crate::txn::{delete, if_created, if_modified, put};
+use crate::txn::{delete, put};
 use crate::wait_queue;
 
 /// Maximum number of due jobs that one step makes available.
@@ -139,9 +139,6 @@ impl Planner<'_> {
         }
         if let Some(key) = &waiter {
             plan.txn.success.push(delete(key));
-            if self.is_guarded {
-                plan.txn.compare.push(if_created(key, claim.waiter));
-            }
         }
         plan.result.deliveries = vec![QueueDelivery {
             lease: claim.lease,
@@ -166,16 +163,8 @@ impl Planner<'_> {
             return ids;
         }
         let policy = with_attempts(view, claim.attempts);
-        let skip = match self.skip {
-            0 => 0,
-            skip => view
-                .available()
-                .take(skip.saturating_add(wanted))
-                .count()
-                .saturating_sub(wanted),
-        };
         let (mut bytes, mut overdue) = (0, 0);
-        for candidate in view.available().skip(skip) {
+        for candidate in view.available() {
             let attempt = keys.key(Dir::Attempt, &candidate.id);
             let earlier = view.find(&attempt);
             let job = (earlier.is_some() || !candidate.is_plain)
@@ -205,13 +194,6 @@ impl Planner<'_> {
                 }
             }
             let claim_key = keys.key(Dir::Claim, &candidate.id);
-            if self.is_guarded {
-                plan.txn.compare.extend([
-                    if_created(&candidate.key, candidate.create_revision),
-                    if_created(&claim_key, 0),
-                    if_modified(&attempt, earlier.map_or(0, |key| key.mod_revision)),
-                ]);
-            }
             match (job, disposition, blocked_until) {
                 (Some(job), Some(disposition), _) => {
                     self.dispose_overdue(view, job, disposition, plan)

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{Phase, Plan, Planner, View, run_of, with_attempts};
 use crate::job_queue::{Dir, Disposition, Finish, HeldJob, JobMetadata, Keys, id};
-use crate::txn::{delete, if_created, put};
+use crate::txn::{delete, put};
 
 /// Returns the job that is claimed with this fencing token. The payload of a plain job is left empty.
 pub(super) fn held(view: &impl View, keys: &Keys, id: &str, token: i64) -> Option<HeldJob> {
@@ -83,10 +83,6 @@ impl Planner<'_> {
         plan: &mut Plan,
     ) -> QueueFinished {
         let (keys, now) = (&self.keys, self.step.now);
-        if self.is_guarded {
-            let claim = keys.key(Dir::Claim, &job.id);
-            plan.txn.compare.push(if_created(&claim, job.token));
-        }
         let mut outcome = QueueFinished::default();
         let (action, run) = (finish.action(), run_of(view, keys, &job.id, job.token));
         if matches!(action, Action::Start | Action::Progress | Action::Extend) {
@@ -249,9 +245,6 @@ impl Planner<'_> {
             let members = view.oldest(&keys.key(Dir::Group, group), 2).into_iter();
             let members: Vec<_> = members.filter_map(|key| view.pair(key)).collect();
             finish.set_successor(keys, &members, view.revision());
-        }
-        if self.is_guarded {
-            plan.txn.compare.extend(finish.successor_unchanged());
         }
         super::append(&mut plan.txn.success, finish.unguarded_ops(keys));
         plan.txn.success.extend(dedup_ops);

@@ -1,13 +1,12 @@
 //! The planner of a [`QueueStep`], which pushes or finishes jobs and then claims jobs.
 //!
 //! A step is a sequence of transactions, each planned from the state that the previous one left. The state machine runs them all
-//! within one log entry. In a cluster that cannot apply such entries yet, the proposer plans from its own state and proposes each
-//! transaction with conditions.
+//! within one log entry.
 //!
 //! **Every member runs this code when it applies an entry.** A change to the operations or the result of a plan therefore needs a
 //! new feature level. That includes the rules that the planner shares with portable clients: keys, ids, metadata, policy and
 //! backoff. A golden test in the state machine pins them. The rules of feature level 14 apply only to a step that has
-//! `has_job_options`, which is never guarded.
+//! `has_job_options`.
 
 mod claim;
 mod completion;
@@ -41,8 +40,7 @@ pub struct InvalidStep(&'static str);
 /// The parts of a step, in order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
-    /// Push the jobs from this index on.
-    Push(usize),
+    Push,
     Finish,
     Promote,
     /// Serve the claim with this index.
@@ -56,7 +54,7 @@ enum Phase {
 pub struct Plan {
     /// The transaction. It has no operations if this part of the step has nothing to write.
     pub txn: TxnRequest,
-    /// Positions in `txn.success` at which a new revision must begin. Always empty for a [guarded](Planner::guarded) planner.
+    /// Positions in `txn.success` at which a new revision must begin.
     pub breaks: Vec<usize>,
     /// The acknowledged jobs that have follow-ups or are retained. The executor completes them after the transaction.
     pub completions: Vec<Completion>,
@@ -81,9 +79,7 @@ impl Plan {
 pub struct Planner<'a> {
     step: &'a QueueStep,
     keys: Keys,
-    is_guarded: bool,
     checks_capacity: bool,
-    skip: usize,
     phase: Phase,
     result: QueueStepResult,
 }
@@ -98,30 +94,16 @@ impl<'a> Planner<'a> {
         validate(step)?;
         let phase = match (step.push.is_empty(), step.finish.is_empty()) {
             (false, false) => return Err(InvalidStep("it both pushes and finishes jobs")),
-            (false, true) => Phase::Push(0),
+            (false, true) => Phase::Push,
             (true, false) => Phase::Finish,
             (true, true) => Phase::Promote,
         };
         Ok(Self {
             step,
             keys,
-            is_guarded: false,
             checks_capacity: true,
-            skip: 0,
             phase,
             result: QueueStepResult::default(),
-        })
-    }
-
-    /// Returns a planner whose transactions fail if the jobs that they affect have changed since they were planned. Limits on the
-    /// queue as a whole are not guarded, so concurrent steps can exceed them.
-    ///
-    /// # Errors
-    /// The step is invalid.
-    pub fn guarded(step: &'a QueueStep) -> Result<Self, InvalidStep> {
-        Ok(Self {
-            is_guarded: true,
-            ..Self::new(step)?
         })
     }
 
@@ -140,11 +122,6 @@ impl<'a> Planner<'a> {
     /// Whether the rules of feature level 14 apply.
     pub fn has_job_options(&self) -> bool {
         self.step.has_job_options
-    }
-
-    /// Makes claims skip up to `jobs` available jobs, to avoid conflicts with concurrent guarded steps.
-    pub fn skip(&mut self, jobs: usize) {
-        self.skip = jobs;
     }
 
     /// The keys of the step's queue.
@@ -175,20 +152,13 @@ impl<'a> Planner<'a> {
     /// Plans the next transaction, or returns `None` if the step is complete.
     pub fn plan(&self, view: &impl View) -> Option<Plan> {
         match self.phase {
-            Phase::Push(from) => Some(self.plan_push(view, from)),
+            Phase::Push => Some(self.plan_push(view)),
             Phase::Finish => Some(self.plan_finish(view)),
             Phase::Promote if self.step.claims.is_empty() => None,
             Phase::Promote => Some(self.plan_promotion(view)),
             Phase::Claim(index) => Some(self.plan_claim(view, self.step.claims.get(index)?, index)),
             Phase::Done => None,
         }
-    }
-
-    /// Returns the result of the step so far if `plan` commits. Its new claims have the fencing token 0.
-    pub fn preview(&self, plan: &Plan) -> QueueStepResult {
-        let mut result = self.result.clone();
-        merge(&mut result, plan.result.clone());
-        result
     }
 
     /// Records that `plan` has committed at `revision`.

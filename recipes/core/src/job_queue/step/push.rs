@@ -6,11 +6,10 @@ use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueDuplicate, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1::{self as pb, OnDuplicate};
 
-use super::dedup::{DELAYED_PER_REVISION, Holder};
+use super::dedup::DELAYED_PER_REVISION;
 use super::view::len;
 use super::{Phase, Plan, Planner, View};
 use crate::job_queue::{Dir, JobMetadata, JobOptions, Keys, NewJob, Policy, id};
-use crate::txn::if_created;
 
 impl From<NewJob> for QueuePush {
     fn from(job: NewJob) -> Self {
@@ -122,14 +121,14 @@ pub fn pushed(priorities: &[u16], result: &QueueStepResult) -> Vec<pb::PushJobRe
 }
 
 impl Planner<'_> {
-    pub(super) fn plan_push(&self, view: &impl View, from: usize) -> Plan {
+    pub(super) fn plan_push(&self, view: &impl View) -> Plan {
         let step = self.step;
         let mut plan = Plan {
             next: Phase::Promote,
             ..Plan::default()
         };
         (plan.result.now, plan.result.seed) = (step.now, step.seed);
-        if from == 0 && self.checks_capacity && !self.has_room(view) {
+        if self.checks_capacity && !self.has_room(view) {
             plan.result.is_full = true;
             plan.next = Phase::Done;
             return plan;
@@ -138,7 +137,7 @@ impl Planner<'_> {
         // The number of breaks before each group's latest job, and that job's priority.
         let mut groups: BTreeMap<&str, (usize, u32)> = BTreeMap::new();
         let (overriding, mut delayed) = (overriding(step), 0);
-        for (index, job) in step.push.iter().enumerate().skip(from) {
+        for (index, job) in step.push.iter().enumerate() {
             let id = id_in(step, index);
             let other = overriding.get(job.key.as_str());
             let mode = other.map_or(OnDuplicate::Skip, |other| on_duplicate(other));
@@ -146,7 +145,7 @@ impl Planner<'_> {
             let mut existing = ids_by_key.get(job.key.as_str()).cloned();
             if !job.key.is_empty() && existing.is_none() {
                 self.limit_delayed(job, mode, &mut delayed, &mut plan);
-                match (self.guarded_holder(view, &job.key, &mut plan), other) {
+                match (self.holder(view, &job.key), other) {
                     (Some(holder), _) if self.needs_successor(view, &holder, mode) => {
                         predecessor = Some(holder)
                     }
@@ -172,10 +171,6 @@ impl Planner<'_> {
             if previous
                 .is_some_and(|(breaks, last)| breaks == plan.breaks.len() && job.priority < last)
             {
-                if self.is_guarded {
-                    plan.next = Phase::Push(index);
-                    break;
-                }
                 plan.breaks.push(plan.txn.success.len());
             }
             if !job.group.is_empty() {
@@ -210,16 +205,6 @@ impl Planner<'_> {
                 plan.breaks.push(plan.txn.success.len());
             }
         }
-    }
-
-    /// Returns the stored job that has a deduplication key. A guarded plan fails if that changes.
-    fn guarded_holder(&self, view: &impl View, key: &str, plan: &mut Plan) -> Option<Holder> {
-        if self.is_guarded {
-            let key = self.keys.key(Dir::Dedup, key);
-            let created = view.find(&key).map_or(0, |pair| pair.create_revision);
-            plan.txn.compare.push(if_created(&key, created));
-        }
-        self.holder(view, key)
     }
 
     /// Returns the number of jobs that the step adds to the queue. Duplicates do not count.

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use baton_proto::log::QueueStepResult;
 use baton_proto::log::command::Op;
 use baton_recipes_core::job_queue::JobMetadata;
-use baton_recipes_core::job_queue::step::Planner;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -168,25 +166,13 @@ fn scan(world: &World) -> Vec<String> {
     jobs.into_iter().map(|(.., id)| id).collect()
 }
 
-/// Runs a step as the proposer does in a cluster that cannot apply steps.
-fn run_guarded(world: &mut World, step: &QueueStep) -> QueueStepResult {
-    let mut planner = Planner::guarded(step).unwrap();
-    while let Some(plan) = world.state.plan_queue_step(&planner, &world.rows) {
-        let applied = world.apply(plan.txn.clone());
-        assert!(matches!(applied.outcome, Ok(Response::Txn(txn)) if txn.succeeded));
-        planner.advance(plan, applied.revision);
-    }
-    planner.into_result()
-}
-
 #[test]
-fn restarts_caches_and_the_fallback_do_not_change_what_steps_do() {
+fn restarts_and_caches_do_not_change_what_steps_do() {
     for seed in 0..8 {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut requests = StdRng::seed_from_u64(!seed);
         let mut history = History::new(|limit| requests.random_range(0..limit));
-        let (mut steady, mut restarting, mut guarded) =
-            (World::new(), World::with_tiny_cache(), World::new());
+        let (mut steady, mut restarting) = (World::new(), World::with_tiny_cache());
         for round in 0..150 {
             let available = scan(&steady);
             let listed: Vec<_> = steady
@@ -204,25 +190,15 @@ fn restarts_caches_and_the_fallback_do_not_change_what_steps_do() {
             }
             let outcome = steady.apply(request.clone()).outcome;
             assert_eq!(
-                restarting.apply(request.clone()).outcome,
+                restarting.apply(request).outcome,
                 outcome,
                 "seed {seed}, round {round}"
             );
-            match (&request.0, &outcome) {
-                (Some(Op::QueueStep(step)), Ok(Response::QueueStep(outcome))) => {
-                    assert_eq!(run_guarded(&mut guarded, step), outcome.result);
-                }
-                (_, Ok(_)) => drop(guarded.apply(request)),
-                (_, Err(_)) => {}
-            }
             outcome
                 .iter()
                 .for_each(|response| history.observe(response));
         }
-        assert!(
-            steady.rows == restarting.rows && steady.rows == guarded.rows,
-            "seed {seed}"
-        );
+        assert!(steady.rows == restarting.rows, "seed {seed}");
     }
 }
 
@@ -259,29 +235,5 @@ fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behi
         }
         let ended = 2 * world.count(Dir::Dead) + world.count(Dir::Done);
         assert_eq!(world.state.key_count(), ended, "seed {seed}");
-    }
-}
-
-#[test]
-fn a_guarded_plan_fails_if_another_step_came_first() {
-    let keyed = QueuePush {
-        key: "k".into(),
-        ..job("c")
-    };
-    for rival in 0..3 {
-        let mut world = world();
-        world.step(push([job("a"), job("b")]));
-        let acknowledge = finish(&world.take(1), Action::Acknowledge);
-        let step = [claim(1), acknowledge, push([keyed.clone()])][rival].clone();
-        let mut planner = Planner::guarded(&step).unwrap();
-        let txn = loop {
-            let plan = world.state.plan_queue_step(&planner, &world.rows).unwrap();
-            if !plan.txn.success.is_empty() {
-                break plan.txn;
-            }
-            planner.advance(plan, world.state.revision());
-        };
-        world.step(step.clone());
-        assert!(matches!(world.apply(txn).outcome, Ok(Response::Txn(txn)) if !txn.succeeded));
     }
 }
