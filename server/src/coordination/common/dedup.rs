@@ -5,7 +5,7 @@
 
 use std::borrow::Cow;
 
-use baton_proto::log::{Call, Caller};
+use baton_proto::log::{Call, Caller, QueueStepResult};
 use baton_state_machine::{Remembered, Response};
 use bytes::Bytes;
 use prost::Message;
@@ -133,6 +133,15 @@ pub(crate) fn txn<N: Message + Default>(
 ) -> Option<(N, baton_proto::etcdserverpb::TxnResponse)> {
     match first.response {
         Some(Response::Txn(response)) => Some((N::decode(first.note).ok()?, response)),
+        _ => None,
+    }
+}
+
+/// Returns the result of a remembered queue step. A cluster without steps stored a transaction instead, so a retry of such a call
+/// fails as already applied.
+pub(crate) fn step_result(first: Remembered) -> Option<QueueStepResult> {
+    match first.response {
+        Some(Response::QueueStep(outcome)) => Some(outcome.result),
         _ => None,
     }
 }

@@ -1,7 +1,5 @@
 //! Claiming jobs for a worker, and resuming its claims after a retry or failover.
 
-use std::collections::BTreeMap;
-
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{PutRequest, TxnResponse};
 use baton_proto::log::{
@@ -72,9 +70,7 @@ impl Queue {
         };
         let (queue, coordinator) = (self.clone(), coordinator.clone());
         Detached::new(async move {
-            let outcome = queue
-                .step(&coordinator, &caller, step, move |_| note)
-                .await?;
+            let outcome = queue.step(&coordinator, &caller, step, &note).await?;
             Ok(Claimed {
                 jobs: queue.adopt(&coordinator, outcome.jobs),
                 policy: outcome.policy,
@@ -123,29 +119,24 @@ impl Queue {
         }
     }
 
-    /// Returns the claims of `lease` whose fencing token is wanted, oldest first.
-    pub(crate) fn claims_of(
+    /// Returns the first claim of `lease` with this fencing token.
+    pub(crate) fn claim_of(
         &self,
         coordinator: &Coordinator,
         lease: i64,
-        is_wanted: impl Fn(i64) -> bool,
-    ) -> Vec<QueueDelivery> {
+        fencing_token: i64,
+    ) -> Option<QueueDelivery> {
         let state = coordinator.core().state().read();
-        let mut by_token: BTreeMap<i64, Vec<String>> = BTreeMap::new();
-        for key in state.lease(lease).into_iter().flat_map(|lease| &lease.keys) {
-            if let Some(id) = self.keys.id(Dir::Claim, key)
-                && let Some(token) = state.create_revision(key).filter(|it| is_wanted(*it))
-            {
-                by_token.entry(token).or_default().push(id.to_owned());
-            }
-        }
-        let delivery = |(fencing_token, ids)| QueueDelivery {
+        let id = state.lease(lease)?.keys.iter().find_map(|key| {
+            let id = self.keys.id(Dir::Claim, key)?;
+            (state.create_revision(key) == Some(fencing_token)).then_some(id)
+        })?;
+        Some(QueueDelivery {
             lease,
             waiter: 0,
             fencing_token,
-            ids,
-        };
-        by_token.into_iter().map(delivery).collect()
+            ids: vec![id.to_owned()],
+        })
     }
 
     /// Takes over the claims of a delivery that its lease still has. Resuming is not a new attempt.

@@ -1,6 +1,4 @@
 //! The AcknowledgeJob(s), FailJob, ReturnJob, StartJob and ReportProgress RPCs.
-//!
-//! The dedup note of an emulated step is the call's response, as in releases without steps, so any member can serve a retry.
 
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{
@@ -9,18 +7,16 @@ use baton_proto::log::{
 use baton_proto::v1 as pb;
 use baton_proto::v1::job_output;
 use baton_proto::v1::job_result::Content;
-use baton_recipes_core::job_queue::policy::{BATCH_MAX, ERROR_MAX, OUTPUT_BYTES_MAX};
+use baton_recipes_core::job_queue::policy::{ERROR_MAX, OUTPUT_BYTES_MAX};
 use baton_recipes_core::job_queue::shorten_stack_trace;
-use baton_state_machine::{Remembered, Response};
 use bytes::Bytes;
-use prost::Message;
 
 use super::queue::Queue;
-use super::step::{Room, has_steps};
+use super::step::Room;
 use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
-use crate::coordination::common::dedup::{after_partial_effect, part};
+use crate::coordination::common::dedup::{after_partial_effect, part, step_result};
 use crate::rpc::error::RpcError;
 
 /// Maximum number of jobs, results and follow-ups in a step with several acknowledgements. Each acknowledgement is atomic by
@@ -48,20 +44,6 @@ impl Acknowledged {
             lost: lost.map(|(ack, _)| ack.id.clone()).collect(),
             revision: result.finished_at,
         }
-    }
-
-    fn replay(acks: &[QueueFinish], first: Remembered) -> Option<Self> {
-        if let Some(Response::QueueStep(outcome)) = first.response {
-            return Some(Self::of(acks, &outcome.result));
-        }
-        let lost = pb::AcknowledgeJobsResponse::decode(first.note).ok()?.lost;
-        let len = acks.len().min(BATCH_MAX);
-        let revision = if lost.len() < len { first.revision } else { 0 };
-        Some(Self {
-            len,
-            lost,
-            revision,
-        })
     }
 }
 
@@ -133,21 +115,15 @@ impl Queue {
         while all.len < acks.len() {
             let (caller, rest) = (part(caller, number), &acks[all.len..]);
             let work = async {
-                let len = match has_steps(coordinator) {
-                    true => fitting(self.room(coordinator, &caller), rest).max(1),
-                    false => rest.len().min(BATCH_MAX),
-                };
+                let len = fitting(self.room(coordinator, &caller), rest).max(1);
                 let step = QueueStep {
                     finish: rest[..len].to_vec(),
                     ..self.empty_step(coordinator)
                 };
-                let note = |result: Option<&QueueStepResult>| pb::AcknowledgeJobsResponse {
-                    lost: result.map_or(Vec::new(), |it| Acknowledged::of(rest, it).lost),
-                };
-                let outcome = self.step(coordinator, &caller, step, note).await?;
+                let outcome = self.step(coordinator, &caller, step, &()).await?;
                 Ok(Acknowledged::of(rest, &outcome.result))
             };
-            let replay = |first| Acknowledged::replay(rest, first);
+            let replay = |first| Some(Acknowledged::of(rest, &step_result(first)?));
             let done = match coordinator.deduplicate_with(&caller, replay, work).await {
                 Err(error) if all.revision > 0 => return Err(after_partial_effect(error)),
                 done => done?,
@@ -249,7 +225,7 @@ impl Queue {
     }
 
     /// Ends or updates one claim, or fails if the claim is lost.
-    pub(super) async fn finish_one<A: Message + Default>(
+    pub(super) async fn finish_one<A>(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -266,17 +242,10 @@ impl Queue {
                 finish: vec![finish],
                 ..self.empty_step(coordinator)
             };
-            let note =
-                |result: Option<&QueueStepResult>| result.and_then(respond).unwrap_or_default();
-            let outcome = self.step(coordinator, caller, step, note).await?;
+            let outcome = self.step(coordinator, caller, step, &()).await?;
             Ok(respond(&outcome.result))
         };
-        let replay = |first: Remembered| match first.response {
-            Some(Response::QueueStep(outcome)) => Some(respond(&outcome.result)),
-            // An emulated step that wrote nothing.
-            Some(Response::Txn(txn)) if txn.responses.is_empty() => Some(None),
-            _ => A::decode(first.note).ok().map(Some),
-        };
+        let replay = |first| Some(respond(&step_result(first)?));
         let response = coordinator.deduplicate_with(caller, replay, work).await?;
         response.ok_or(RpcError::JobNotHeld)
     }

@@ -10,7 +10,6 @@ use super::claim::Claimed;
 use super::detached::Detached;
 use super::idle::{Handoff, Offer};
 use super::queue::Queue;
-use super::step::has_steps;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 
@@ -24,22 +23,22 @@ pub(crate) async fn receive(handoff: Handoff) -> Result<Claimed, RpcError> {
 
 impl Queue {
     /// Commits a [step](Self::step) that pushes, together with claims for idle workers.
-    pub(crate) async fn step_with_handoff<N: Message>(
+    pub(crate) async fn step_with_handoff(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         mut step: QueueStep,
-        note: impl Fn(Option<&QueueStepResult>) -> N + Send + Sync + 'static,
+        note: impl Message + 'static,
     ) -> Result<QueueStepResult, RpcError> {
         let offers = self.offer(coordinator, caller, &step);
         if offers.is_empty() {
-            return Ok(self.step(coordinator, caller, step, note).await?.result);
+            return Ok(self.step(coordinator, caller, step, &note).await?.result);
         }
         step.claims = offers.iter().map(|offer| offer.claim.clone()).collect();
         let (queue, coordinator, caller) = (self.clone(), coordinator.clone(), caller.clone());
         // The workers need the outcome even if the producer cancels.
         Detached::new(async move {
-            let outcome = queue.step(&coordinator, &caller, step, note).await;
+            let outcome = queue.step(&coordinator, &caller, step, &note).await;
             let outcome = match outcome {
                 Ok(outcome) => outcome,
                 Err(error) => {
@@ -75,7 +74,7 @@ impl Queue {
     fn offer(&self, coordinator: &Coordinator, caller: &Caller, step: &QueueStep) -> Vec<Offer> {
         let mut jobs = step.push.iter().filter(|job| job.due <= step.now).count();
         let mut room = self.room(coordinator, caller);
-        if !has_steps(coordinator) || !room.take(step, 0) {
+        if !room.take(step, 0) {
             return Vec::new();
         }
         let mut offers = 0;

@@ -4,7 +4,6 @@
 mod claim;
 mod dead_letter;
 mod detached;
-mod fallback;
 mod finish;
 pub(crate) mod handoff;
 mod idle;

@@ -29,7 +29,7 @@ use super::handoff;
 use super::idle::{IdleWorker, Turn};
 use super::queue::Queue;
 use super::record::{ABANDONED, Record};
-use super::step::{has_job_options, has_steps};
+use super::step::has_job_options;
 use super::visibility::Visibility;
 use crate::coordination::Coordinator;
 use crate::coordination::common::ChangeListener;
@@ -77,9 +77,6 @@ pub(crate) async fn next(
     let queue = Queue::new(std::mem::take(&mut request.queue))?;
     let caller = without_id(&identified);
     queue.authorize_worker(coordinator, &caller)?;
-    if (request.client_renews || request.abandon) && !has_steps(coordinator) {
-        return Err(RpcError::QueueStepsUnsupported);
-    }
     let acks = std::mem::take(&mut request.acknowledge);
     let acks = queue.parse_acks(coordinator, &identified, acks).await?;
     let has_job_options = has_job_options(coordinator);
@@ -174,9 +171,7 @@ impl Poll<'_> {
     /// Whether `acks` can share a step with the claim.
     fn can_combine(&self, acks: &[QueueFinish]) -> bool {
         let mut room = self.queue.room(self.coordinator, &self.identified);
-        has_steps(self.coordinator)
-            && room.take(&self.own_claim(), 0)
-            && fitting(room, acks) == acks.len()
+        room.take(&self.own_claim(), 0) && fitting(room, acks) == acks.len()
     }
 
     async fn acknowledge_separately(&mut self, acks: &[QueueFinish]) -> Result<(), RpcError> {
@@ -226,7 +221,7 @@ impl Poll<'_> {
 
     /// Whether the session's next call is likely to wait with the same lease.
     fn may_park(&self) -> Result<bool, RpcError> {
-        if self.visibility.lease != self.session || !has_steps(self.coordinator) {
+        if self.visibility.lease != self.session {
             return Ok(false);
         }
         if !self.follows_policy {
@@ -330,10 +325,7 @@ impl Poll<'_> {
         }
         loop {
             self.visibility.prepare(acks.len()).await?;
-            let caller = match has_steps(coordinator) {
-                true => part(&self.identified, self.number).into_owned(),
-                false => Box::pin(self.record_start()).await?,
-            };
+            let caller = part(&self.identified, self.number).into_owned();
             let is_identified = caller.call.is_some();
             // A step with an empty note is remembered only if it claims, so a long wait uses up no parts.
             let note = if self.number == 0 {
@@ -362,19 +354,6 @@ impl Poll<'_> {
         }
     }
 
-    /// Records the call's lease before its first emulated step, which cannot be remembered. Returns the caller for such steps.
-    async fn record_start(&mut self) -> Result<Caller, RpcError> {
-        if self.number == 0 && self.identified.call.is_some() {
-            let caller = with_note(&self.identified, &self.visibility.lease);
-            self.coordinator
-                .rpc
-                .write(&caller, TxnRequest::default())
-                .await?;
-            self.number = 1;
-        }
-        Ok(without_id(&self.identified))
-    }
-
     /// Adopts the outcome of a part that another attempt has committed. Returns the jobs that it still claims.
     async fn replay(
         &mut self,
@@ -384,31 +363,19 @@ impl Poll<'_> {
         let (coordinator, queue) = (self.coordinator, self.queue);
         (self.is_retry, self.may_find_more) = (true, true);
         self.number += 1;
-        let (lease, deliveries) = match record {
-            Record::Abandoned => return Ok(Vec::new()),
-            Record::Step { lease, result } => {
-                if !acks.is_empty() {
-                    self.acknowledged = Acknowledged::of(acks, &result);
-                }
-                (lease, result.deliveries)
-            }
-            Record::Start { lease, revision } => {
-                if !acks.is_empty() {
-                    self.acknowledge_separately(acks).await?;
-                }
-                (
-                    lease,
-                    queue.claims_of(coordinator, lease, |token| token > revision),
-                )
-            }
+        let Record::Step { lease, result } = record else {
+            return Ok(Vec::new());
         };
+        if !acks.is_empty() {
+            self.acknowledged = Acknowledged::of(acks, &result);
+        }
         if self.claim.most == 0 {
             return Ok(Vec::new());
         }
         self.visibility.set(lease);
         let (caller, mut jobs) = (without_id(&self.identified), Vec::new());
         if self.visibility.renew().await? {
-            for delivery in deliveries {
+            for delivery in result.deliveries {
                 jobs.extend(
                     queue
                         .resume(coordinator, &caller, delivery, Resumed::Keep)

@@ -1,36 +1,24 @@
 //! The PushJob and PushJobs RPCs, and the follow-ups of an acknowledgement.
 
-use baton_proto::etcdserverpb::TxnResponse;
 use baton_proto::log::{Caller, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::FOLLOW_UPS_MAX;
-use baton_recipes_core::job_queue::{
-    Batch, InvalidJob, NewJob, Policy, duplicate_of, id, stats, step,
-};
-use baton_state_machine::{Remembered, Response};
+use baton_recipes_core::job_queue::{InvalidJob, NewJob, Policy, stats, step};
+use baton_state_machine::Remembered;
 use prost::Message;
 use tonic::{Code, Status};
 
 use super::queue::{Queue, now, read_state};
-use super::step::has_steps;
 use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
-use crate::coordination::common::dedup::{after_partial_effect, part};
+use crate::coordination::common::dedup::{after_partial_effect, part, step_result};
 use crate::rpc::error::RpcError;
 use crate::rpc::field_limits;
 
-/// Upper bound on the number of times that a job's transaction repeats the queue, group and key of the job.
-const KEYS_PER_JOB: usize = 8;
-/// Upper bound on the rest of such a key, including the job's ID.
-const KEY_OVERHEAD_BYTES: usize = 96;
-
-/// The dedup note of one part of a push.
+/// The dedup note of one part of a push. Tag 1 is reserved, because earlier releases write it.
 #[derive(Message)]
 struct Note {
-    /// Empty unless the step was emulated. Never absent, so that an earlier release cannot mistake the note for its own.
-    #[prost(message, optional, tag = "1")]
-    result: Option<QueueStepResult>,
     /// Number of jobs in the part.
     #[prost(uint64, tag = "2")]
     len: u64,
@@ -146,18 +134,9 @@ impl Queue {
         if jobs.len() == 1 {
             return 1;
         }
-        let (mut room, mut batch) = (self.room(coordinator, caller), Batch::default());
-        let has_steps = has_steps(coordinator);
-        let fitting = jobs.iter().take_while(|job| {
-            let push = QueuePush::from((*job).clone());
-            if has_steps {
-                return room.take(&push, 1);
-            }
-            let key = self.keys.root().len() + push.group.len() + push.key.len();
-            let bytes = push.payload.len() + KEYS_PER_JOB * (key + KEY_OVERHEAD_BYTES);
-            batch.add(job).is_some() && room.take_bytes(bytes, 1)
-        });
-        fitting.count().max(1)
+        let mut room = self.room(coordinator, caller);
+        let fits = |job: &&NewJob| room.take(&QueuePush::from((*job).clone()), 1);
+        jobs.iter().take_while(fits).count().max(1)
     }
 
     /// Pushes the first `len` of `jobs`, and hands jobs to this member's idle workers in the same step. `capacity` is set for
@@ -184,10 +163,7 @@ impl Queue {
             capacity: capacity.unwrap_or_default(),
             ..self.empty_step(coordinator)
         };
-        let note = move |result: Option<&QueueStepResult>| Note {
-            result: Some(result.cloned().unwrap_or_default()),
-            len: len as u64,
-        };
+        let note = Note { len: len as u64 };
         let result = self.step_with_handoff(coordinator, caller, step, note);
         Ok(responses(jobs, &result.await?))
     }
@@ -221,33 +197,9 @@ fn responses(jobs: &[NewJob], result: &QueueStepResult) -> Pushed {
 
 /// Rebuilds the outcome of the part that starts with `jobs`.
 fn replay(first: Remembered, jobs: &[NewJob]) -> Option<Pushed> {
-    let note = Note::decode(first.note.clone()).unwrap_or_default();
+    let note = Note::decode(first.note.clone()).ok()?;
     let part = jobs.get(..usize::try_from(note.len).ok()?)?;
-    match (first.response, note.result) {
-        (Some(Response::QueueStep(outcome)), _) => Some(responses(part, &outcome.result)),
-        (_, Some(result)) => Some(responses(part, &result)),
-        (Some(Response::Txn(txn)), None) => {
-            Some(replay_legacy(i64::decode(first.note).ok()?, &txn, jobs))
-        }
-        (_, None) => None,
-    }
-}
-
-/// Rebuilds the outcome of a part that a release without steps has pushed. Its note is the random part of the IDs, or 0 if the
-/// queue was full.
-fn replay_legacy(random: i64, txn: &TxnResponse, jobs: &[NewJob]) -> Pushed {
-    let jobs = jobs.iter().take(txn.responses.len()).enumerate();
-    let responses = jobs.map(|(index, job)| match duplicate_of(txn, index) {
-        Some(id) => pb::PushJobResponse {
-            id: String::from_utf8_lossy(id).into_owned(),
-            existed: true,
-        },
-        None => pb::PushJobResponse {
-            id: format!("{}{random:016x}-{index:02}", id::prefix(job.priority)),
-            existed: false,
-        },
-    });
-    (random != 0).then(|| responses.collect())
+    Some(responses(part, &step_result(first)?))
 }
 
 /// Describes the failure of a part with `len` jobs, after `pushed` of `total` jobs were committed.

@@ -1,6 +1,5 @@
 //! The state that a member's job queue calls share.
 
-use baton_recipes_core::job_queue::policy::Spread;
 use tokio::sync::watch;
 
 use super::idle::IdleWorkers;
@@ -15,8 +14,6 @@ pub(crate) struct JobQueues {
     pub(super) parked: ParkedWaiters,
     pub(super) selectors: Selectors,
     pub(super) renewals: RecentRenewals,
-    /// Used only by the [fallback](super::fallback).
-    pub(super) spread: Spread,
     /// Set shortly before the member stops, while it can still commit.
     pub(crate) is_shutting_down: watch::Sender<bool>,
 }

@@ -16,7 +16,7 @@ use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::Queue;
 use crate::coordination::job_queue::queue::now;
-use crate::coordination::job_queue::step::has_job_options;
+use crate::coordination::job_queue::step::{has_job_options, select_rules};
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
@@ -88,11 +88,11 @@ async fn expire(
         action: Action::Expire.into(),
         ..QueueFinish::default()
     });
-    let step = QueueStep {
+    let mut step = QueueStep {
         finish: finish.collect(),
-        has_job_options: true,
         ..queue.empty_step(coordinator)
     };
+    select_rules(coordinator, &mut step);
     let finished = core
         .propose(INTERNAL_CALLER, step)
         .await?

@@ -89,11 +89,9 @@ impl Hold {
             return Ok(None);
         }
         let coordinator = &self.coordinator;
-        let mut claims = queue.claims_of(coordinator, self.session.lease, |it| it == self.resumed);
-        let Some(mut delivery) = claims.pop() else {
+        let Some(delivery) = queue.claim_of(coordinator, self.session.lease, self.resumed) else {
             return Ok(None);
         };
-        delivery.ids.truncate(1);
         let jobs = queue.resume(coordinator, &self.caller, delivery, Resumed::Release);
         Ok(jobs.await?.pop())
     }
