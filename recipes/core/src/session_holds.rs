@@ -36,7 +36,7 @@ use crate::wait_queue::{Plan, Position, election, keys};
 /// Maximum size of a session's label.
 pub const LABEL_BYTES_MAX: usize = 1024;
 
-/// Returns the key that stores the highest ended ID. A lease is a client-renewed session if this key exists.
+/// Returns the key that stores the highest ended ID. A lease is a client-renewed session if this key is attached to it.
 pub fn ended_key(lease: i64) -> Bytes {
     format!("{}/ended", keys::lanes(lease)).into()
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::{AlarmType, Member, PutRequest};
 use baton_proto::log::{Caller, SessionBinding, StoredHold};
+use baton_recipes_core::session_holds::ended_key;
 use bytes::Bytes;
 
 use crate::alarm::Alarms;
@@ -118,6 +119,11 @@ impl State {
     /// A lease by its id.
     pub fn lease(&self, id: i64) -> Option<&Lease> {
         self.leases.get(id)
+    }
+
+    /// Whether `lease` is a live session from OpenSession, which its client renews.
+    pub fn is_sdk_session(&self, lease: i64) -> bool {
+        self.lease_of(&ended_key(lease)) == Some(lease)
     }
 
     /// All members by id, learners included.

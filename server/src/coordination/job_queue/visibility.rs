@@ -11,7 +11,6 @@ use baton_proto::log::{Caller, QueueDelivery, QueueFinish, QueueFinished};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::DEFAULT_TIME_LIMIT_MS;
 use baton_recipes_core::job_queue::{Dir, id};
-use baton_recipes_core::session_holds::ended_key;
 use baton_recipes_core::txn::response;
 use baton_recipes_core::wait_queue::keys::is_marker;
 use baton_state_machine::Access;
@@ -235,8 +234,7 @@ pub(crate) async fn extend_job(
     let (lease, run, is_session) = read_state(coordinator, |state, values| {
         let lease = state.lease_of(&claim).unwrap_or_default();
         let run = state.job_run(&queue.keys, &request.id, request.fencing_token, values);
-        let is_session = state.create_revision(&ended_key(lease)).is_some();
-        (lease, run.unwrap_or_default(), is_session)
+        (lease, run.unwrap_or_default(), state.is_sdk_session(lease))
     })?;
     let extend_deadline = |time_limit_ms: u32| {
         let extension = QueueFinish {

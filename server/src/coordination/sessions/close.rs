@@ -66,7 +66,7 @@ async fn revoke(
 
 /// The holds of a session are independent, but the keys of any other lease must disappear at one revision.
 fn is_large_session(state: &State, lease: i64) -> bool {
-    state.revoke_cost(lease) >= cost::LIGHT && state.lease_of(&ended_key(lease)) == Some(lease)
+    state.revoke_cost(lease) >= cost::LIGHT && state.is_sdk_session(lease)
 }
 
 /// Deletes a session's keys in light entries, so that the locks of other clients commit in between. The keys of the holds go

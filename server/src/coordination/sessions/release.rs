@@ -5,7 +5,7 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::hold_status::State;
 use baton_recipes_core::priority::Priority;
-use baton_recipes_core::session_holds::{self, StoredHold, ended_key, record_key};
+use baton_recipes_core::session_holds::{self, StoredHold, record_key};
 use baton_recipes_core::txn::delete;
 use bytes::Bytes;
 
@@ -53,7 +53,7 @@ pub(crate) async fn release(
         if !committed.response.succeeded {
             continue;
         }
-        let is_open = || core.state().read().lease_of(&ended_key(lease)).is_some();
+        let is_open = || core.state().read().is_sdk_session(lease);
         let lost = match hold {
             Some(hold) => hold
                 .stored

@@ -65,6 +65,7 @@ pub(crate) async fn watch(
     };
     let ended = [ended_key(lease)];
     let opened_at = core.state().read().create_revision(&ended[0]);
+    let opened_at = opened_at.filter(|_| core.state().read().is_sdk_session(lease));
     let (Some(opened_at), Some(ttl)) = (opened_at, core.lease_view().ttl(lease)) else {
         return Err(RpcError::LeaseNotFound);
     };

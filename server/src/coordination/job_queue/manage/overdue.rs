@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::{Dir, Keys, Run};
-use baton_recipes_core::session_holds::ended_key;
 use baton_recipes_core::txn::{self, response::pairs};
 
 use crate::base::clock::millis;
@@ -37,7 +36,10 @@ pub(super) async fn count(
         Some(run) => is_past(run.deadline, now),
         None => {
             let held = coordinator.wait_queues.since(claim.mod_revision);
-            exceeds(held, time_limit_ms) && is_sdk_session(coordinator, claim.lease)
+            // An SDK renews its session even if a handler hangs. Every other worker ends its claims at the limit or extends them on
+            // purpose, and an extension leaves no trace in the store.
+            let state = coordinator.core().state();
+            exceeds(held, time_limit_ms) && state.read().is_sdk_session(claim.lease)
         }
     };
     Ok(pairs(&found, 0).iter().filter(is_overdue).count() as u64)
@@ -52,13 +54,6 @@ fn is_past(deadline: Option<u64>, now: u64) -> bool {
 /// longer limit of its own, which the server does not know.
 fn exceeds(held: Duration, time_limit_ms: Option<u32>) -> bool {
     time_limit_ms.is_some_and(|limit| held >= Duration::from_millis(limit.into()) * 2 + GRACE)
-}
-
-/// Whether `lease` is from OpenSession. An SDK renews such a session even if a handler hangs. Every other worker ends its claims at
-/// the limit or extends them on purpose, and an extension leaves no trace in the store.
-fn is_sdk_session(coordinator: &Coordinator, lease: i64) -> bool {
-    let state = coordinator.core().state().read();
-    state.lease_of(&ended_key(lease)) == Some(lease)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! all threads of a process, so each of its holds is a node of its own, which waits only for its own keys and for its children.
 
 use baton_recipes_core::session_holds::{
-    StoredHold, ended_key, leading_id, links, links_from, record_key, records, term_token, terms,
+    StoredHold, leading_id, links, links_from, record_key, records, term_token, terms,
 };
 use baton_recipes_core::wait_queue::keys::prefix;
 use baton_state_machine::{KeyRange, State};
@@ -36,10 +36,9 @@ impl Actor {
 
     /// Returns the owner of the keys that `session` created at the revision `created`.
     pub(crate) fn of(state: &State, session: i64, created: i64) -> Self {
-        let is_client_renewed = state.lease_of(&ended_key(session)) == Some(session);
         Self {
             session,
-            token: is_client_renewed.then_some(created),
+            token: state.is_sdk_session(session).then_some(created),
         }
     }
 
