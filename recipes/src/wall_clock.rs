@@ -26,3 +26,18 @@ pub(crate) fn system_time(unix_time: Duration) -> SystemTime {
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
+
+/// Rounds a time limit up to milliseconds, saturating.
+pub(crate) fn limit_ms(limit: Duration) -> u32 {
+    u32::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)
+}
+
+/// Unix time in milliseconds.
+pub(crate) fn now_ms() -> u64 {
+    millis(now())
+}
+
+/// Unix time in milliseconds, `delay` from now.
+pub(crate) fn after_ms(delay: Duration) -> u64 {
+    now_ms().saturating_add(millis(delay))
+}

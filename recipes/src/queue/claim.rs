@@ -13,13 +13,14 @@ use baton_recipes_core::txn::{if_created, if_modified, over};
 use bytes::Bytes;
 
 use super::finish::{Claim, Finished};
-use super::handle::{Queue, malformed, now};
+use super::handle::{Queue, malformed};
 use super::job::Job;
 use super::scan::{Limits, Scan};
 use crate::dedup::TxnOutcome;
 use crate::hold::Kind;
 use crate::retry::{Backoff, is_transient_watch};
 use crate::task::run_detached;
+use crate::wall_clock::now_ms;
 use crate::{Acquire, Error, LossReason, MutexGuard, Name, Token};
 
 /// A request for one job names this many, and falls back to the next whenever one is gone.
@@ -112,7 +113,7 @@ impl Queue {
                 TryClaim::Jobs(jobs) => return Ok(jobs),
                 TryClaim::Empty(scan) => scan,
             };
-            let until_due = scan.due.map(|due| sleep_until_due(due, now()));
+            let until_due = scan.due.map(|due| sleep_until_due(due, now_ms()));
             let woken = tokio::select! {
                 changed = self.inner.wait_for_change(&scan) => changed,
                 () = tokio::time::sleep(until_due.unwrap_or_default()), if until_due.is_some() => Ok(()),
@@ -178,7 +179,7 @@ impl Queue {
             let Some(claimed) = claimed else { continue };
             let (held, disposition) = (
                 claimed.job.clone(),
-                claimed.overdue(&policy, now(), chance()),
+                claimed.overdue(&policy, now_ms(), chance()),
             );
             // An overdue job is a `Job` too, so that an error releases it.
             let job = Job::new(Claim::portable(self.clone(), id, token, claimed, policy));

@@ -13,13 +13,13 @@ use parking_lot::Mutex;
 
 use super::capability::unsupported;
 use super::effects::Effects;
-use super::handle::{Inner, Queue, after, malformed, now};
+use super::handle::{Inner, Queue, malformed};
 use super::id::JobId;
 use super::rpc::{is_refusal, is_stale};
 use crate::dedup::TxnOutcome;
 use crate::response::revision;
 use crate::retry::is_transient;
-use crate::wall_clock::{millis, system_time};
+use crate::wall_clock::{after_ms, millis, now_ms, system_time};
 use crate::{Error, Fence, Token};
 
 /// The outcome of a failed attempt.
@@ -214,7 +214,7 @@ impl Claim {
             let response = response.ok_or_else(|| self.stale())?;
             return Ok(match response.dead {
                 true => Failed::Dead,
-                false => Failed::again_at(now().saturating_add(response.retry_ms)),
+                false => Failed::again_at(now_ms().saturating_add(response.retry_ms)),
             });
         }
         let held = self.held().await?;
@@ -225,9 +225,9 @@ impl Claim {
             }
             Retry::ByPolicy | Retry::Never => None,
         };
-        let (disposition, failed) = match delay.map(after) {
+        let (disposition, failed) = match delay.map(after_ms) {
             Some(due) => (held.retry(reason, due), Failed::again_at(due)),
-            None => (held.dead_letter(reason, now()), Failed::Dead),
+            None => (held.dead_letter(reason, now_ms()), Failed::Dead),
         };
         match inner.finish_one(held, disposition).await? {
             Finished::At(_) => Ok(failed),

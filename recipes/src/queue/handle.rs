@@ -14,7 +14,6 @@ use super::capability::unsupported;
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::view::{self, QueueView};
-use super::worker::Phase;
 use crate::dedup::Lanes;
 use crate::session::Shared;
 use crate::{Error, Name, Session, wall_clock};
@@ -42,6 +41,14 @@ pub struct Queue {
     middleware: Option<PushMiddleware>,
     /// Set in the handle of a running [`Worker`](crate::Worker), which isolates suspects and reports outcomes after an outage.
     pub(super) worker: Option<watch::Receiver<Phase>>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Phase {
+    Running,
+    /// The grace period: handlers continue, but no job is claimed.
+    Draining,
+    Stopping,
 }
 
 pub(super) struct Inner {
@@ -154,7 +161,7 @@ impl Queue {
     #[must_use]
     #[doc(alias = "visibility_timeout")]
     pub fn time_limit(mut self, limit: Duration) -> Self {
-        Arc::make_mut(&mut self.overrides).time_limit_ms = Some(limit_ms(limit));
+        Arc::make_mut(&mut self.overrides).time_limit_ms = Some(wall_clock::limit_ms(limit));
         self
     }
 
@@ -226,19 +233,4 @@ pub(super) fn stored_policy(found: &[KeyValue]) -> (Policy, i64) {
 
 pub(super) fn malformed(what: &str) -> Error {
     baton_client::Error::Malformed(what.to_owned()).into()
-}
-
-/// Rounds a time limit up to milliseconds, saturating.
-pub(super) fn limit_ms(limit: Duration) -> u32 {
-    u32::try_from(limit.as_nanos().div_ceil(1_000_000)).unwrap_or(u32::MAX)
-}
-
-/// Unix time in milliseconds.
-pub(super) fn now() -> u64 {
-    wall_clock::millis(wall_clock::now())
-}
-
-/// Unix time in milliseconds, `delay` from now.
-pub(super) fn after(delay: Duration) -> u64 {
-    now().saturating_add(wall_clock::millis(delay))
 }

@@ -1,4 +1,4 @@
-//! A claimed job: its RAII guard and its outcomes other than the acknowledgement.
+//! A claimed job: its RAII guard, its progress and its outcomes other than the acknowledgement.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,16 +8,26 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use baton_client::v1;
+use baton_recipes_core::job_queue::policy::{ERROR_MAX, OUTPUT_BYTES_MAX};
+use baton_recipes_core::job_queue::shorten_stack_trace;
 use bytes::Bytes;
 use serde::Deserialize;
 use tokio::sync::watch;
 
+use super::capability::unsupported;
+use super::effects::inherit_trace;
 use super::finish::{Claim, Failed, Retry};
 use super::id::JobId;
 use super::monitor::Monitor;
+use super::new_job::NewJob;
+use super::rpc::is_stale;
+use crate::name::check_segment;
 use crate::session::Holder;
 use crate::task::run_detached;
 use crate::{Error, Fence, LossReason, Lost, SessionId, Token};
+
+/// Minimum time between two writes of a job's progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A job that this worker has claimed. The claim lasts until the worker reports an outcome or releases the job, the job is
 /// cancelled, or the session ends.
@@ -47,6 +57,9 @@ impl fmt::Debug for Job {
 }
 
 impl Job {
+    /// Maximum size of a job's [output](Self::set_output).
+    pub const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
+
     pub(super) fn new(claim: Claim) -> Self {
         let job = Self {
             claim: Arc::new(claim),
@@ -216,6 +229,70 @@ impl Job {
         }
     }
 
+    /// Sets the output that the acknowledgement stores, and that [`Queue::wait`](crate::Queue::wait) returns. The server drops it
+    /// unless the queue [retains](crate::QueuePolicy::completed_retention) completed jobs. Sends no request.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the output exceeds 64 KiB. [`Error::Client`] if the cluster lacks the capability `job-options`.
+    pub fn set_output(&self, output: impl AsRef<[u8]>) -> Result<(), Error> {
+        let output = output.as_ref();
+        if !self.claim.has_job_options {
+            return Err(unsupported("a job's output"));
+        }
+        if output.len() > OUTPUT_BYTES_MAX {
+            return Err(Error::Invalid(format!(
+                "the job's output has {} bytes, but may have at most {OUTPUT_BYTES_MAX}: store it elsewhere, and output a reference",
+                output.len()
+            )));
+        }
+        self.claim.effects.lock().output = Some(Bytes::copy_from_slice(output));
+        Ok(())
+    }
+
+    /// Adds a follow-up: a job that is pushed to `queue` atomically with this job's acknowledgement, and thus exactly once. Nothing
+    /// is pushed if the attempt fails or the claim is lost. Sends no request.
+    ///
+    /// The [push middleware](crate::Queue::on_push) of the claiming handle applies. The follow-up inherits the headers
+    /// `traceparent`, `tracestate` and `baggage` unless it has its own. If the server refuses a follow-up, for example because its
+    /// queue is full, the acknowledgement has no effect, and a [`Worker`](crate::Worker) fails the attempt with that reason.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the follow-up is invalid, or beyond 1000 follow-ups or 1 MiB in total. [`Error::Client`] if the
+    /// cluster lacks the capability `job-options`.
+    pub fn then_push(&self, queue: &str, job: impl Into<NewJob>) -> Result<(), Error> {
+        if !self.claim.has_job_options {
+            return Err(unsupported("follow-ups"));
+        }
+        check_segment("queue name", queue)?;
+        let job = self.claim.queue.intercept(queue, job.into());
+        let job = inherit_trace(job, self.headers());
+        job.validate()?;
+        self.claim.effects.lock().add(queue, job)
+    }
+
+    /// Sets the stack trace that a failure of this attempt records, such as `format!("{error:?}")` of an `anyhow::Error`. Above
+    /// 4 KiB, its middle is omitted. Only a cluster with the capability `job-options` keeps it.
+    pub fn set_stack_trace(&self, trace: impl Into<String>) {
+        self.claim.effects.lock().stack_trace = shorten_stack_trace(trace.into());
+    }
+
+    /// Reports the job's progress, from 0 to 100 percent, for [`JobInfo::progress`](crate::JobInfo::progress). A background task
+    /// writes the latest value about once a second, and logs an error instead of returning it.
+    pub fn report_progress(&self, percent: u32, message: impl AsRef<str>) {
+        let start = || {
+            let (sender, receiver) = watch::channel(v1::JobProgress::default());
+            let session = self.claim.queue.inner.session();
+            session.spawn(write_progress(self.claim.clone(), receiver));
+            sender
+        };
+        self.progress
+            .get_or_init(start)
+            .send_replace(v1::JobProgress {
+                percent: percent.min(100),
+                message: message.as_ref().chars().take(ERROR_MAX).collect(),
+            });
+    }
+
     /// Reports a failure. The job is retried after a [backoff](crate::Queue::backoff), or
     /// [dead-lettered](crate::Queue::dead_jobs) after its last [attempt](crate::Queue::attempts).
     ///
@@ -337,5 +414,31 @@ impl Drop for Job {
             claim.give_up(reason).await;
             drop(cleanup);
         });
+    }
+}
+
+/// Writes the latest progress until the job is dropped or its claim is gone.
+async fn write_progress(claim: Arc<Claim>, mut latest: watch::Receiver<v1::JobProgress>) {
+    let (queue, job, session) = (claim.queue.name(), &claim.id, claim.queue.inner.session());
+    if !claim.has_job_options {
+        return tracing::warn!(queue, %job, "{}", unsupported("progress reports"));
+    }
+    // The last value of a job that has ended is not written.
+    while latest.changed().await.is_ok() && latest.has_changed().is_ok() {
+        let request = v1::ReportProgressRequest {
+            queue: queue.to_owned(),
+            id: job.to_string(),
+            fencing_token: claim.token.revision(),
+            progress: Some(latest.borrow_and_update().clone()),
+        };
+        match session.client.report_progress(&request).await {
+            Ok(_) => {}
+            Err(error) if error.refusal().is_some_and(is_stale) => return,
+            Err(error) => {
+                tracing::info!(queue, %job, "cannot report the job's progress: {error}");
+                latest.mark_changed();
+            }
+        }
+        tokio::time::sleep(PROGRESS_INTERVAL).await;
     }
 }

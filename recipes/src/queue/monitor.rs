@@ -9,13 +9,10 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::finish::Claim;
-use super::time_limit::Timer;
+use super::time_limit::{Timer, WATCH_AFTER};
 use crate::response::revision;
 use crate::retry::Backoff;
 use crate::{LossReason, Lost};
-
-/// How long a job runs before its claim is watched. Most jobs end sooner, and a watch would cost more than their claim.
-pub(super) const WATCH_AFTER: Duration = Duration::from_millis(100);
 
 /// The handle of the task that monitors a claim. Dropping it ends the task.
 pub(super) struct Monitor {

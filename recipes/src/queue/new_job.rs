@@ -8,10 +8,9 @@ use baton_recipes_core::job_queue::{self, InvalidJob};
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::handle::{after, limit_ms, now};
 use crate::Error;
 use crate::name::check_segment;
-use crate::wall_clock::{millis, unix_time};
+use crate::wall_clock::{after_ms, limit_ms, millis, now_ms, unix_time};
 
 /// The effect of a push whose [deduplication key](NewJob::key) is in use.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,7 +64,7 @@ impl NewJob {
 
     /// Delays the job. Producers and workers use their own wall clocks, so keep those synchronized.
     pub fn delay(mut self, delay: Duration) -> Self {
-        self.0.due = Some(after(delay));
+        self.0.due = Some(after_ms(delay));
         self
     }
 
@@ -164,7 +163,7 @@ impl NewJob {
         v1::NewJob {
             content: Some(v1::new_job::Content::Data(job.payload.clone())),
             priority: Some(job.priority.into()),
-            delay_ms: job.due.map_or(0, |due| due.saturating_sub(now())),
+            delay_ms: job.due.map_or(0, |due| due.saturating_sub(now_ms())),
             group: job.metadata.group.clone().unwrap_or_default(),
             key: job.metadata.key.clone().unwrap_or_default(),
             headers: options.headers.clone(),

@@ -10,13 +10,14 @@ use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
 
 use super::capability::unsupported;
-use super::handle::{BYTES_MAX, Inner, Queue, malformed, now, stored_policy};
+use super::handle::{BYTES_MAX, Inner, Queue, malformed, stored_policy};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::rpc::is_refusal;
 use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::task::run_detached;
+use crate::wall_clock::now_ms;
 
 /// Maximum jobs in one `PushJobs` call, so that the server can remember its response for a retry.
 const CALL_JOBS_MAX: usize = 4000;
@@ -241,7 +242,7 @@ impl Inner {
         jobs: &[NewJob],
         policy: Option<i64>,
     ) -> Result<Option<Vec<Pushed>>, Error> {
-        let (now, random) = (now(), chance());
+        let (now, random) = (now_ms(), chance());
         let (mut txn, mut ids) = (Txn::new(), Vec::with_capacity(jobs.len()));
         let unchanged = policy.map(|revision| if_modified(&self.keys.policy(), revision));
         txn.request.compare.extend(unchanged);

@@ -7,8 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use baton_client::{Error as ClientError, Outcome, Refusal, RequestId, v1};
 
-use super::handle::{Inner, Queue};
-use super::worker::Phase;
+use super::handle::{Inner, Phase, Queue};
 use crate::retry::{Backoff, is_transient};
 use crate::{Error, LossReason};
 

@@ -13,10 +13,11 @@ use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Policy, id, promote};
 use baton_recipes_core::txn::response::{count, pairs};
 
-use super::handle::{BYTES_MAX, Inner, now, stored_policy};
+use super::handle::{BYTES_MAX, Inner, stored_policy};
 use super::id::JobId;
 use crate::Error;
 use crate::response::revision;
+use crate::wall_clock::now_ms;
 
 /// The head of a queue at one revision.
 #[derive(Debug)]
@@ -53,7 +54,7 @@ impl Limits {
 
 impl Scan {
     pub(super) fn is_due(&self) -> bool {
-        self.due.is_some_and(|due| due <= now())
+        self.due.is_some_and(|due| due <= now_ms())
     }
 }
 
@@ -252,7 +253,7 @@ impl Inner {
             self.session.client().get(Get { request })
         };
         let entries = session.retry("scan for delayed jobs", first).await?;
-        let (mut txn, mut bytes, now) = (Txn::new(), 0, now());
+        let (mut txn, mut bytes, now) = (Txn::new(), 0, now_ms());
         for entry in &entries.kvs {
             let (due, id) = self.delayed_job(&entry.key)?;
             bytes += 3 * entry.key.len() + entry.value.len();

@@ -11,10 +11,11 @@ use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::finish::Claim;
-use super::monitor::WATCH_AFTER;
 use crate::response::revision;
 use crate::retry::Backoff;
 
+/// How long a job runs before its claim is watched. Most jobs end sooner, and a watch would cost more than their claim.
+pub(super) const WATCH_AFTER: Duration = Duration::from_millis(100);
 /// Largest difference between two estimates of the same deadline on the server. The server allows about twice as much.
 const TOLERANCE: Duration = Duration::from_secs(1);
 /// Minimum time between two extensions on the server.

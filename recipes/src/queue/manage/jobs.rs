@@ -8,10 +8,10 @@ use baton_client::v1::{self as pb, job::Content, job_output};
 use baton_recipes_core::job_queue::{Dir, Keys, manage};
 use bytes::Bytes;
 
-use crate::queue::handle::{malformed, now};
+use crate::queue::handle::malformed;
 use crate::queue::view::job_id;
 use crate::queue::{ClaimInfo, JobId, QueueView};
-use crate::wall_clock::system_time;
+use crate::wall_clock::{now_ms, system_time};
 use crate::{Error, SessionId, Token};
 
 /// The state of a job.
@@ -268,7 +268,7 @@ impl QueueView {
     /// # Errors
     /// [`Error::Invalid`] if the cursor belongs to another listing, or a read failed.
     pub async fn jobs(&self, query: JobQuery) -> Result<JobPage, Error> {
-        let page = manage::jobs(&self.reader(), &self.keys, &query.0, now()).await?;
+        let page = manage::jobs(&self.reader(), &self.keys, &query.0, now_ms()).await?;
         let jobs = page.jobs.into_iter();
         let jobs = jobs.map(|job| JobInfo::from_proto(&self.keys, job));
         Ok(JobPage {
@@ -283,7 +283,7 @@ impl QueueView {
     /// # Errors
     /// A read failed.
     pub async fn job(&self, id: &JobId) -> Result<Option<JobInfo>, Error> {
-        let job = manage::job(&self.reader(), &self.keys, id.as_str(), now()).await?;
+        let job = manage::job(&self.reader(), &self.keys, id.as_str(), now_ms()).await?;
         job.map(|job| JobInfo::from_proto(&self.keys, job))
             .transpose()
     }

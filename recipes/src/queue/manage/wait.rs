@@ -8,10 +8,10 @@ use tokio::time::Instant;
 
 use super::jobs::{JobInfo, JobState};
 use crate::Error;
-use crate::queue::handle::limit_ms;
 use crate::queue::rpc::is_refusal;
 use crate::queue::{JobId, Queue, QueueView, capability};
 use crate::retry::{Backoff, is_outage};
+use crate::wall_clock::limit_ms;
 
 /// Maximum wait of one request.
 const LONG_POLL: Duration = Duration::from_secs(20);

@@ -11,7 +11,7 @@ use baton_client::Op;
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use super::Phase;
+use crate::queue::handle::Phase;
 use crate::queue::{Failed, Job};
 use crate::session::Enclosing;
 use crate::{Error, LossReason};

@@ -21,16 +21,14 @@ use tokio::time::sleep;
 pub use self::handler::{ActiveJob, Handling, Settled, Stop, Verdict};
 use self::isolation::Isolation;
 use self::sources::Sources;
-use self::task::Tasks;
+use self::task::{Handler, Observer, Tasks};
 use super::ack_coalescing::AckCoalescer;
-use super::handle::Queue;
+use super::handle::{Phase, Queue};
 use super::job::Job;
 use crate::retry::is_outage;
 use crate::session::Enclosing;
 use crate::{Error, LossReason};
 
-type Observer = Arc<dyn Fn(&Job, &Settled) + Send + Sync>;
-type Handler = Arc<dyn Fn(ActiveJob) -> Handling + Send + Sync>;
 type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 
 /// A long-running worker, created by [`Queue::worker`].
@@ -62,14 +60,6 @@ pub struct Worker {
     stop_timeout: Duration,
     observer: Option<Observer>,
     middleware: Vec<Middleware>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Phase {
-    Running,
-    /// The grace period: handlers continue, but no job is claimed.
-    Draining,
-    Stopping,
 }
 
 /// Stops the handlers when it is dropped.
@@ -284,7 +274,11 @@ impl Worker {
             acks: AckCoalescer::default(),
             phase,
             enclosing,
-            worker: self,
+            queue: self.queue,
+            concurrency: self.concurrency,
+            grace: self.grace,
+            stop_timeout: self.stop_timeout,
+            observer: self.observer,
         })
     }
 }
@@ -303,13 +297,12 @@ async fn supervise(
     shutdown: impl Future<Output = ()>,
     cutoff: impl Future<Output = ()>,
 ) -> Result<(), Error> {
-    let (worker, enclosing) = (&shared.worker, &shared.enclosing);
-    let session = worker.queue.inner.session();
+    let (session, enclosing) = (shared.queue.inner.session(), &shared.enclosing);
     let spawn = |slot| {
         let shared = shared.clone();
         tokio::spawn(async move { shared.work(slot).await }).map(joined)
     };
-    let mut tasks: FuturesUnordered<_> = (0..worker.concurrency).map(spawn).collect();
+    let mut tasks: FuturesUnordered<_> = (0..shared.concurrency).map(spawn).collect();
     let mut requested = pin!(async {
         tokio::select! {
             biased;
@@ -331,7 +324,7 @@ async fn supervise(
         tokio::select! {
             biased;
             () = cutoff => {}
-            () = sleep(worker.grace) => {}
+            () = sleep(shared.grace) => {}
         }
         drop(control);
         pending::<()>().await;

@@ -8,24 +8,32 @@ use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use super::handler::{ActiveJob, Settled, Verdict};
+use super::handler::{ActiveJob, Handling, Settled, Verdict};
 use super::isolation::{Isolation, Slot, overdue};
 use super::outcome::settle;
 use super::sources::Sources;
-use super::{Handler, Phase, Worker};
 use crate::Error;
 use crate::queue::Job;
 use crate::queue::ack_coalescing::AckCoalescer;
-use crate::queue::monitor::{WATCH_AFTER, removal};
+use crate::queue::handle::{Phase, Queue};
+use crate::queue::monitor::removal;
+use crate::queue::time_limit::WATCH_AFTER;
 use crate::session::{Enclosing, Work};
 use crate::task::{Task, panic_message};
 
 /// How long closing the session waits beyond a worker's grace period, so that the worker can release its jobs.
 const RELEASE_TIME: Duration = Duration::from_secs(1);
 
+pub(super) type Observer = Arc<dyn Fn(&Job, &Settled) + Send + Sync>;
+pub(super) type Handler = Arc<dyn Fn(ActiveJob) -> Handling + Send + Sync>;
+
 /// The state that a worker's tasks share.
 pub(super) struct Tasks {
-    pub worker: Worker,
+    pub queue: Queue,
+    pub concurrency: usize,
+    pub grace: Duration,
+    pub stop_timeout: Duration,
+    pub observer: Option<Observer>,
     pub handler: Handler,
     pub sources: Sources,
     pub isolation: Isolation,
@@ -37,13 +45,12 @@ pub(super) struct Tasks {
 impl Tasks {
     /// Runs one handler at a time until the shutdown.
     pub(super) async fn work(&self, slot: usize) -> Result<(), Error> {
-        let queue = &self.worker.queue;
         let work = Work {
-            name: queue.name().into(),
+            name: self.queue.name().into(),
             token: None,
-            grace: self.worker.grace.saturating_add(RELEASE_TIME),
+            grace: self.grace.saturating_add(RELEASE_TIME),
         };
-        let _running = queue.inner.session().shutdown.register(work, false)?;
+        let _running = self.queue.inner.session().shutdown.register(work, false)?;
         let mut next = None;
         loop {
             let job = match next.take() {
@@ -62,7 +69,7 @@ impl Tasks {
             if job.phase() != Phase::Running {
                 return job.report_release().await;
             }
-            if let Some(reason) = queue.inner.session().loss() {
+            if let Some(reason) = self.queue.inner.session().loss() {
                 job.report_release().await?;
                 return Err(Error::Lost(reason));
             }
@@ -135,7 +142,7 @@ impl Tasks {
             }
             _ => {}
         }
-        if let Some(observer) = &self.worker.observer {
+        if let Some(observer) = &self.observer {
             observer(job, &settled);
         }
         next
@@ -147,7 +154,7 @@ impl Tasks {
             // A short job then needs no monitor.
             sleep(WATCH_AFTER).await;
             job.stopped().await;
-            sleep(self.worker.stop_timeout).await;
+            sleep(self.stop_timeout).await;
         };
         tokio::select! {
             biased;
