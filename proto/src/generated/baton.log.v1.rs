@@ -327,6 +327,9 @@ pub struct QueueStep {
     /// Whether the planner follows the rules of feature level 14, without which it ignores the options of jobs and policies.
     #[prost(bool, tag = "8")]
     pub has_job_options: bool,
+    /// The feature level that introduced the planner's rules, or 0 before level 17. It also applies to the step's follow-ups.
+    #[prost(uint32, tag = "9")]
+    pub rules: u32,
 }
 /// A new job. Empty and zero fields mean "none".
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -5105,6 +5105,9 @@ impl serde::Serialize for QueueStep {
         if self.has_job_options {
             len += 1;
         }
+        if self.rules != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueueStep", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -5136,6 +5139,9 @@ impl serde::Serialize for QueueStep {
         if self.has_job_options {
             struct_ser.serialize_field("hasJobOptions", &self.has_job_options)?;
         }
+        if self.rules != 0 {
+            struct_ser.serialize_field("rules", &self.rules)?;
+        }
         struct_ser.end()
     }
 }
@@ -5155,6 +5161,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
             "claims",
             "has_job_options",
             "hasJobOptions",
+            "rules",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -5167,6 +5174,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
             Finish,
             Claims,
             HasJobOptions,
+            Rules,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -5196,6 +5204,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                             "finish" => Ok(GeneratedField::Finish),
                             "claims" => Ok(GeneratedField::Claims),
                             "hasJobOptions" | "has_job_options" => Ok(GeneratedField::HasJobOptions),
+                            "rules" => Ok(GeneratedField::Rules),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -5223,6 +5232,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                 let mut finish__ = None;
                 let mut claims__ = None;
                 let mut has_job_options__ = None;
+                let mut rules__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -5279,6 +5289,14 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                             }
                             has_job_options__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Rules => {
+                            if rules__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("rules"));
+                            }
+                            rules__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(QueueStep {
@@ -5290,6 +5308,7 @@ impl<'de> serde::Deserialize<'de> for QueueStep {
                     finish: finish__.unwrap_or_default(),
                     claims: claims__.unwrap_or_default(),
                     has_job_options: has_job_options__.unwrap_or_default(),
+                    rules: rules__.unwrap_or_default(),
                 })
             }
         }

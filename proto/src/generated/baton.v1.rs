@@ -878,6 +878,8 @@ pub mod problem {
         HoldsExpiring = 39,
         /// Most recent job attempts have failed.
         JobsFailing = 40,
+        /// Workers isolate jobs that are suspected of crashing them. Always a `NOTICE`.
+        IsolatedJobs = 41,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -927,6 +929,7 @@ pub mod problem {
                 Self::QueueFull => "QUEUE_FULL",
                 Self::HoldsExpiring => "HOLDS_EXPIRING",
                 Self::JobsFailing => "JOBS_FAILING",
+                Self::IsolatedJobs => "ISOLATED_JOBS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -973,6 +976,7 @@ pub mod problem {
                 "QUEUE_FULL" => Some(Self::QueueFull),
                 "HOLDS_EXPIRING" => Some(Self::HoldsExpiring),
                 "JOBS_FAILING" => Some(Self::JobsFailing),
+                "ISOLATED_JOBS" => Some(Self::IsolatedJobs),
                 _ => None,
             }
         }
@@ -1545,6 +1549,13 @@ pub struct Job {
     /// Whether the job is suspected of crashing its workers. See `isolate` in `NextJobsRequest`.
     #[prost(bool, tag = "13")]
     pub isolated: bool,
+    /// For a suspect that was just claimed: its isolation ends once a job of its worker has run for this many milliseconds. 0 for never.
+    #[prost(uint32, tag = "14")]
+    pub isolation_ms: u32,
+    /// Whether this is the last attempt of a suspect. Regardless of `isolation_ms`, it starts only after the worker's other jobs have
+    /// ended, and no other suspect starts beside it.
+    #[prost(bool, tag = "15")]
+    pub exclusive: bool,
     /// Payload. The variant depends on the bytes, not on how the job was pushed.
     #[prost(oneof = "job::Content", tags = "2, 3")]
     pub content: ::core::option::Option<job::Content>,
@@ -1768,6 +1779,7 @@ pub struct NextJobsRequest {
     /// attempt. A suspect is the only job of its response and has `isolated` set. The worker waits for its other jobs, calls
     /// `StartJob`, and claims nothing until the suspect has ended. The claim of a suspect that does not start in time ends without using
     /// an attempt: after 5 s the first time, and twice as long each further time.
+    /// The job's `isolation_ms` limits both waits.
     #[prost(bool, tag = "12")]
     pub isolate: bool,
 }
@@ -2257,6 +2269,9 @@ pub struct QueueInfo {
     /// Number of jobs that are still claimed after their time limit, because their worker is hung and the limit is not enforced.
     #[prost(uint64, tag = "6")]
     pub overdue: u64,
+    /// Number of suspects that wait to start, or are the only job of their session in this queue.
+    #[prost(uint64, tag = "7")]
+    pub isolated: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseQueueRequest {
@@ -4128,8 +4143,9 @@ pub enum OnDuplicate {
     /// If the existing job is claimed, pushes a job that starts after it has ended. Otherwise pushes nothing.
     RunAfter = 1,
     /// Like `RUN_AFTER`, but an existing job that is not claimed gets the new payload, headers, limits and start time, and its attempts
-    /// are reset. It keeps its ID, priority and group. It gets only the payload if it was last delayed without the capability
-    /// `job-options` or by a plain transaction, or if it is blocked in another group than that of the push.
+    /// are reset. It keeps its ID, priority and group. A claimed job is not retried: it is dead-lettered if its attempt fails.
+    /// Below feature level 17, a claimed job keeps its retries, and a job gets only the payload if it was last delayed without the
+    /// capability `job-options` or by a plain transaction, or if it is blocked in another group than that of the push.
     Replace = 2,
 }
 impl OnDuplicate {

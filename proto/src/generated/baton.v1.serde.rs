@@ -11785,6 +11785,12 @@ impl serde::Serialize for Job {
         if self.isolated {
             len += 1;
         }
+        if self.isolation_ms != 0 {
+            len += 1;
+        }
+        if self.exclusive {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -11826,6 +11832,12 @@ impl serde::Serialize for Job {
         if self.isolated {
             struct_ser.serialize_field("isolated", &self.isolated)?;
         }
+        if self.isolation_ms != 0 {
+            struct_ser.serialize_field("isolationMs", &self.isolation_ms)?;
+        }
+        if self.exclusive {
+            struct_ser.serialize_field("exclusive", &self.exclusive)?;
+        }
         if let Some(v) = self.content.as_ref() {
             match v {
                 job::Content::Text(v) => {
@@ -11864,6 +11876,9 @@ impl<'de> serde::Deserialize<'de> for Job {
             "time_limit_ms",
             "timeLimitMs",
             "isolated",
+            "isolation_ms",
+            "isolationMs",
+            "exclusive",
             "text",
             "data",
         ];
@@ -11881,6 +11896,8 @@ impl<'de> serde::Deserialize<'de> for Job {
             MaxAttempts,
             TimeLimitMs,
             Isolated,
+            IsolationMs,
+            Exclusive,
             Text,
             Data,
         }
@@ -11915,6 +11932,8 @@ impl<'de> serde::Deserialize<'de> for Job {
                             "maxAttempts" | "max_attempts" => Ok(GeneratedField::MaxAttempts),
                             "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
                             "isolated" => Ok(GeneratedField::Isolated),
+                            "isolationMs" | "isolation_ms" => Ok(GeneratedField::IsolationMs),
+                            "exclusive" => Ok(GeneratedField::Exclusive),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -11947,6 +11966,8 @@ impl<'de> serde::Deserialize<'de> for Job {
                 let mut max_attempts__ = None;
                 let mut time_limit_ms__ = None;
                 let mut isolated__ = None;
+                let mut isolation_ms__ = None;
+                let mut exclusive__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -12028,6 +12049,20 @@ impl<'de> serde::Deserialize<'de> for Job {
                             }
                             isolated__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::IsolationMs => {
+                            if isolation_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isolationMs"));
+                            }
+                            isolation_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Exclusive => {
+                            if exclusive__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("exclusive"));
+                            }
+                            exclusive__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -12054,6 +12089,8 @@ impl<'de> serde::Deserialize<'de> for Job {
                     max_attempts: max_attempts__.unwrap_or_default(),
                     time_limit_ms: time_limit_ms__.unwrap_or_default(),
                     isolated: isolated__.unwrap_or_default(),
+                    isolation_ms: isolation_ms__.unwrap_or_default(),
+                    exclusive: exclusive__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -20017,6 +20054,7 @@ impl serde::Serialize for problem::Kind {
             Self::QueueFull => "QUEUE_FULL",
             Self::HoldsExpiring => "HOLDS_EXPIRING",
             Self::JobsFailing => "JOBS_FAILING",
+            Self::IsolatedJobs => "ISOLATED_JOBS",
         };
         serializer.serialize_str(variant)
     }
@@ -20069,6 +20107,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
             "QUEUE_FULL",
             "HOLDS_EXPIRING",
             "JOBS_FAILING",
+            "ISOLATED_JOBS",
         ];
 
         struct GeneratedVisitor;
@@ -20150,6 +20189,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
                     "QUEUE_FULL" => Ok(problem::Kind::QueueFull),
                     "HOLDS_EXPIRING" => Ok(problem::Kind::HoldsExpiring),
                     "JOBS_FAILING" => Ok(problem::Kind::JobsFailing),
+                    "ISOLATED_JOBS" => Ok(problem::Kind::IsolatedJobs),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -21454,6 +21494,9 @@ impl serde::Serialize for QueueInfo {
         if self.overdue != 0 {
             len += 1;
         }
+        if self.isolated != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.QueueInfo", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -21477,6 +21520,11 @@ impl serde::Serialize for QueueInfo {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("overdue", ToString::to_string(&self.overdue).as_str())?;
         }
+        if self.isolated != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("isolated", ToString::to_string(&self.isolated).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -21494,6 +21542,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             "oldest_age_ms",
             "oldestAgeMs",
             "overdue",
+            "isolated",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -21504,6 +21553,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             Paused,
             OldestAgeMs,
             Overdue,
+            Isolated,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -21531,6 +21581,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                             "paused" => Ok(GeneratedField::Paused),
                             "oldestAgeMs" | "oldest_age_ms" => Ok(GeneratedField::OldestAgeMs),
                             "overdue" => Ok(GeneratedField::Overdue),
+                            "isolated" => Ok(GeneratedField::Isolated),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -21556,6 +21607,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                 let mut paused__ = None;
                 let mut oldest_age_ms__ = None;
                 let mut overdue__ = None;
+                let mut isolated__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -21598,6 +21650,14 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Isolated => {
+                            if isolated__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isolated"));
+                            }
+                            isolated__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(QueueInfo {
@@ -21607,6 +21667,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                     paused: paused__.unwrap_or_default(),
                     oldest_age_ms: oldest_age_ms__,
                     overdue: overdue__.unwrap_or_default(),
+                    isolated: isolated__.unwrap_or_default(),
                 })
             }
         }

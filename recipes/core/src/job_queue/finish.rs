@@ -73,10 +73,26 @@ impl HeldJob {
     /// Whether the job may be what crashes its workers. One crash is rarely the job's fault, so it is enough only if another
     /// would dead-letter the job.
     pub(super) fn is_suspect(&self, max_attempts: Option<u32>) -> bool {
-        let crashes = self
-            .abandoned()
-            .saturating_add(self.metadata.options.crashes);
+        let crashes = self.crashes();
         crashes >= 2 || crashes == 1 && self.is_last_attempt(max_attempts)
+    }
+
+    /// Returns how long a suspect may keep its worker from running other jobs. The time triples with each crash, so that restarts
+    /// cost seconds, and a job that crashes its workers late is soon isolated for long enough.
+    pub(super) fn isolation_ms(&self, is_last_attempt: bool) -> u32 {
+        const FIRST_MS: u32 = 2000;
+        const LAST_ATTEMPT_MS_MIN: u32 = 15_000;
+        let grown = FIRST_MS.saturating_mul(3_u32.saturating_pow(self.crashes().saturating_sub(2)));
+        match is_last_attempt {
+            true => grown.max(LAST_ATTEMPT_MS_MIN),
+            false => grown,
+        }
+    }
+
+    /// Number of abandoned attempts since the last reported outcome.
+    fn crashes(&self) -> u32 {
+        self.abandoned()
+            .saturating_add(self.metadata.options.crashes)
     }
 
     /// Returns what to do with a newly claimed job instead of delivering it, because earlier workers abandoned it.

@@ -236,6 +236,8 @@ impl JobMetadata {
             max_attempts: self.options.attempts.unwrap_or_default(),
             time_limit_ms: self.options.time_limit_ms.unwrap_or_default(),
             isolated: false,
+            isolation_ms: 0,
+            exclusive: false,
         }
     }
 }

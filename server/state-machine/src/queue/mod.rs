@@ -224,8 +224,7 @@ impl State {
         delivery: &QueueDelivery,
         archive: &dyn Archive,
     ) -> Vec<pb::Job> {
-        let view = QueueView::new(self, keys, Policy::default(), archive);
-        step::delivered(&view, keys, delivery).collect()
+        step::delivered(&self.queue_view(keys, archive), keys, delivery).collect()
     }
 
     /// Returns the run of the claim with this fencing token, if it has one.

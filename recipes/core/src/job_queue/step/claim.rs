@@ -61,13 +61,20 @@ pub fn delivered(
     delivery.ids.iter().filter_map(move |id| {
         let job = held(view, keys, id, delivery.fencing_token)?;
         let payload = view.value(payload_key(keys, id, job.plain_payload.is_some()).as_bytes());
+        let run = run_of(view, keys, id, delivery.fencing_token).unwrap_or_default();
+        let exclusive =
+            run.is_isolated && job.is_last_attempt(with_attempts(view, run.attempts).attempts);
         let mut job = pb::Job {
             fencing_token: job.token,
             attempt: job.attempt,
+            isolation_ms: match run.is_isolated {
+                true => job.isolation_ms(exclusive),
+                false => 0,
+            },
+            exclusive,
             ..job.metadata.into_proto(job.id, payload.unwrap_or_default())
         };
-        let run = run_of(view, keys, id, delivery.fencing_token);
-        run.unwrap_or_default().describe(&mut job);
+        run.describe(&mut job);
         Some(job)
     })
 }

@@ -234,6 +234,29 @@ fn claims_keep_to_the_rate_limit() {
 }
 
 #[test]
+fn isolation_grows_with_each_crash_and_is_exclusive_on_the_last_attempt() {
+    let growing = [
+        (2000, false),
+        (6000, false),
+        (18_000, false),
+        (54_000, true),
+    ];
+    for (attempts, expected) in [(6, &growing[..]), (2, &[(15_000, true)])] {
+        let (mut world, mut isolations, mut claim) = (world(), Vec::new(), claim(1));
+        (claim.claims[0].isolate, claim.claims[0].attempts) = (true, attempts);
+        world.step_after(0, push([job("a")]));
+        for after in (0..12).map(|hour| hour * 60 * MINUTE) {
+            let jobs = world.step_after(after, claim.clone()).jobs;
+            let suspects = jobs.iter().filter(|job| job.isolated);
+            isolations.extend(suspects.map(|job| (job.isolation_ms, job.exclusive)));
+            world.step_after(after, finish(&jobs, Action::Start));
+            world.crash();
+        }
+        assert_eq!(isolations, expected);
+    }
+}
+
+#[test]
 fn a_step_of_an_earlier_level_ignores_all_options() {
     let mut world = world();
     world.set_policy(Policy {
