@@ -12,7 +12,6 @@ mod parked;
 pub(crate) mod poll;
 mod push;
 mod queue;
-mod record;
 pub(crate) mod select;
 mod selectors;
 mod shared;

@@ -1,0 +1,66 @@
+//! Abandoning a poll whose response the client no longer awaits.
+
+use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::log::QueueFinish;
+use baton_recipes_core::txn;
+use baton_state_machine::Access;
+
+use super::record::{ABANDONED, Record};
+use super::state::Poll;
+use crate::coordination::common::dedup::{part, with_note, without_id};
+use crate::coordination::job_queue::claim::ClaimedJob;
+use crate::rpc::error::RpcError;
+
+impl Poll<'_> {
+    /// Replays the call's parts, and fills the next one so that no attempt can commit it. Returns the jobs that the call claims.
+    pub(super) async fn abandon(
+        &mut self,
+        mut acks: &[QueueFinish],
+    ) -> Result<Vec<ClaimedJob>, RpcError> {
+        let rpc = &self.coordinator.rpc;
+        if self.identified.call.is_none() {
+            return Err(RpcError::InvalidQueueRequest(
+                "`abandon` needs the baton-request-id of the call to abandon".into(),
+            ));
+        }
+        if !self.can_combine(acks) {
+            self.acknowledge_separately(std::mem::take(&mut acks))
+                .await?;
+        }
+        let mut jobs = Vec::new();
+        loop {
+            let Some(record) = self.recall(self.number)? else {
+                let caller = part(&self.identified, self.number);
+                let written = rpc
+                    .write(&with_note(&caller, &ABANDONED), TxnRequest::default())
+                    .await;
+                if self.recall(self.number)?.is_none() {
+                    return Err(written.err().unwrap_or(RpcError::ResponseTooLong));
+                }
+                continue;
+            };
+            // The cluster may have forgotten the first part of a call that is still waiting.
+            let is_last = record == Record::Abandoned && (self.number > 0 || self.wait.is_zero());
+            jobs.extend(self.replay(record, std::mem::take(&mut acks)).await?);
+            if is_last {
+                break;
+            }
+        }
+        let (key, caller) = (self.position().key, without_id(&self.identified));
+        // An attempt that joins the wait queue later finds the record, and leaves by itself.
+        if !self.wait.is_zero()
+            && self
+                .coordinator
+                .core()
+                .state()
+                .read()
+                .create_revision(&key)
+                .is_some()
+        {
+            rpc.check_lease(&caller, Access::Write, self.visibility.lease)?;
+            rpc.write(&caller, txn::when(Vec::new(), vec![txn::delete(&key)]))
+                .await?;
+        }
+        Ok(jobs)
+    }
+}
