@@ -8,6 +8,8 @@
 //! visits each of them. Numbered waiters can have a subdirectory each, so the readers of a lock, its numbered writers, and the queue
 //! of a semaphore are each indexed as one *flat* directory that includes its subdirectories.
 
+mod jobs;
+
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
 use std::ops::Bound;
@@ -18,6 +20,7 @@ use baton_recipes_core::wait_queue::semaphore;
 use baton_recipes_core::{RESERVED, run_once};
 use smallvec::SmallVec;
 
+use self::jobs::JobIndex;
 use crate::key_range::KeyRange;
 use crate::memory;
 use crate::sorted::{Item, Slot, Sorted};
@@ -106,6 +109,27 @@ impl Directory {
         found.unwrap_or_else(|slot| slot)
     }
 
+    /// Returns the keys whose names have `prefix`, with a create revision in `min..=max`, oldest first.
+    fn created<'a>(
+        &'a self,
+        path: &'a [u8],
+        prefix: &'a [u8],
+        min: i64,
+        max: i64,
+    ) -> impl DoubleEndedIterator<Item = Listed<'a>> + use<'a> {
+        let end = match max.checked_add(1) {
+            Some(end) => self.start(end),
+            None => self.keys.end(),
+        };
+        let keys = self.keys.between(self.start(min), end);
+        keys.filter(move |key| prefix.is_empty() || key.name().starts_with(prefix))
+            .map(move |key| Listed {
+                directory: path,
+                name: key.name(),
+                create_revision: key.revision(),
+            })
+    }
+
     fn note_deletion(&mut self, created: i64, deleted: i64) {
         if self.oldest().is_some_and(|oldest| created < oldest) {
             self.advanced_at = deleted;
@@ -119,6 +143,7 @@ pub(crate) struct Directories {
     by_path: BTreeMap<Box<[u8]>, Directory>,
     /// Estimated memory of the directories, and of the names that are not inline.
     memory: u64,
+    pub jobs: JobIndex,
 }
 
 /// Splits a key into directory and name. Returns `None` if it has no `/`.
@@ -167,23 +192,27 @@ fn counterparts(directory: &[u8]) -> impl Iterator<Item = SmallVec<[u8; 128]>> {
 
 /// Live keys in any order.
 #[derive(Debug, Default)]
-pub(crate) struct Listing(BTreeMap<Box<[u8]>, Vec<Created>>);
+pub(crate) struct Listing {
+    by_path: BTreeMap<Box<[u8]>, Vec<Created>>,
+    jobs: JobIndex,
+}
 
 impl Listing {
     pub fn add(&mut self, key: &[u8], revision: i64) {
         let Some((directory, name)) = split(key) else {
             return;
         };
+        self.jobs.add(key);
         let created = Created::new(revision, name);
-        match self.0.get_mut(directory) {
+        match self.by_path.get_mut(directory) {
             Some(keys) => keys.push(created),
-            None => drop(self.0.insert(directory.into(), vec![created])),
+            None => drop(self.by_path.insert(directory.into(), vec![created])),
         }
     }
 
     pub fn sorted(self) -> Directories {
         let mut memory = 0;
-        let sorted = self.0.into_iter().map(|(directory, mut keys)| {
+        let sorted = self.by_path.into_iter().map(|(directory, mut keys)| {
             memory += memory::of_directory(&directory);
             memory += keys.iter().map(Created::heap_memory).sum::<u64>();
             keys.sort_unstable();
@@ -191,13 +220,17 @@ impl Listing {
             (directory, listed)
         });
         let by_path = sorted.collect();
-        Directories { by_path, memory }
+        Directories {
+            by_path,
+            memory,
+            jobs: self.jobs,
+        }
     }
 }
 
 impl Directories {
     pub fn memory(&self) -> u64 {
-        self.memory
+        self.memory + self.jobs.memory()
     }
 
     /// Adds a newly created key.
@@ -205,6 +238,7 @@ impl Directories {
         let Some((directory, name)) = split(key) else {
             return;
         };
+        self.jobs.add(key);
         let created = Created::new(revision, name);
         match self.by_path.get_mut(directory) {
             Some(Directory { keys, weighted, .. }) => {
@@ -233,6 +267,7 @@ impl Directories {
         let Ok(slot) = directory.keys.search(Created::new(created, name).key()) else {
             return;
         };
+        self.jobs.remove(key);
         self.memory -= directory.keys.remove(slot).heap_memory();
         directory.weighted -= usize::from(is_weighted(path, name));
         if slot != Slot::START {
@@ -349,18 +384,19 @@ impl<'a> Covering<'a> {
         first.map(Listed::key).collect()
     }
 
-    /// Returns the newest `limit` keys of each directory with a create revision in `min..=max`, plus ties, unordered.
+    /// Returns the newest `limit` keys of each directory with a create revision in `min..=max`, and perhaps as many more, unordered.
+    /// Of keys with the same revision, the lowest count as the newest.
     pub fn last_created(&self, min: i64, max: i64, limit: usize) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
-        for keys in self.created(min, max) {
-            let mut last = None;
-            for (taken, key) in keys.rev().enumerate() {
-                if taken >= limit && last != Some(key.create_revision) {
-                    break;
-                }
-                last = Some(key.create_revision);
-                found.push(key.key());
-            }
+        for (path, directory) in self.within.clone() {
+            let created = |min, max| directory.created(path, self.prefix, min, max);
+            let newest = created(min, max).rev().take(limit);
+            let Some(cut) = newest.map(|it| it.create_revision).min() else {
+                continue;
+            };
+            // One push can create thousands of keys at that revision.
+            let keys = created(cut, cut).take(limit).chain(created(cut + 1, max));
+            found.extend(keys.map(Listed::key));
         }
         found
     }
@@ -395,19 +431,9 @@ impl<'a> Covering<'a> {
         max: i64,
     ) -> impl Iterator<Item = impl DoubleEndedIterator<Item = Listed<'a>> + use<'a>> + use<'a> {
         let prefix = self.prefix;
-        self.within.clone().map(move |(path, directory)| {
-            let end = match max.checked_add(1) {
-                Some(end) => directory.start(end),
-                None => directory.keys.end(),
-            };
-            let keys = directory.keys.between(directory.start(min), end);
-            keys.filter(move |key| prefix.is_empty() || key.name().starts_with(prefix))
-                .map(move |key| Listed {
-                    directory: path,
-                    name: key.name(),
-                    create_revision: key.revision(),
-                })
-        })
+        self.within
+            .clone()
+            .map(move |(path, directory)| directory.created(path, prefix, min, max))
     }
 }
 

@@ -13,6 +13,8 @@ const DIRECTORY: u64 = 288;
 const LEASE: u64 = 512;
 /// Memory of a key's entry in its lease, besides the copy of the key.
 const ATTACHMENT: u64 = 64;
+/// Memory of a key's entry in the index of jobs, besides the copy of the key.
+const INDEXED_JOB: u64 = 32;
 /// Memory of a v2 node besides its row.
 const V2_NODE: u64 = 384;
 
@@ -34,6 +36,11 @@ pub(crate) fn of_directory(path: &[u8]) -> u64 {
 /// Returns the additional memory of a key that is attached to a lease.
 pub(crate) fn of_attachment(key: &[u8]) -> u64 {
     ATTACHMENT + allocated(key.len())
+}
+
+/// Returns the additional memory of a key that is indexed by its job's ID.
+pub(crate) fn of_indexed_job(key: &[u8]) -> u64 {
+    INDEXED_JOB + allocated(key.len())
 }
 
 impl State {

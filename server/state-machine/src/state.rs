@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::{AlarmType, Member, PutRequest};
 use baton_proto::log::{Caller, SessionBinding, StoredHold};
+use baton_recipes_core::job_queue::{Dir, Keys};
 use baton_recipes_core::session_holds::ended_key;
 use bytes::Bytes;
 
@@ -124,6 +125,13 @@ impl State {
     /// Whether `lease` is a live session from OpenSession, which its client renews.
     pub fn is_sdk_session(&self, lease: i64) -> bool {
         self.lease_of(&ended_key(lease)) == Some(lease)
+    }
+
+    /// Returns a job's keys in `dir`, which must be [`Dir::Later`] or [`Dir::Group`], in key order. A job has several only if a
+    /// client wrote them by hand.
+    pub fn job_keys(&self, keys: &Keys, dir: Dir, id: &str) -> impl Iterator<Item = Bytes> + use<> {
+        let jobs = &self.index.directories().jobs;
+        jobs.keys(keys, dir, id).into_iter()
     }
 
     /// All members by id, learners included.

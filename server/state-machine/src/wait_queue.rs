@@ -96,6 +96,21 @@ impl State {
         self.successor(directory, 0)
     }
 
+    /// Returns the oldest key of `directory` that is wanted. Stops at the first such key of each subdirectory.
+    pub fn first_created_where(
+        &self,
+        directory: &KeyRange,
+        mut is_wanted: impl FnMut(&[u8]) -> bool,
+    ) -> Option<&[u8]> {
+        let mut first: Option<Listed<'_>> = None;
+        for keys in self.created(directory, 0, i64::MAX) {
+            let mut older =
+                keys.take_while(move |it| first.is_none_or(|first| it.compare(&first).is_lt()));
+            first = older.find(|it| is_wanted(&it.key())).or(first);
+        }
+        self.key_of(first?)
+    }
+
     /// Returns the revision at which the oldest key of `directory`, created at `create_revision`, became the oldest. Falls back
     /// to `create_revision` if that happened before this state was loaded.
     pub fn first_since(&self, directory: &KeyRange, create_revision: i64) -> i64 {
@@ -140,6 +155,11 @@ impl State {
     /// Returns the keys of the directories in `range`, ordered by directory and then by create revision.
     pub fn by_directory(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = &[u8]> {
         self.index.by_directory(range).map(KeyEntry::key)
+    }
+
+    /// Returns the lowest key in `range`.
+    pub fn first_key(&self, range: &KeyRange) -> Option<&[u8]> {
+        self.index.live(range).next().map(KeyEntry::key)
     }
 
     /// Counts the keys in `range`, without visiting them.

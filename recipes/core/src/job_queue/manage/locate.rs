@@ -1,8 +1,8 @@
 //! Finding jobs by id.
 //!
-//! The key of a delayed job contains its due time, and that of a blocked job its group. Such a key is usually created together
-//! with the job's payload, and Baton indexes a directory by create revision, so a job that was pushed with a delay is found
-//! without a scan. A blocked job, or one that is delayed by a later retry, takes a scan that stops at the job.
+//! The key of a delayed job contains its due time, and that of a blocked job its group. A member has an
+//! [index](Reader::indexed_keys) of these keys. Through etcd's API, a search first tries the create revision of the job's payload,
+//! which such a key usually shares, and then scans until it finds the job.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -42,10 +42,12 @@ pub(super) async fn locate<R: Reader>(
                 Lookup::Missing => {}
             }
         }
-        search.delayed_by_revision().await?;
-        search.scan(Dir::Group, Created::WithPayload).await?;
-        search.scan(Dir::Later, Created::AnyTime).await?;
-        search.scan(Dir::Group, Created::AnyTime).await?;
+        if !search.by_index().await? {
+            search.delayed_by_revision().await?;
+            search.scan(Dir::Group, Created::WithPayload).await?;
+            search.scan(Dir::Later, Created::AnyTime).await?;
+            search.scan(Dir::Group, Created::AnyTime).await?;
+        }
         ids = std::mem::take(&mut search.wanted).into_keys().collect();
         if ids.is_empty() {
             return Ok(search.found);
@@ -70,6 +72,17 @@ struct Search<'a, R> {
 }
 
 impl<R: Reader> Search<'_, R> {
+    /// Returns false if the store has no index.
+    async fn by_index(&mut self) -> Result<bool, R::Error> {
+        for dir in [Dir::Later, Dir::Group] {
+            let look_up = |id: &String| self.reader.indexed_keys(self.keys, dir, id);
+            let found: Option<Vec<_>> = self.wanted.keys().map(look_up).collect();
+            let Some(found) = found else { return Ok(false) };
+            self.take(dir, found.concat()).await?;
+        }
+        Ok(true)
+    }
+
     async fn delayed_by_revision(&mut self) -> Result<(), R::Error> {
         let revisions: BTreeSet<i64> = self.wanted.values().copied().collect();
         let ranges = revisions.into_iter().map(|revision| {

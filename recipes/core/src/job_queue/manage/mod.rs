@@ -1,7 +1,7 @@
 //! Queue management: listing queues and jobs, policies, pausing, cancelling and purging.
 //!
 //! An operation reads through a [`Reader`] in short steps and returns guarded transactions, which the server or the library
-//! executes. It uses only etcd's API.
+//! executes. It needs only etcd's API.
 
 mod bulk;
 mod by_id;

@@ -82,8 +82,7 @@ pub async fn info<R: Reader>(reader: &R, keys: &Keys) -> Result<pb::QueueInfo, R
         stats: Some(stats::parse(&response)),
         policy: Some(policy.unwrap_or_default().into()),
         paused: !pairs(&response, settings + 1).is_empty(),
-        oldest_age_ms: None,
-        overdue: 0,
+        ..pb::QueueInfo::default()
     })
 }
 

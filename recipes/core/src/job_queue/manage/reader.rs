@@ -5,6 +5,7 @@ use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResp
 use bytes::Bytes;
 
 use super::ManageError;
+use crate::job_queue::{Dir, Keys};
 use crate::txn::{range, when};
 
 /// Maximum number of ranges in one read. A server allows 128 operations by default.
@@ -20,6 +21,11 @@ pub trait Reader: Sync {
         &self,
         txn: TxnRequest,
     ) -> impl Future<Output = Result<(TxnResponse, i64), Self::Error>> + Send;
+
+    /// Returns a job's keys in [`Dir::Later`] or [`Dir::Group`], or `None` if the store has no index of them.
+    fn indexed_keys(&self, _keys: &Keys, _dir: Dir, _id: &str) -> Option<Vec<Bytes>> {
+        None
+    }
 
     /// Converts an error of the operation itself.
     fn error(error: ManageError) -> Self::Error;

@@ -6,9 +6,10 @@ use baton_recipes_core::job_queue::Keys;
 use baton_recipes_core::job_queue::manage::{self, ManageError, Reader};
 
 use super::age::oldest_available;
+use super::claims;
 use super::local::Local;
 use super::names::queues;
-use super::overdue;
+use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::page::Filter;
 use crate::coordination::job_queue::Queue;
@@ -23,11 +24,14 @@ async fn info(
     let mut info = manage::info(local, keys).await?;
     let stats = info.stats.unwrap_or_default();
     if stats.free + stats.delayed > 0 {
-        info.oldest_age_ms = oldest_available(coordinator, keys, stats.taken).await?;
+        // Each job may have a priority of its own.
+        core_thread::leave_to_visit((stats.free + stats.taken) as usize).await;
+        info.oldest_age_ms = oldest_available(coordinator, keys);
     }
     if stats.taken > 0 {
         let time_limit_ms = info.policy.and_then(|policy| policy.time_limit_ms);
-        info.overdue = overdue::count(coordinator, keys, time_limit_ms).await?;
+        let counts = claims::count(coordinator, keys, time_limit_ms).await?;
+        (info.overdue, info.isolated) = (counts.overdue, counts.isolated);
     }
     Ok(info)
 }

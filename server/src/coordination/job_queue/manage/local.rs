@@ -3,6 +3,8 @@
 use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
 use baton_recipes_core::job_queue::manage::{ManageError, Reader};
+use baton_recipes_core::job_queue::{Dir, Keys};
+use bytes::Bytes;
 
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
@@ -46,6 +48,10 @@ impl Reader for Local<'_> {
         core_thread::leave().await;
         let mut ticket = core.read_ticket(caller);
         Ok(scan::txn_with(core, caller, &txn, &mut ticket, false).await?)
+    }
+
+    fn indexed_keys(&self, keys: &Keys, dir: Dir, id: &str) -> Option<Vec<Bytes>> {
+        Some(self.core.state().read().job_keys(keys, dir, id).collect())
     }
 
     fn error(error: ManageError) -> RpcError {

@@ -2,11 +2,11 @@
 
 mod age;
 mod change;
+mod claims;
 mod deadlines;
 mod inspect;
 mod local;
 mod names;
-mod overdue;
 mod retention;
 mod settings;
 mod wait;

@@ -12,8 +12,9 @@ use baton_proto::v1::{self as pb, JobState};
 use baton_recipes_core::job_queue::manage::{
     self, Action, Bulk, ById, Expiry, ManageError, Names, Reader,
 };
-use baton_recipes_core::job_queue::{Dir, Policy};
-use baton_state_machine::Response;
+use baton_recipes_core::job_queue::{Dir, Keys, Policy};
+use baton_state_machine::{KeyRange, Response, State};
+use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -38,7 +39,11 @@ struct Shared {
     held: Vec<pb::Job>,
     /// The jobs that were pushed and not acknowledged.
     live: BTreeSet<String>,
+    /// Whether the store is a member's state, and not a remote server.
+    has_index: bool,
     keys_read: usize,
+    /// The keys that reads have scanned, and the size of those that they have selected before applying their limits.
+    work: (usize, usize),
 }
 
 impl Shared {
@@ -117,10 +122,22 @@ impl Reader for Store {
     async fn read(&self, txn: TxnRequest) -> Result<(TxnResponse, i64), ManageError> {
         let mut shared = self.0.lock().unwrap();
         shared.interfere();
-        let response = shared.world.read_txn(&txn).unwrap();
+        let Shared { world, work, .. } = &mut *shared;
+        let mut scan = world.state.begin_txn(&txn, &world.rows).unwrap();
+        while !scan.step(&world.state, 1) {
+            work.0 += 1;
+        }
+        work.1 += scan.bytes();
+        let response = scan.finish(&world.rows);
         let pairs = |at| baton_recipes_core::txn::response::pairs(&response, at).len();
         shared.keys_read += (0..response.responses.len()).map(pairs).sum::<usize>();
         Ok((response, shared.world.state.revision()))
+    }
+
+    fn indexed_keys(&self, keys: &Keys, dir: Dir, id: &str) -> Option<Vec<Bytes>> {
+        let shared = self.shared();
+        let found = shared.world.state.job_keys(keys, dir, id);
+        shared.has_index.then(|| found.collect())
     }
 
     fn error(error: ManageError) -> ManageError {
@@ -143,7 +160,9 @@ impl Store {
             rivals: None,
             held: Vec::new(),
             live: BTreeSet::new(),
+            has_index: false,
             keys_read: 0,
+            work: (0, 0),
         }))
     }
 
@@ -284,8 +303,11 @@ fn listings_and_lookups_agree_with_the_counts_and_the_delivery_order() {
         let states = store.states();
         assert!(states.keys().eq(&store.shared().live), "seed {seed}");
         for (id, state) in states {
-            let found = now(manage::job(&store, &keys(), &id, NOW)).unwrap();
-            assert_eq!(found.map(|job| job.state()), Some(state), "seed {seed}");
+            for has_index in [false, true] {
+                store.shared().has_index = has_index;
+                let found = now(manage::job(&store, &keys(), &id, NOW)).unwrap();
+                assert_eq!(found.map(|job| job.state()), Some(state), "seed {seed}");
+            }
         }
         let listed = store
             .list(JobState::Available, 2)
@@ -302,11 +324,12 @@ fn listings_and_lookups_agree_with_the_counts_and_the_delivery_order() {
 
 #[test]
 fn a_cancellation_that_races_with_workers_removes_exactly_the_jobs_that_it_reports() {
-    for seed in 0..15 {
+    for seed in 0..30 {
         let mut rng = StdRng::seed_from_u64(seed);
         let store = Store::random(&mut rng);
         let mut ids: Vec<String> = store.shared().live.iter().cloned().collect();
         ids.retain(|_| rng.random_bool(0.6));
+        store.shared().has_index = seed >= 15;
         store.shared().rivals = Some(rng);
         let cancelled = store.change(Action::Cancel, ids.clone());
         store.shared().rivals = None;
@@ -420,6 +443,70 @@ fn cancelling_a_delayed_job_of_a_large_push_does_not_read_the_whole_push() {
     let last = store.shared().push(vec![job; 3000]).split_off(2999);
     assert_eq!(store.change(Action::Cancel, last.clone()), last);
     assert!(store.shared().keys_read < 3000);
+}
+
+#[test]
+fn a_restarted_member_finds_and_cancels_a_job_without_visiting_the_backlog() {
+    let store = Store::new();
+    let mut shared = store.shared();
+    let mut ids = shared.push(vec![job("retried")]);
+    for retry_ms in [0, 1000] {
+        let job = shared.world.take(1).remove(0);
+        shared.finish(QueueFinish {
+            retry_ms: Some(retry_ms),
+            ..end(&job, Ending::Fail)
+        });
+    }
+    let delayed = (1..500).map(|delay| QueuePush {
+        due: NOW + delay,
+        ..job("x")
+    });
+    ids.extend(shared.push(delayed.collect()).pop());
+    let blocked = QueuePush {
+        group: "g".into(),
+        ..job("x")
+    };
+    for _ in 0..2 {
+        ids.extend(shared.push(vec![blocked.clone(); 500]).pop());
+    }
+    let loaded = State::load(&mut shared.world.rows.all()).unwrap();
+    (shared.world.state, shared.has_index) = (loaded, true);
+    drop(shared);
+    for id in ids {
+        assert!(
+            now(manage::job(&store, &keys(), &id, NOW))
+                .unwrap()
+                .is_some()
+        );
+        assert_eq!(store.change(Action::Cancel, vec![id.clone()]), [id]);
+        let (scanned, bytes) = std::mem::take(&mut store.shared().work);
+        assert!(scanned == 0 && bytes < 10_000, "{scanned}, {bytes}");
+    }
+}
+
+#[test]
+fn the_search_for_the_oldest_available_job_does_not_visit_the_backlog() {
+    let (store, keys) = (Store::new(), keys());
+    let mut shared = store.shared();
+    let ids = [1, 3, 2, 4].map(|priority| {
+        shared.push(vec![
+            QueuePush {
+                priority,
+                ..job("x")
+            };
+            50
+        ])
+    });
+    let claimed = shared.world.take(60);
+    let (all, mut visited) = (keys.all(Dir::Job), 0);
+    let is_available = |key: &[u8]| {
+        visited += 1;
+        claimed.iter().all(|job| keys.key(Dir::Job, &job.id) != key)
+    };
+    let range = KeyRange::new(all.key, all.range_end);
+    let oldest = shared.world.state.first_created_where(&range, is_available);
+    assert_eq!(oldest.unwrap(), keys.key(Dir::Job, &ids[1][0]));
+    assert!(visited <= claimed.len() + ids.len(), "{visited}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! Claims that have outlasted their time limit.
+//! The claims that a queue's status reports as overdue or isolated.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,12 +16,19 @@ use crate::rpc::error::RpcError;
 /// How long a claim may outlast its time limit. This covers the server's own enforcement, even across a failover.
 const GRACE: Duration = Duration::from_secs(15);
 
-/// Counts the overdue claims of a queue whose policy has the time limit `time_limit_ms`.
+pub(super) struct Counts {
+    /// Claims that have outlasted their time limit.
+    pub overdue: u64,
+    /// Suspects that wait to start, or are the only job of their session in this queue.
+    pub isolated: u64,
+}
+
+/// Counts the claims of a queue whose policy has the time limit `time_limit_ms`.
 pub(super) async fn count(
     coordinator: &Coordinator,
     keys: &Keys,
     time_limit_ms: Option<u32>,
-) -> Result<u64, RpcError> {
+) -> Result<Counts, RpcError> {
     let reads = [Dir::Claim, Dir::Run].map(|dir| txn::range(keys.all(dir)));
     let request = txn::when(Vec::new(), reads.to_vec());
     let (found, _) = scan::internal_txn(coordinator.core(), &request).await?;
@@ -42,7 +49,18 @@ pub(super) async fn count(
             exceeds(held, time_limit_ms) && state.read().is_sdk_session(claim.lease)
         }
     };
-    Ok(pairs(&found, 0).iter().filter(is_overdue).count() as u64)
+    let (claims, mut per_lease) = (pairs(&found, 0), BTreeMap::new());
+    for claim in claims {
+        *per_lease.entry(claim.lease).or_insert(0) += 1;
+    }
+    let is_isolated = |claim: &&KeyValue| {
+        let is_alone = per_lease[&claim.lease] == 1;
+        run_of(claim).is_some_and(|run| run.is_isolated && (run.is_pending || is_alone))
+    };
+    Ok(Counts {
+        overdue: claims.iter().filter(is_overdue).count() as u64,
+        isolated: claims.iter().filter(is_isolated).count() as u64,
+    })
 }
 
 /// Whether an enforced deadline has clearly passed. Both times are Unix milliseconds.
