@@ -33,6 +33,10 @@ use crate::rpc::field_limits;
 /// How long a candidate waits for the release of the session's earlier candidate with the same key.
 const RELEASE_WAIT: Duration = Duration::from_secs(2);
 
+/// Distance between the numbers that a hold tries. The nearby numbers belong to the session's next holds, which would each collide
+/// in turn. It is odd, so no number repeats.
+const NUMBER_STRIDE: u32 = 0x9e37_79b9;
+
 /// A validated request.
 struct Acquisition<'a> {
     coordinator: &'a Coordinator,
@@ -178,8 +182,9 @@ impl<'a> Acquisition<'a> {
 
     /// Returns the positions to take. The session's first exclusive hold of a lock has etcd's key, and the others are numbered.
     fn positions(&self, conflicts: u32) -> Vec<Position> {
-        // The numbers wrap around, so skip one that an old hold still has.
-        let number = (self.id as u32).wrapping_add(conflicts);
+        // The first conflict is usually over etcd's key. The numbers wrap around, so a later one is with an old hold.
+        let offset = conflicts.saturating_sub(1).wrapping_mul(NUMBER_STRIDE);
+        let number = (self.id as u32).wrapping_add(offset);
         let positions = self.target.positions(self.lease, number);
         if self.no_wait || conflicts == 0 && !self.coordinator.wait_queues.any_exists(&positions) {
             return positions;

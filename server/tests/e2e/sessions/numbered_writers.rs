@@ -4,9 +4,11 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::error::Reason;
 use baton_proto::v1::past_hold::End;
 use baton_recipes_core::run_once;
+use futures_util::future::join_all;
 use tonic::Request;
 
 use super::fixture::{Session, baton, force_release, lock, read_lock, reason, request};
+use crate::jobs_next::raft_index;
 use crate::support::requests::put;
 use crate::support::{Fixture, until};
 
@@ -165,4 +167,19 @@ async fn the_lock_of_a_run_once_task_takes_numbered_waiters() {
     session.waits(lock(2, &name)).await;
     session.release(1).await;
     session.holds(lock(2, &name)).await;
+}
+
+#[tokio::test]
+async fn the_conflicts_of_a_burst_cost_later_waiters_no_commits() {
+    let fixture = Fixture::of(1).await;
+    let session = Session::open(fixture.client()).await;
+    // The calls of the first burst race for etcd's key. The last burst has the numbers of the second, after a wraparound.
+    for (first, commits_each) in [(1, 2), (65, 1), ((1 << 32) + 65, 3)] {
+        let before = raft_index(&fixture).await;
+        let calls = (first..first + 64).map(|id| session.acquire(lock(id, "a")));
+        assert!(join_all(calls).await.iter().all(Result::is_ok));
+        let commits = raft_index(&fixture).await - before;
+        // The member also commits entries of its own.
+        assert!(commits < 64 * commits_each + 8, "{first}: {commits}");
+    }
 }
