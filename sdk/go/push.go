@@ -34,7 +34,7 @@ const (
 	// DuplicateRunAfter pushes nothing unless the existing job is running. The new job then starts after that job has ended.
 	DuplicateRunAfter DuplicateMode = "RUN_AFTER"
 	// DuplicateReplace is like DuplicateRunAfter, but a job that is still waiting gets the new payload, headers, limits and
-	// start time, and its attempts are reset.
+	// start time, and its attempts are reset. A running job is not retried.
 	DuplicateReplace DuplicateMode = "REPLACE"
 )
 

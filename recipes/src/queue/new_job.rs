@@ -22,7 +22,7 @@ pub enum OnDuplicate {
     /// If the existing job is claimed, pushes a job that starts after it has ended. Otherwise pushes nothing.
     RunAfter,
     /// Like `RunAfter`, but an existing job that is not claimed gets the new payload, headers, limits and start time, and its
-    /// attempts are reset. It keeps its id, priority and group.
+    /// attempts are reset. It keeps its id, priority and group. A running job is not retried.
     Replace,
 }
 

@@ -8,7 +8,7 @@ import type * as wire from "./wire.js";
 /**
  * The effect of a push whose key is in use. `SKIP` pushes nothing. `RUN_AFTER` pushes only if the existing job is running, and the new
  * job starts after it. `REPLACE` does the same, and gives a job that is still waiting the new payload, headers, limits and start time.
- * It also resets that job's attempts.
+ * It also resets that job's attempts. A running job is not retried.
  */
 export type OnDuplicate = "SKIP" | "RUN_AFTER" | "REPLACE";
 

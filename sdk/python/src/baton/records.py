@@ -36,7 +36,7 @@ OnDuplicate = Literal["SKIP", "RUN_AFTER", "REPLACE"]
 """The effect of a push whose key is in use.
 
 `SKIP` pushes nothing. `RUN_AFTER` pushes a job only if the existing one is running, and starts it afterwards. `REPLACE`
-does the same, and also gives the new payload to a job that is still waiting.
+does the same, and also gives the new payload to a job that is still waiting. A running job is not retried.
 """
 
 JobState = Literal["AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED"]

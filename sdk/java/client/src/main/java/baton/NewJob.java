@@ -26,7 +26,7 @@ public final class NewJob {
         RUN_AFTER,
         /**
          * Like {@link #RUN_AFTER}, but a job that is still waiting gets the new payload, headers, limits and start
-         * time, and its attempts are reset.
+         * time, and its attempts are reset. A running job is not retried.
          */
         REPLACE
     }
