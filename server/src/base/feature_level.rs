@@ -16,7 +16,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 16;
+pub const LEVEL: u32 = 17;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -59,6 +59,8 @@ pub const WITH_COUNTER_ADDITIONS: u32 = 15;
 pub const WITH_OBSERVERS: u32 = 15;
 /// First feature level at which the membership has an expected size, and learners that autopilot promotes.
 pub const WITH_AUTOPILOT: u32 = 16;
+/// First feature level at which queue steps follow the rules of this release.
+pub const WITH_QUEUE_RULES: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -126,6 +128,7 @@ pub fn needed_by(op: &Op) -> u32 {
         }
         Op::EndLeases(_) => WITH_ENDED_LEASES,
         Op::SetQuota(_) | Op::RemoveQuota(_) => WITH_QUOTAS,
+        Op::QueueStep(step) if step.rules > 0 => step.rules,
         Op::QueueStep(step) if step.has_job_options => WITH_JOB_OPTIONS,
         Op::QueueStep(_) => WITH_QUEUE_STEPS,
         Op::BindSession(_) => WITH_SESSION_BINDINGS,

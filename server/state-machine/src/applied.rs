@@ -8,6 +8,7 @@ use baton_proto::log::V2Event;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1::CountResponse;
 use baton_recipes_core::counter::CounterError;
+use baton_recipes_core::job_queue::JobEvent;
 use bytes::Bytes;
 
 use crate::changes::Change;
@@ -23,7 +24,7 @@ pub struct Applied {
     pub outcome: Result<Response, ApplyError>,
     /// The events of the revision, if the entry made one; a batch of expired leases or a queue step may make several.
     pub events: Vec<Arc<RevisionEvents>>,
-    /// For the lessor and the compactor.
+    /// For the lessor, the compactor and the metrics.
     pub effects: Vec<Effect>,
     /// For the state store, in one atomic batch.
     pub rows: Vec<RowChange>,
@@ -207,6 +208,13 @@ pub enum Effect {
     },
     /// All existing tokens were invalidated.
     AllTokensEnded,
+    /// A queue step changed jobs.
+    JobsChanged {
+        /// The name of their queue.
+        queue: String,
+        /// The events of each job.
+        events: Vec<JobEvent>,
+    },
     /// The v2 store changed.
     V2Changed {
         /// The change.

@@ -50,6 +50,8 @@ pub struct Payload {
     pub is_follow_up: bool,
     /// The deduplication key, or empty for none.
     pub key: String,
+    /// Whether the job was pushed with `REPLACE`, given that it has a key.
+    pub replaces: bool,
     /// The job's own maximum attempts, or 0 for none.
     pub attempts: u32,
     /// The job's own time limit, or 0 for none.
@@ -241,11 +243,12 @@ impl Actor {
             key: key.to_owned(),
             attempts: self.rng.random_range(0..=ATTEMPTS + 1),
             time_limit_ms: self.rng.random_range(0..=2) * TIME_LIMIT_MS,
+            replaces: !self.rng.random::<bool>(),
         };
-        let (on_duplicate, event) = match (key, self.rng.random()) {
+        let (on_duplicate, event) = match (key, payload.replaces) {
             ("", _) => (OnDuplicate::Skip, None),
-            (_, true) => (OnDuplicate::RunAfter, Some(JobEvent::Requested)),
-            (_, false) => (OnDuplicate::Replace, Some(JobEvent::Replaced(name))),
+            (_, false) => (OnDuplicate::RunAfter, Some(JobEvent::Requested)),
+            (_, true) => (OnDuplicate::Replace, Some(JobEvent::Replaced(name))),
         };
         let request = rpc::PushJobsRequest {
             queue: QUEUE.to_owned(),

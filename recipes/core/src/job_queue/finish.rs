@@ -183,7 +183,7 @@ pub enum Disposition {
 
 impl Disposition {
     /// The metadata with which the job stays in the queue, if it does.
-    pub(super) fn metadata_mut(&mut self) -> Option<&mut JobMetadata> {
+    pub fn metadata_mut(&mut self) -> Option<&mut JobMetadata> {
         match self {
             Self::Ack => None,
             Self::Retry(_, metadata) | Self::Dead(metadata) => Some(metadata),

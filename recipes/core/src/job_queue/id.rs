@@ -70,7 +70,7 @@ pub fn is_valid(id: &str) -> bool {
 }
 
 /// Encodes an id as one key segment, so that jobs of all priorities share a directory.
-pub(super) fn to_segment(id: &str) -> String {
+pub fn to_segment(id: &str) -> String {
     id.replacen('/', "-", 1)
 }
 

@@ -30,7 +30,7 @@ pub enum Dir {
     /// `group/<group>/<priority>-<name>`: the metadata of each job of a group. Only the oldest of them also has an entry.
     Group,
     /// `dedup/<key>`: the id of the newest live job with this deduplication key. The planner rewrites the key whenever it delays
-    /// that job, so the key's mod revision leads to the job's entry in [`Dir::Later`].
+    /// that job, because steps below feature level 17 find the job's entry in [`Dir::Later`] by the key's mod revision.
     Dedup,
     /// `claim/<id>`: a worker's claim, attached to its lease. The value is the worker's label.
     Claim,

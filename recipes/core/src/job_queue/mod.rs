@@ -20,6 +20,7 @@
 
 mod claim;
 mod dead_letter;
+mod event;
 mod finish;
 pub mod id;
 mod job;
@@ -35,6 +36,7 @@ mod stored_policy;
 
 pub use claim::{Candidate, Claimant, Claimed, promote};
 pub use dead_letter::{dead_letters, discard, revive};
+pub use event::JobEvent;
 pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob};
 pub use keys::split_key;

@@ -29,7 +29,12 @@ pub(crate) fn has_job_options(coordinator: &Coordinator) -> bool {
 
 /// Makes a step follow the newest rules that all members know.
 pub(crate) fn select_rules(coordinator: &Coordinator, step: &mut QueueStep) {
-    step.has_job_options = has_job_options(coordinator);
+    let level = feature_level::of_cluster(&coordinator.core().state().read());
+    step.has_job_options = level >= feature_level::WITH_JOB_OPTIONS;
+    step.rules = match level >= feature_level::WITH_QUEUE_RULES {
+        true => feature_level::WITH_QUEUE_RULES,
+        false => 0,
+    };
 }
 
 /// The room that is left in a step.

@@ -1,15 +1,17 @@
 //! Applies acknowledgements together with their follow-ups and the records of completed jobs.
 //!
-//! A follow-up sees the queue without the job that pushed it, so it can reuse that job's deduplication key. The follow-ups therefore
-//! come after the acknowledgement, when it is too late to refuse them. All checks run beforehand, on the state before the entry.
+//! A follow-up sees the queue as the acknowledgements and the earlier follow-ups leave it, so it can reuse its job's deduplication
+//! key. All of them are planned on [`Staged`] writes and checked together, and then exactly those plans are written.
 
 use std::collections::BTreeMap;
 
-use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::{Caller, QueueStep};
 use baton_recipes_core::job_queue::Keys;
-use baton_recipes_core::job_queue::step::{Plan, Planner, View, len};
+use baton_recipes_core::job_queue::step::{Plan, Planner, View, follow_ups, len};
+use baton_recipes_core::txn::when;
 
+use super::report;
+use super::staged::Staged;
 use crate::applied::Changes;
 use crate::mutants::{Mutant, planted};
 use crate::txn::Branches;
@@ -25,61 +27,76 @@ impl State {
         archive: &dyn Archive,
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
-        let keys = Keys::new(&step.queue).map_err(|_| ApplyError::Malformed)?;
-        let whole = self.with_follow_ups(step, plan, archive)?;
-        self.check_plan(caller, &whole, archive)?;
+        let pushes = self.plan_follow_ups(step, plan, archive)?;
+        let plans = std::iter::once(&*plan).chain(pushes.iter().map(|(_, push)| push));
+        let ops = plans.flat_map(|plan| &plan.txn.success);
+        self.check_plan(caller, &when(Vec::new(), ops.cloned().collect()), archive)?;
         self.write_unchecked(plan, archive, changes);
-        // A record is never refused, so that a queue at its quota can be drained. It takes room from later pushes.
-        let mut records = Plan::default();
-        for mut completion in std::mem::take(&mut plan.completions) {
-            let follow_ups = step.finish[completion.index].follow_ups.iter();
-            for follow_up in follow_ups.filter(|_| !planted(Mutant::FollowUpDropped)) {
-                let mut planner =
-                    Planner::for_follow_ups(follow_up).expect("validated with its step");
-                if let Some(push) = self.plan_queue_step(&planner, archive) {
-                    self.write_unchecked(&push, archive, changes);
-                    planner.advance(push, self.revision);
-                }
-                completion.add_follow_ups(follow_up, &planner.into_result());
-            }
-            records.txn.success.extend(completion.into_op(&keys));
+        for (follow_up, mut push) in pushes {
+            self.write_unchecked(&push, archive, changes);
+            report(follow_up, &mut push, changes);
         }
-        self.write_unchecked(&records, archive, changes);
+        self.write_records(step, plan, archive, changes);
         Ok(())
     }
 
-    /// Checks the capacity of the follow-ups' queues, and returns one transaction with the writes of the plan and its follow-ups.
-    fn with_follow_ups(
+    /// Plans the follow-ups of `plan` and adds them to its completions. Fails if they exceed the capacity of a queue.
+    fn plan_follow_ups<'a>(
         &self,
-        step: &QueueStep,
-        plan: &Plan,
+        step: &'a QueueStep,
+        plan: &mut Plan,
         archive: &dyn Archive,
-    ) -> Result<TxnRequest, ApplyError> {
-        let (mut whole, ended) = (plan.txn.clone(), plan.ended(step));
-        let mut added: BTreeMap<&str, u64> = BTreeMap::new();
-        let finishes = plan.completions.iter().map(|it| &step.finish[it.index]);
-        for follow_up in finishes.flat_map(|finish| &finish.follow_ups) {
-            let planner = Planner::for_follow_ups(follow_up).map_err(|_| ApplyError::Malformed)?;
-            let view = self.queue_view(planner.keys(), archive);
-            if let Some(capacity) = view.policy().capacity {
-                let added = added.entry(&follow_up.queue).or_default();
-                *added += planner.added(&view);
-                let freed = if follow_up.queue == step.queue {
-                    ended
-                } else {
-                    0
-                };
-                if *added > freed && len(&view) + *added - freed > capacity {
-                    return Err(ApplyError::QueueFull(follow_up.queue.as_str().into()));
-                }
-            }
-            let push = planner.plan(&view).unwrap_or_default();
-            whole.success.extend(push.txn.success);
+    ) -> Result<Vec<(&'a QueueStep, Plan)>, ApplyError> {
+        if follow_ups(step).next().is_none() || planted(Mutant::FollowUpDropped) {
+            return Ok(Vec::new());
         }
-        Ok(whole)
+        let (mut staged, mut pushes, mut limited) =
+            (Staged::default(), Vec::new(), BTreeMap::new());
+        staged.add(self, &mut plan.txn.success);
+        for completion in &mut plan.completions {
+            for follow_up in &step.finish[completion.index].follow_ups {
+                let planner: Planner<'_> =
+                    Planner::for_follow_ups(follow_up).expect("validated with its step");
+                let view = self.queue_view(planner.keys(), archive).after(&staged);
+                if let Some(capacity) = view.policy().capacity {
+                    limited.insert(&follow_up.queue, (planner.keys().clone(), capacity));
+                }
+                let mut push = planner.plan(&view).unwrap_or_default();
+                staged.add(self, &mut push.txn.success);
+                completion.add_follow_ups(follow_up, &push.result);
+                pushes.push((follow_up, push));
+            }
+        }
+        for (keys, capacity) in limited.into_values() {
+            // A queue that is already over its capacity must still make progress.
+            let limit = capacity.max(self.queue_len(&keys));
+            if len(&self.queue_view(&keys, archive).after(&staged)) > limit {
+                return Err(ApplyError::QueueFull(keys.name().into()));
+            }
+        }
+        Ok(pushes)
     }
 
-    fn write_unchecked(&mut self, plan: &Plan, archive: &dyn Archive, changes: &mut Changes) {
+    /// A record is never refused, so that a queue at its quota can be drained. It takes room from later pushes.
+    pub(super) fn write_records(
+        &mut self,
+        step: &QueueStep,
+        plan: &mut Plan,
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
+        let keys = Keys::new(&step.queue).expect("validated with its step");
+        let (completions, mut records) = (plan.completions.drain(..), Plan::default());
+        records.txn.success = completions.filter_map(|it| it.into_op(&keys)).collect();
+        self.write_unchecked(&records, archive, changes);
+    }
+
+    pub(super) fn write_unchecked(
+        &mut self,
+        plan: &Plan,
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) {
         let branches = Branches::decide(self, &plan.txn, archive);
         self.write_plan(plan, &branches, archive, changes);
     }

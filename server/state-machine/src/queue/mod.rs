@@ -5,16 +5,21 @@
 mod available;
 mod completion;
 mod cost;
+mod frozen;
+mod staged;
 mod view;
 
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
 use baton_proto::log::{Caller, QueueDelivery, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::step::{self, Outlook, Plan, Planner};
+use baton_recipes_core::job_queue::step::{
+    self, Current, Outlook, Plan, Planner, RULES_LEVEL, Rules,
+};
 use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run};
 
 pub(crate) use self::available::Cursors;
+use self::frozen::Frozen;
 use self::view::QueueView;
 use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
@@ -22,7 +27,7 @@ use crate::dedup::RetryableRequest;
 use crate::mutants::{Mutant, planted};
 use crate::revision::NextRevision;
 use crate::txn::{self, Branches};
-use crate::{ApplyError, Archive, Response, State, mutants};
+use crate::{ApplyError, Archive, Effect, Response, State, mutants};
 
 /// The response to a [`QueueStep`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -44,8 +49,42 @@ impl From<QueueStepResult> for Response {
     }
 }
 
+/// The state machine's part of a version of the [`Rules`]. The provided methods are the current rules.
+trait Executor: Rules {
+    fn plan(planner: &Planner<'_, Self>, view: QueueView<'_>) -> Option<Plan> {
+        planner.plan(&view)
+    }
+
+    fn run_and_complete(
+        state: &mut State,
+        caller: Option<&Caller>,
+        step: &QueueStep,
+        plan: &mut Plan,
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) -> Result<(), ApplyError> {
+        state.run_and_complete(caller, step, plan, archive, changes)
+    }
+}
+
+impl Executor for Current {}
+
 impl State {
     pub(crate) fn queue_step(
+        &mut self,
+        caller: Option<&Caller>,
+        step: &QueueStep,
+        context: ResponseContext<'_>,
+        changes: &mut Changes,
+    ) -> Result<Response, ApplyError> {
+        match step.rules {
+            RULES_LEVEL => self.run_step::<Current>(caller, step, context, changes),
+            0 => self.run_step::<Frozen>(caller, &frozen::effective(step), context, changes),
+            _ => Err(ApplyError::Malformed),
+        }
+    }
+
+    fn run_step<R: Executor>(
         &mut self,
         caller: Option<&Caller>,
         step: &QueueStep,
@@ -53,7 +92,7 @@ impl State {
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         let archive = response_context.archive;
-        let mut planner = Planner::new(step).map_err(|_| ApplyError::Malformed)?;
+        let mut planner = Planner::<R>::with_rules(step).map_err(|_| ApplyError::Malformed)?;
         self.alarms.admit()?;
         for claim in step.claims.iter().filter(|claim| claim.waiter == 0) {
             self.alarms.admit_growth()?;
@@ -73,8 +112,8 @@ impl State {
             if claim.is_some() {
                 self.queue_cursors.advance(&self.index, planner.keys());
             }
-            let view = QueueView::new(self, planner.keys(), policy, archive).for_planner(&planner);
-            let Some(mut plan) = planner.plan(&view) else {
+            let view = QueueView::new(self, planner.keys(), policy, archive);
+            let Some(mut plan) = R::plan(&planner, view) else {
                 break;
             };
             if planted(Mutant::GroupFree) {
@@ -83,10 +122,13 @@ impl State {
             let served = planner.deliveries().len();
             let outcome = match plan.completions.is_empty() {
                 true => self.run_plan(caller, &plan, archive, changes),
-                false => self.run_and_complete(caller, step, &mut plan, archive, changes),
+                false => R::run_and_complete(self, caller, step, &mut plan, archive, changes),
             };
             match outcome {
-                Ok(()) => planner.advance(plan, self.revision),
+                Ok(()) => {
+                    report(step, &mut plan, changes);
+                    planner.advance(plan, self.revision);
+                }
                 Err(error) if is_first => return Err(error),
                 // An error must change nothing, so a step that has taken effect ends here. The next one reports the error.
                 Err(_) => {
@@ -99,7 +141,7 @@ impl State {
             }
             is_first = changes.events.is_empty() && step.push.is_empty() && step.finish.is_empty();
         }
-        let view = QueueView::new(self, planner.keys(), policy, archive).for_planner(&planner);
+        let view = QueueView::new(self, planner.keys(), policy, archive);
         let mut jobs = Vec::new();
         for delivery in planner
             .deliveries()
@@ -237,17 +279,18 @@ impl State {
         )
     }
 
-    /// Plans the next transaction of a step without running it. Returns `None` if the step is complete.
-    fn plan_queue_step(&self, planner: &Planner<'_>, archive: &dyn Archive) -> Option<Plan> {
-        planner.plan(
-            &self
-                .queue_view(planner.keys(), archive)
-                .for_planner(planner),
-        )
-    }
-
     fn queue_view<'a>(&'a self, keys: &'a Keys, archive: &'a dyn Archive) -> QueueView<'a> {
         QueueView::new(self, keys, self.queue_policy(keys, archive), archive)
+    }
+}
+
+/// Reports the events of a plan of `step` that has been written.
+fn report(step: &QueueStep, plan: &mut Plan, changes: &mut Changes) {
+    if !plan.events.is_empty() {
+        changes.effects.push(Effect::JobsChanged {
+            queue: step.queue.clone(),
+            events: std::mem::take(&mut plan.events),
+        });
     }
 }
 

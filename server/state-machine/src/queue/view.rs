@@ -3,21 +3,22 @@
 use std::cell::OnceCell;
 
 use baton_proto::mvccpb::KeyValue;
-use baton_recipes_core::job_queue::step::{Planner, View};
-use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Policy};
+use baton_recipes_core::job_queue::step::View;
+use baton_recipes_core::job_queue::{Candidate, Dir, JobMetadata, Keys, Policy};
 use bytes::Bytes;
 
+use super::staged::Staged;
 use crate::directories::Listed;
 use crate::entry::{KeyEntry, with_value};
 use crate::mutants::{Mutant, planted};
 use crate::{Archive, KeyRange, State, quotas};
 
 pub(super) struct QueueView<'a> {
-    state: &'a State,
-    keys: &'a Keys,
+    pub state: &'a State,
+    pub keys: &'a Keys,
     policy: Policy,
     archive: &'a dyn Archive,
-    has_job_options: bool,
+    staged: Option<&'a Staged>,
     has_runs: OnceCell<bool>,
 }
 
@@ -28,21 +29,16 @@ impl<'a> QueueView<'a> {
             keys,
             policy,
             archive,
-            has_job_options: true,
+            staged: None,
             has_runs: OnceCell::new(),
         }
     }
 
-    /// Hides what feature level 14 has added, unless the planner follows its rules.
-    pub fn for_planner(self, planner: &Planner<'_>) -> Self {
-        match planner.has_job_options() {
-            true => self,
-            false => Self {
-                policy: self.policy.without_job_options(),
-                has_job_options: false,
-                has_runs: false.into(),
-                ..self
-            },
+    /// Shows `staged` writes to the methods that the plan of a push uses: `find`, `value`, `count` and `waiting_entry`.
+    pub fn after(self, staged: &'a Staged) -> Self {
+        Self {
+            staged: Some(staged),
+            ..self
         }
     }
 }
@@ -61,10 +57,6 @@ pub(super) fn range(keys: &Keys, dir: Dir) -> KeyRange {
 impl View for QueueView<'_> {
     fn revision(&self) -> i64 {
         self.state.revision
-    }
-
-    fn has_job_options(&self) -> bool {
-        self.has_job_options
     }
 
     fn has_runs(&self) -> bool {
@@ -92,12 +84,21 @@ impl View for QueueView<'_> {
     }
 
     fn find(&self, key: &[u8]) -> Option<KeyValue> {
+        if let Some(staged) = self.staged.and_then(|it| it.get(key)) {
+            return staged.clone().map(|pair| KeyValue {
+                value: Bytes::new(),
+                ..pair
+            });
+        }
         let (change, _) = self.state.index.get(key)?;
         Some(change.pair(Bytes::new(), Bytes::new()))
     }
 
     fn value(&self, key: &[u8]) -> Option<Bytes> {
-        value(self.state, key, self.archive)
+        match self.staged.and_then(|it| it.get(key)) {
+            Some(staged) => staged.as_ref().map(|pair| pair.value.clone()),
+            None => value(self.state, key, self.archive),
+        }
     }
 
     fn value_len(&self, key: &[u8]) -> usize {
@@ -105,7 +106,11 @@ impl View for QueueView<'_> {
     }
 
     fn count(&self, dir: Dir) -> u64 {
-        self.state.index.count(&range(self.keys, dir)) as u64
+        let range = range(self.keys, dir);
+        match self.staged {
+            Some(staged) => staged.count(self.state, &range) as u64,
+            None => self.state.index.count(&range) as u64,
+        }
     }
 
     fn keys(&self, dir: Dir) -> impl Iterator<Item = &[u8]> {
@@ -126,14 +131,12 @@ impl View for QueueView<'_> {
         first.map(|listed| listed.key().into()).collect()
     }
 
-    fn delayed_at(&self, revision: i64) -> impl Iterator<Item = Bytes> {
-        let prefix = self.keys.path(Dir::Later, "");
-        let start = Some((prefix.as_bytes(), revision));
-        let listed =
-            (self.state.index.directories()).starting_at(prefix.clone().into_bytes(), start);
-        listed
-            .take_while(move |it| it.create_revision == revision)
-            .map(|it| it.key().into())
+    fn waiting_entry(&self, id: &str, _: &JobMetadata) -> Option<Bytes> {
+        [Dir::Later, Dir::Group].into_iter().find_map(|dir| {
+            let mut stored = self.state.job_keys(self.keys, dir, id);
+            let stored = stored.find(|key| self.find(key).is_some());
+            stored.or_else(|| self.staged?.job_key(&range(self.keys, dir), id))
+        })
     }
 
     fn available(&self) -> impl Iterator<Item = Candidate> {

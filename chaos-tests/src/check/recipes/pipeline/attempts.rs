@@ -24,11 +24,21 @@ struct Job {
     used_max: u32,
     /// Lower bound on the number of attempts that were abandoned since the last outcome.
     crashes: u32,
+    /// Whether a later job has replaced this one, which cancels its retries.
+    is_superseded: bool,
 }
 
 impl Attempts {
     pub fn apply(&mut self, step: &Step, calls: &Calls<'_>, judgement: &mut Judgement) {
         for (id, change) in &step.changes {
+            if let Change::Stored(payload) = change
+                && payload.replaces
+                && !payload.key.is_empty()
+            {
+                for (other, job) in &mut self.0 {
+                    job.is_superseded |= other != id && job.payload.key == payload.key;
+                }
+            }
             let job = self.0.entry(id.clone()).or_default();
             let broken = match change {
                 // A replaced job starts over.
@@ -47,7 +57,8 @@ impl Attempts {
                 Change::Unclaimed => job.unclaim(id, step, calls, judgement),
                 Change::Dead => {
                     judgement.count("dead", 1);
-                    let (used, limit) = (job.used_max, job.limit());
+                    let used = job.used_max;
+                    let limit = if job.is_superseded { 1 } else { job.limit() };
                     (used < limit)
                         .then(|| format!("was dead-lettered after {used} of {limit} attempts"))
                 }

@@ -7,9 +7,11 @@ use bytes::Bytes;
 
 use super::finish::held;
 use super::rate::RateLimit;
-use super::{Phase, Plan, Planner, View, run_of, with_attempts};
+use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
 use crate::job_queue::policy::BATCH_MAX;
-use crate::job_queue::{Candidate, Dir, Disposition, HeldJob, JobMetadata, Keys, Policy, promote};
+use crate::job_queue::{
+    Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Policy, promote,
+};
 use crate::txn::{delete, put};
 use crate::wait_queue;
 
@@ -101,7 +103,7 @@ fn delayed<'a>(
     first.filter_map(|key| keys.parse_later(key).map(|(due, id)| (due, id, key)))
 }
 
-impl Planner<'_> {
+impl<R: Rules> Planner<'_, R> {
     pub(super) fn plan_promotion(&self, view: &impl View) -> Plan {
         let due = delayed(view, &self.keys).take_while(|(due, ..)| *due <= self.step.now);
         // Polling a paused or saturated queue must not write.
@@ -205,7 +207,7 @@ impl Planner<'_> {
                 (Some(job), Some(disposition), _) => {
                     self.dispose_overdue(view, job, disposition, plan)
                 }
-                (Some(job), None, Some(due)) => self.delay(view, job, due, plan),
+                (Some(job), None, Some(due)) => R::delay(self, view, job, due, plan),
                 _ => {
                     let ops = &mut plan.txn.success;
                     ops.push(put(&claim_key, claim.label.clone(), claim.lease));
@@ -242,13 +244,16 @@ impl Planner<'_> {
         plan: &mut Plan,
     ) {
         if let Some(metadata) = disposition.metadata_mut()
-            && self.step.has_job_options
             && job.abandoned() > 0
         {
             metadata.options.crashes = metadata.options.crashes.saturating_add(job.abandoned());
             self.record_failure(view, metadata, &job.id, "");
+            plan.events.push(JobEvent::Failed);
         }
-        self.dispose(view, job, disposition, Vec::new(), plan);
+        if matches!(disposition, Disposition::Dead(_)) {
+            plan.events.push(JobEvent::DeadLettered);
+        }
+        R::dispose(self, view, job, disposition, Vec::new(), plan);
     }
 }
 

@@ -9,7 +9,7 @@ use prost::Message;
 
 use super::claim::payload_key;
 use super::push::{priority, pushed};
-use super::{Plan, Planner, View};
+use super::{Plan, Planner, Rules, View};
 use crate::job_queue::policy::OUTPUT_BYTES_MAX;
 use crate::job_queue::{Dir, HeldJob, Keys, id};
 use crate::txn::put;
@@ -48,12 +48,12 @@ impl Completion {
     }
 }
 
-impl Planner<'_> {
+impl<R: Rules> Planner<'_, R> {
     /// Adds a completion to the plan if the job that the acknowledgement at `index` is for needs one.
     pub(super) fn complete(&self, view: &impl View, index: usize, job: &HeldJob, plan: &mut Plan) {
         let finish = &self.step.finish[index];
         let is_retained = view.policy().completed_retention_ms.is_some();
-        if !is_retained && (finish.follow_ups.is_empty() || !self.step.has_job_options) {
+        if !is_retained && finish.follow_ups.is_empty() {
             return;
         }
         let payload_max = match plan.completions.len() < LARGE_RECORDS_MAX {

@@ -8,44 +8,33 @@ use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::v1::OnDuplicate;
 use bytes::Bytes;
 
-use super::{Planner, View};
+use super::{Planner, Rules, View};
 use crate::job_queue::options::Predecessor;
-use crate::job_queue::{Dir, JobMetadata, NewJob, id};
+use crate::job_queue::{Dir, HeldJob, JobMetadata, NewJob};
 use crate::txn::{delete, put};
 
 /// Delay of a successor whose predecessor has not ended.
 const RECHECK_MS: u64 = 10_000;
 
-/// Maximum number of delayed jobs with a deduplication key that a push creates in one revision. It bounds the search for one.
+/// Maximum number of delayed jobs with a deduplication key that a push creates in one revision. It bounds the search for one by
+/// create revision, on which clients and earlier rules rely.
 pub(super) const DELAYED_PER_REVISION: usize = 256;
 
-/// Maximum number of entries that one search examines. Only pushes without `has_job_options` and unkeyed jobs exceed the above.
-const SEARCHED_MAX: usize = 16 * DELAYED_PER_REVISION;
-
-/// The job that has a deduplication key.
-pub(super) struct Holder {
-    pub id: String,
-    /// Mod revision of the key.
-    revision: i64,
-}
-
-impl Planner<'_> {
-    pub(super) fn holder(&self, view: &impl View, key: &str) -> Option<Holder> {
-        let pair = view.pair(self.keys.key(Dir::Dedup, key))?;
-        Some(Holder {
-            id: String::from_utf8_lossy(&pair.value).into_owned(),
-            revision: pair.mod_revision,
-        })
+impl<R: Rules> Planner<'_, R> {
+    /// Returns the id of the job that has a deduplication key.
+    pub(super) fn holder(&self, view: &impl View, key: &str) -> Option<String> {
+        let id = view.value(&self.keys.key(Dir::Dedup, key))?;
+        Some(String::from_utf8_lossy(&id).into_owned())
     }
 
     /// Whether a push in this mode adds a successor to `holder`.
     pub(super) fn needs_successor(
         &self,
         view: &impl View,
-        holder: &Holder,
+        holder: &str,
         mode: OnDuplicate,
     ) -> bool {
-        let exists = |dir| view.find(&self.keys.key(dir, &holder.id)).is_some();
+        let exists = |dir| view.find(&self.keys.key(dir, holder)).is_some();
         match mode {
             OnDuplicate::Skip => false,
             // An abandoned job may be dead-lettered without running again.
@@ -68,9 +57,9 @@ impl Planner<'_> {
     }
 
     /// Makes `job` the successor of `holder`. The caller pushes it without its key, which `holder` still has.
-    pub(super) fn succeed(&self, view: &impl View, job: &mut NewJob, holder: Holder) {
+    pub(super) fn succeed(&self, view: &impl View, job: &mut NewJob, holder: String) {
         job.metadata.options.after = Some(Predecessor {
-            id: holder.id,
+            id: holder,
             due: job.due.unwrap_or_default(),
         });
         // A job joins its group first, and is delayed when it reaches the head.
@@ -83,32 +72,34 @@ impl Planner<'_> {
     pub(super) fn unblock(
         &self,
         view: &impl View,
-        successor: &Holder,
-        ending: &str,
+        successor: &str,
+        ending: &HeldJob,
     ) -> Vec<RequestOp> {
-        let Some(entry) = self.delayed_entry(view, successor) else {
+        let entry = view.waiting_entry(successor, &ending.metadata);
+        let Some(entry) = entry.filter(|key| self.keys.tail(Dir::Later, key).is_some()) else {
             return Vec::new();
         };
         let mut metadata = view.metadata(&entry).unwrap_or_default();
-        match metadata.options.after.take_if(|after| after.id == ending) {
-            Some(after) => self.move_entry(&successor.id, &entry, &metadata, after.due),
+        match metadata
+            .options
+            .after
+            .take_if(|after| after.id == ending.id)
+        {
+            Some(after) => self.move_entry(successor, &entry, &metadata, after.due),
             None => Vec::new(),
         }
     }
 
-    /// Returns the operations that give the unclaimed `holder` the content of `job`, and reset its attempts.
-    pub(super) fn replace(&self, view: &impl View, holder: &Holder, job: NewJob) -> Vec<RequestOp> {
-        let (keys, id) = (&self.keys, holder.id.as_str());
+    /// Returns the operations that give the unclaimed job `id` the content of `job`, and reset its attempts.
+    pub(super) fn replace(&self, view: &impl View, id: &str, job: NewJob) -> Vec<RequestOp> {
+        let keys = &self.keys;
         let mut ops = vec![put(&keys.key(Dir::Body, id), job.payload, 0)];
-        let existing = |key: Bytes| view.find(&key).map(|_| key);
-        let group = job.metadata.group.as_ref();
-        let entry = existing(keys.key(Dir::Item, id))
-            .or_else(|| self.delayed_entry(view, holder))
-            .or_else(|| existing(keys.member(group?, id)));
-        let Some(entry) = entry else {
+        let Some((entry, old)) = self.entry(view, id, &job.metadata) else {
             return ops;
         };
-        let old = view.metadata(&entry).unwrap_or_default();
+        if let Some(predecessor) = &old.options.after {
+            ops.extend(R::supersede(self, view, &predecessor.id));
+        }
         let mut metadata = JobMetadata {
             group: old.group,
             ..job.metadata
@@ -124,6 +115,26 @@ impl Planner<'_> {
         ops.extend(self.move_entry(id, &entry, &metadata, due));
         ops.push(delete(&keys.key(Dir::Attempt, id)));
         ops
+    }
+
+    /// Returns the operations that cancel the retries of a job whose successor replaces it, by lowering its limit on attempts. The
+    /// job is then dead-lettered if its running attempt fails, or by a claim if it has already failed.
+    pub fn supersede(&self, view: &impl View, id: &str) -> Vec<RequestOp> {
+        let Some((entry, metadata)) = self.entry(view, id, &JobMetadata::default()) else {
+            return Vec::new();
+        };
+        let [claim, attempt] =
+            [Dir::Claim, Dir::Attempt].map(|dir| view.find(&self.keys.key(dir, id)));
+        let token = claim.as_ref().map_or(i64::MAX, |it| it.create_revision);
+        let mut job = HeldJob::new(id.to_owned(), token, None, metadata, attempt.as_ref());
+        let used = job.attempt - u32::from(claim.is_none());
+        job.metadata.options.attempts = Some(used.max(1));
+        let value = job.metadata.encode();
+        match used > 0 && self.keys.tail(Dir::Later, &entry).is_some() {
+            // The successor must not wait for the backoff.
+            true => vec![delete(&entry), put(&self.keys.key(Dir::Item, id), value, 0)],
+            false => vec![put(&entry, value, 0)],
+        }
     }
 
     /// Returns the operations that rewrite the entry of an unclaimed job that has its deduplication key, for the start time `due`.
@@ -142,9 +153,14 @@ impl Planner<'_> {
         ops
     }
 
-    fn delayed_entry(&self, view: &impl View, holder: &Holder) -> Option<Bytes> {
-        let suffix = format!("-{}", id::to_segment(&holder.id));
-        let mut entries = view.delayed_at(holder.revision).take(SEARCHED_MAX);
-        entries.find(|key| key.ends_with(suffix.as_bytes()))
+    /// Returns the key and the metadata of the entry of a job that is neither plain nor dead.
+    fn entry(
+        &self,
+        view: &impl View,
+        id: &str,
+        hint: &JobMetadata,
+    ) -> Option<(Bytes, JobMetadata)> {
+        let read = |key: Bytes| view.metadata(&key).map(|metadata| (key, metadata));
+        read(self.keys.key(Dir::Item, id)).or_else(|| read(view.waiting_entry(id, hint)?))
     }
 }

@@ -8,8 +8,8 @@ use baton_proto::log::{QueueFinish, QueueFinished};
 use baton_proto::v1 as pb;
 use bytes::Bytes;
 
-use super::{Phase, Plan, Planner, View, run_of, with_attempts};
-use crate::job_queue::{Dir, Disposition, Finish, HeldJob, JobMetadata, Keys, id};
+use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
+use crate::job_queue::{Dir, Disposition, Finish, HeldJob, JobEvent, JobMetadata, Keys, id};
 use crate::txn::{delete, put};
 
 /// Returns the job that is claimed with this fencing token. The payload of a plain job is left empty.
@@ -26,13 +26,7 @@ pub(super) fn held(view: &impl View, keys: &Keys, id: &str, token: i64) -> Optio
         Some(_) => (Some(Bytes::new()), JobMetadata::default()),
         None => (None, view.metadata(keys.path(Dir::Item, id).as_bytes())?),
     };
-    let mut attempt = view.find(keys.path(Dir::Attempt, id).as_bytes());
-    // Before feature level 14, a write after the claim counts as an abandoned attempt.
-    if let Some(key) = attempt.as_mut().filter(|key| key.mod_revision > token)
-        && !view.has_job_options()
-    {
-        key.mod_revision = 0;
-    }
+    let attempt = view.find(keys.path(Dir::Attempt, id).as_bytes());
     Some(HeldJob::new(
         id.to_owned(),
         token,
@@ -42,7 +36,7 @@ pub(super) fn held(view: &impl View, keys: &Keys, id: &str, token: i64) -> Optio
     ))
 }
 
-impl Planner<'_> {
+impl<R: Rules> Planner<'_, R> {
     pub(super) fn plan_finish(&self, view: &impl View) -> Plan {
         let mut plan = Plan {
             next: Phase::Promote,
@@ -96,7 +90,6 @@ impl Planner<'_> {
             outcome.is_lost = true;
             return outcome;
         }
-        // The metrics recognize an outcome by the order of the job's other keys, so this deletion precedes them.
         if run.is_some() {
             plan.txn.success.push(delete(&keys.key(Dir::Run, &job.id)));
         }
@@ -128,7 +121,19 @@ impl Planner<'_> {
                 return outcome;
             }
         };
-        self.dispose(view, job, disposition, results(finish).collect(), plan);
+        plan.events.extend_from_slice(match disposition {
+            Disposition::Ack => &[JobEvent::Completed],
+            Disposition::Retry(..) => &[JobEvent::Failed],
+            Disposition::Dead(_) => &[JobEvent::Failed, JobEvent::DeadLettered],
+        });
+        R::dispose(
+            self,
+            view,
+            job,
+            disposition,
+            results(finish).collect(),
+            plan,
+        );
         outcome
     }
 
@@ -166,15 +171,13 @@ impl Planner<'_> {
         id: &str,
         stack_trace: &str,
     ) {
-        if self.step.has_job_options {
-            metadata.options.record(pb::JobFailure {
-                attempt: metadata.failures,
-                error: metadata.error.clone().unwrap_or_default(),
-                stack_trace: stack_trace.to_owned(),
-                failed_ms: self.step.now,
-                worker: self.label(view, Dir::Attempt, id),
-            });
-        }
+        metadata.options.record(pb::JobFailure {
+            attempt: metadata.failures,
+            error: metadata.error.clone().unwrap_or_default(),
+            stack_trace: stack_trace.to_owned(),
+            failed_ms: self.step.now,
+            worker: self.label(view, Dir::Attempt, id),
+        });
     }
 
     /// Returns the worker's label in a job's claim or attempt key.
@@ -185,9 +188,9 @@ impl Planner<'_> {
 
     /// Ends a claim without counting the attempt.
     fn release(&self, view: &impl View, finish: &QueueFinish, mut job: HeldJob, plan: &mut Plan) {
-        if let Some(delay) = finish.retry_ms.filter(|_| self.step.has_job_options) {
+        if let Some(delay) = finish.retry_ms {
             job.metadata.options.clear_suspicion();
-            return self.delay(view, job, self.step.now.saturating_add(delay), plan);
+            return R::delay(self, view, job, self.step.now.saturating_add(delay), plan);
         }
         plan.txn.success.extend(job.release(&self.keys).success);
         // The key's version counts abandoned attempts, and a return must not erase the earlier one.
@@ -203,29 +206,41 @@ impl Planner<'_> {
         let due = self.step.now.saturating_add(options.start_timeout_ms());
         options.crashes = options.crashes.saturating_add(abandoned);
         options.deferrals = options.deferrals.saturating_add(1);
-        self.delay(view, job, due, plan);
+        R::delay(self, view, job, due, plan);
     }
 
     /// Adds the operations that delay a job without counting the attempt.
-    pub(super) fn delay(&self, view: &impl View, job: HeldJob, due: u64, plan: &mut Plan) {
+    pub fn delay(&self, view: &impl View, job: HeldJob, due: u64, plan: &mut Plan) {
         let metadata = JobMetadata {
             failures: job.attempt - 1,
             ..job.metadata.clone()
         };
-        let (start, unclaim) = (plan.txn.success.len(), 1 + usize::from(job.has_attempt_key));
-        self.dispose(
+        R::dispose(
+            self,
             view,
             job,
             Disposition::Retry(due, metadata),
             Vec::new(),
             plan,
         );
-        // The metrics would count a failure if the claim were deleted before the entry.
-        plan.txn.success[start..].rotate_left(unclaim);
     }
 
     /// Adds the operations that delete, delay or dead-letter a job.
-    pub(super) fn dispose(
+    pub fn dispose(
+        &self,
+        view: &impl View,
+        mut job: HeldJob,
+        disposition: Disposition,
+        results: Vec<RequestOp>,
+        plan: &mut Plan,
+    ) {
+        let handover = self.dedup_ops(view, &mut job, &disposition);
+        self.dispose_without_handover(view, job, disposition, results, plan);
+        plan.txn.success.extend(handover);
+    }
+
+    /// Like [`dispose`](Self::dispose), but ignores a successor with the same deduplication key.
+    pub fn dispose_without_handover(
         &self,
         view: &impl View,
         mut job: HeldJob,
@@ -239,7 +254,6 @@ impl Planner<'_> {
         {
             *payload = view.value(&keys.key(Dir::Job, &job.id)).unwrap_or_default();
         }
-        let dedup_ops = self.dedup_ops(view, &mut job, &disposition);
         let mut finish = Finish::new(job, disposition, results);
         if let Some(group) = finish.group() {
             let members = view.oldest(&keys.key(Dir::Group, group), 2).into_iter();
@@ -247,25 +261,21 @@ impl Planner<'_> {
             finish.set_successor(keys, &members, view.revision());
         }
         super::append(&mut plan.txn.success, finish.unguarded_ops(keys));
-        plan.txn.success.extend(dedup_ops);
     }
 
     /// Returns the operations on a job's deduplication key and successor. Removes the key from `job` if another job has it.
     fn dedup_ops(&self, view: &impl View, job: &mut HeldJob, to: &Disposition) -> Vec<RequestOp> {
-        let key = job
-            .metadata
-            .key
-            .as_ref()
-            .filter(|_| self.step.has_job_options);
+        let key = job.metadata.key.as_ref();
         let Some((key, holder)) = key.and_then(|key| Some((key, self.holder(view, key)?))) else {
             return Vec::new();
         };
-        match (holder.id == job.id, matches!(to, Disposition::Retry(..))) {
+        match (holder == job.id, matches!(to, Disposition::Retry(..))) {
             (true, true) => vec![self.hold(key, &job.id)],
             (true, false) | (false, true) => Vec::new(),
             (false, false) => {
+                let ops = self.unblock(view, &holder, job);
                 job.metadata.key = None;
-                self.unblock(view, &holder, &job.id)
+                ops
             }
         }
     }

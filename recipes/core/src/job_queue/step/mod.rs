@@ -5,8 +5,7 @@
 //!
 //! **Every member runs this code when it applies an entry.** A change to the operations or the result of a plan therefore needs a
 //! new feature level. That includes the rules that the planner shares with portable clients: keys, ids, metadata, policy and
-//! backoff. A golden test in the state machine pins them. The rules of feature level 14 apply only to a step that has
-//! `has_job_options`.
+//! backoff. A golden test in the state machine pins them. Older log entries follow older [`Rules`].
 
 mod claim;
 mod completion;
@@ -14,8 +13,11 @@ mod dedup;
 mod finish;
 mod push;
 mod rate;
+mod rules;
 mod run;
 mod view;
+
+use std::marker::PhantomData;
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::queue_finish::Action;
@@ -26,11 +28,12 @@ use baton_proto::log::{
 pub use claim::{Outlook, PROMOTE_MAX, delivered, outlook};
 pub use completion::Completion;
 pub use push::{push_op, pushed};
+pub use rules::{Current, RULES_LEVEL, Rules};
 pub use run::run_of;
 pub use view::{View, len};
 
 use super::keys::Keys;
-use super::{Policy, id};
+use super::{JobEvent, Policy, id};
 
 /// A step that no correct proposer builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -58,25 +61,17 @@ pub struct Plan {
     pub breaks: Vec<usize>,
     /// The acknowledged jobs that have follow-ups or are retained. The executor completes them after the transaction.
     pub completions: Vec<Completion>,
+    /// The events of the jobs that the transaction changes.
+    pub events: Vec<JobEvent>,
     /// This plan's part of the result, without fencing tokens.
-    result: QueueStepResult,
+    pub result: QueueStepResult,
     next: Phase,
-}
-
-impl Plan {
-    /// Number of jobs that the plan acknowledges or dead-letters, given that it is the plan that finishes those of `step`.
-    pub fn ended(&self, step: &QueueStep) -> u64 {
-        let finished = step.finish.iter().zip(&self.result.finished);
-        let ended = finished.filter(|(finish, it)| {
-            it.is_dead || !it.is_lost && finish.action() == Action::Acknowledge
-        });
-        ended.count() as u64
-    }
 }
 
 /// The progress of one step.
 #[derive(Debug)]
-pub struct Planner<'a> {
+pub struct Planner<'a, R = Current> {
+    rules: PhantomData<R>,
     step: &'a QueueStep,
     keys: Keys,
     checks_capacity: bool,
@@ -85,11 +80,21 @@ pub struct Planner<'a> {
 }
 
 impl<'a> Planner<'a> {
-    /// Returns a planner for a caller that runs each plan before the state can change.
+    /// Returns a planner with the current rules. The caller must run each plan before the state can change.
     ///
     /// # Errors
     /// The step is invalid.
     pub fn new(step: &'a QueueStep) -> Result<Self, InvalidStep> {
+        Self::with_rules(step)
+    }
+}
+
+impl<'a, R: Rules> Planner<'a, R> {
+    /// Like [`new`](Planner::new), with the rules `R`.
+    ///
+    /// # Errors
+    /// The step is invalid.
+    pub fn with_rules(step: &'a QueueStep) -> Result<Self, InvalidStep> {
         let keys = Keys::new(&step.queue).map_err(|_| InvalidStep("the queue name is invalid"))?;
         validate(step)?;
         let phase = match (step.push.is_empty(), step.finish.is_empty()) {
@@ -99,6 +104,7 @@ impl<'a> Planner<'a> {
             (true, true) => Phase::Promote,
         };
         Ok(Self {
+            rules: PhantomData,
             step,
             keys,
             checks_capacity: true,
@@ -107,21 +113,21 @@ impl<'a> Planner<'a> {
         })
     }
 
-    /// Returns a planner for the follow-ups of an acknowledgement. The caller checks the queue's capacity beforehand, because the
-    /// push must not be refused once the job is acknowledged.
+    /// Returns a planner for the follow-ups of an acknowledgement. The caller checks the queue's capacity, for all follow-ups
+    /// together.
     ///
     /// # Errors
     /// The step is invalid.
     pub fn for_follow_ups(step: &'a QueueStep) -> Result<Self, InvalidStep> {
         Ok(Self {
             checks_capacity: false,
-            ..Self::new(step)?
+            ..Self::with_rules(step)?
         })
     }
 
-    /// Whether the rules of feature level 14 apply.
-    pub fn has_job_options(&self) -> bool {
-        self.step.has_job_options
+    /// The step.
+    pub fn step(&self) -> &'a QueueStep {
+        self.step
     }
 
     /// The keys of the step's queue.

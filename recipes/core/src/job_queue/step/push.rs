@@ -6,10 +6,9 @@ use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueDuplicate, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1::{self as pb, OnDuplicate};
 
-use super::dedup::DELAYED_PER_REVISION;
 use super::view::len;
-use super::{Phase, Plan, Planner, View};
-use crate::job_queue::{Dir, JobMetadata, JobOptions, Keys, NewJob, Policy, id};
+use super::{Phase, Plan, Planner, Rules, View};
+use crate::job_queue::{Dir, JobEvent, JobMetadata, JobOptions, Keys, NewJob, Policy, id};
 
 impl From<NewJob> for QueuePush {
     fn from(job: NewJob) -> Self {
@@ -120,7 +119,7 @@ pub fn pushed(priorities: &[u16], result: &QueueStepResult) -> Vec<pb::PushJobRe
     responses.collect()
 }
 
-impl Planner<'_> {
+impl<R: Rules> Planner<'_, R> {
     pub(super) fn plan_push(&self, view: &impl View) -> Plan {
         let step = self.step;
         let mut plan = Plan {
@@ -152,10 +151,10 @@ impl Planner<'_> {
                     (Some(holder), Some(other)) if mode == OnDuplicate::Replace => {
                         let ops = self.replace(view, &holder, new_job(other));
                         plan.txn.success.extend(ops);
-                        ids_by_key.insert(&job.key, holder.id.clone());
-                        existing = Some(holder.id);
+                        ids_by_key.insert(&job.key, holder.clone());
+                        existing = Some(holder);
                     }
-                    (holder, _) => existing = holder.map(|holder| holder.id),
+                    (holder, _) => existing = holder,
                 }
                 if existing.is_none() {
                     ids_by_key.insert(&job.key, id.clone());
@@ -178,9 +177,13 @@ impl Planner<'_> {
             }
             let other = other.filter(|_| predecessor.is_some() || mode == OnDuplicate::Replace);
             let mut new = other.map_or_else(|| new_job(job), |other| with_content(job, other));
+            plan.events.push(JobEvent::Pushed);
             let (ops, is_blocked) = (&mut plan.txn.success, previous.is_some());
             match predecessor {
                 Some(holder) => {
+                    if mode == OnDuplicate::Replace {
+                        ops.extend(R::supersede(self, view, &holder));
+                    }
                     self.succeed(view, &mut new, holder);
                     ops.extend(new.create(&self.keys, &id, is_blocked));
                     ops.push(self.hold(&job.key, &id));
@@ -199,9 +202,9 @@ impl Planner<'_> {
         delayed: &mut usize,
         plan: &mut Plan,
     ) {
-        if self.step.has_job_options && (job.due > 0 || mode != OnDuplicate::Skip) {
+        if job.due > 0 || mode != OnDuplicate::Skip {
             *delayed += 1;
-            if delayed.is_multiple_of(DELAYED_PER_REVISION) {
+            if delayed.is_multiple_of(R::delayed_per_revision(self.step)) {
                 plan.breaks.push(plan.txn.success.len());
             }
         }

@@ -3,7 +3,7 @@
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{QueueClaim, QueueFinish, QueueFinished};
 
-use super::{Plan, Planner, View};
+use super::{Plan, Planner, Rules, View};
 use crate::job_queue::policy::DEFAULT_TIME_LIMIT_MS;
 use crate::job_queue::{Dir, HeldJob, Keys, Policy, Run};
 use crate::txn::put;
@@ -16,7 +16,7 @@ pub fn run_of(view: &impl View, keys: &Keys, id: &str, token: i64) -> Option<Run
     Run::of_claim(&view.pair(keys.key(Dir::Run, id))?, token)
 }
 
-impl Planner<'_> {
+impl<R: Rules> Planner<'_, R> {
     /// Returns the run of a new claim, if it needs one. `job` may be `None` for a plain job without an earlier attempt.
     pub(super) fn new_run(
         &self,
@@ -24,9 +24,6 @@ impl Planner<'_> {
         claim: &QueueClaim,
         job: Option<&HeldJob>,
     ) -> Option<Run> {
-        if !self.step.has_job_options {
-            return None;
-        }
         let workers = Some(claim.time_limit_ms).filter(|limit| *limit > 0);
         let default = workers.or(policy.time_limit_ms);
         let own = job.and_then(|job| job.metadata.options.time_limit_ms);

@@ -10,9 +10,6 @@ pub trait View {
     /// Revision of the store.
     fn revision(&self) -> i64;
 
-    /// Whether the rules of feature level 14 apply. Otherwise the options of jobs and policies are invisible.
-    fn has_job_options(&self) -> bool;
-
     /// Whether [`Dir::Run`] has a key. It saves most queues a lookup per job.
     fn has_runs(&self) -> bool;
 
@@ -40,8 +37,9 @@ pub trait View {
     /// Returns the first `limit` keys under `name` and a `/`, by create revision and then by key.
     fn oldest(&self, name: &[u8], limit: usize) -> Vec<Bytes>;
 
-    /// Returns the keys in [`Dir::Later`] that were created at `revision`, in key order.
-    fn delayed_at(&self, revision: i64) -> impl Iterator<Item = Bytes>;
+    /// Returns a job's key in [`Dir::Later`], or else in [`Dir::Group`]. Earlier rules cannot search by id, and use the
+    /// deduplication key and the group of `hint`.
+    fn waiting_entry(&self, id: &str, hint: &JobMetadata) -> Option<Bytes>;
 
     /// Returns the unclaimed jobs in delivery order.
     fn available(&self) -> impl Iterator<Item = Candidate>;
@@ -58,11 +56,7 @@ pub trait View {
 
     /// Returns the metadata in a job's entry.
     fn metadata(&self, key: &[u8]) -> Option<JobMetadata> {
-        let value = self.value(key)?;
-        Some(match self.has_job_options() {
-            true => JobMetadata::decode(&value),
-            false => JobMetadata::decode_without_options(&value),
-        })
+        Some(JobMetadata::decode(&self.value(key)?))
     }
 }
 

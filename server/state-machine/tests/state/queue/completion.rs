@@ -12,10 +12,8 @@ pub(super) fn continue_with(
     follow_ups: impl IntoIterator<Item = QueuePush>,
 ) -> QueueStep {
     let mut step = finish(&jobs[..1], Action::Acknowledge);
-    step.has_job_options = true;
     step.finish[0].follow_ups = vec![QueueStep {
         seed: 99,
-        has_job_options: true,
         ..push(follow_ups)
     }];
     step

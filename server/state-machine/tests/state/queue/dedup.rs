@@ -87,12 +87,25 @@ fn a_successor_waits_for_the_retry_of_its_predecessor() {
 }
 
 #[test]
+fn a_replacement_does_not_wait_for_the_backoff_of_the_predecessor() {
+    let mut world = world();
+    world.step(push([keyed("a", Skip)]));
+    let running = world.take(1);
+    world.step(push([keyed("b", RunAfter)]));
+    world.step(finish(&running, Action::Fail));
+    world.step(push([keyed("c", Replace)]));
+    assert!(world.step(claim(1)).result.is_incomplete);
+    assert_eq!(world.drain(0), ["c"]);
+    assert_eq!(world.count(Dir::Dead), 1);
+}
+
+#[test]
 fn a_successor_runs_although_an_earlier_level_finished_its_predecessor() {
     let mut world = world();
     world.step_after(0, push([keyed("a", Skip)]));
     let running = world.take_after(0);
     world.step_after(0, push([keyed("b", RunAfter)]));
-    world.step(finish(&running, Action::Acknowledge));
+    world.step(at_level(12, finish(&running, Action::Acknowledge)));
     assert_eq!(world.drain(10_000), ["b"]);
 }
 

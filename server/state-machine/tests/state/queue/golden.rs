@@ -1,17 +1,18 @@
-//! Pins what steps write at feature levels 12 and 14. Members of different releases must apply an entry identically, so if a test here
-//! fails, do not update it: keep the behavior for existing entries and introduce a new feature level.
+//! Pins what steps write at feature levels 12, 14 and 17. Members of different releases must apply an entry identically, so if a test
+//! here fails, do not update it: keep the behavior for existing entries and introduce a new feature level.
 
 use baton_state_machine::EventKind;
 
 use super::model::History;
 use super::*;
+use crate::world::Request;
 
 #[test]
 fn the_life_of_a_job_writes_these_keys() {
     let mut world = world();
     let mut log = Vec::new();
     let mut run = |step: QueueStep| {
-        let applied = world.apply(step);
+        let applied = world.apply(at_level(12, step));
         for event in applied.events.iter().flat_map(|revision| &revision.events) {
             let [key, value] =
                 [&event.kv.key, &event.kv.value].map(|it| String::from_utf8_lossy(it));
@@ -60,29 +61,42 @@ fn the_life_of_a_job_writes_these_keys() {
 
 #[test]
 fn a_long_history_has_this_checksum() {
-    assert_eq!(checksum(false), 3_629_756_583);
+    assert_eq!(checksum(History::next), 3_629_756_583);
 }
 
 #[test]
 fn a_long_history_with_job_options_has_this_checksum() {
-    assert_eq!(checksum(true), 3_791_906_676);
+    assert_eq!(checksum(History::next_with_options), 3_791_906_676);
 }
 
-fn checksum(has_job_options: bool) -> u32 {
+#[test]
+fn a_long_history_of_alternating_earlier_levels_has_this_checksum() {
+    assert_eq!(
+        checksum(|history| history.next_at(&[12, 16, 16])),
+        2_947_700_994
+    );
+}
+
+#[test]
+fn a_long_history_at_level_17_has_this_checksum() {
+    assert_eq!(checksum(|history| history.next_at(&[17])), 2_108_009_625);
+}
+
+type Random = Box<dyn FnMut(u64) -> u64>;
+
+fn checksum(next: impl Fn(&mut History<Random>) -> Request) -> u32 {
     // A generator of our own, because the sequences of `rand` change between its releases.
     let mut state = 1_u64;
-    let mut history = History::new(|limit| {
+    let random = move |limit: u64| {
         state = state
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
         (state >> 16) % limit
-    });
+    };
+    let mut history = History::<Random>::new(Box::new(random));
     let (mut world, mut checksum) = (World::new(), 0);
     for round in 0..1500 {
-        let mut command = crate::world::command(match has_job_options {
-            true => history.next_with_options(),
-            false => history.next(),
-        });
+        let mut command = crate::world::command(next(&mut history));
         command.caller = Some(identified(&round.to_string()));
         let applied = world.state.apply(0, &command, Some(&world.rows));
         for row in &applied.rows {

@@ -10,11 +10,13 @@ mod handoff;
 mod manage;
 mod model;
 mod options;
+mod oracle;
 mod pushes;
 
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Call, Caller, QueueClaim, QueueFinish, QueuePush, QueueStep};
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::step::RULES_LEVEL;
 use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 use baton_state_machine::{KeyRange, QueueStepOutcome, Response};
 
@@ -46,7 +48,18 @@ fn step() -> QueueStep {
         queue: "q".into(),
         now: NOW,
         seed: 1,
+        has_job_options: true,
+        rules: RULES_LEVEL,
         ..QueueStep::default()
+    }
+}
+
+/// Returns a step as a cluster of this feature level proposes it.
+fn at_level(level: u32, step: QueueStep) -> QueueStep {
+    QueueStep {
+        has_job_options: level >= 14,
+        rules: if level >= RULES_LEVEL { RULES_LEVEL } else { 0 },
+        ..step
     }
 }
 
@@ -117,11 +130,10 @@ impl World {
         }
     }
 
-    /// Applies a step with the rules of feature level 14, `after` milliseconds past [`NOW`].
+    /// Applies a step `after` milliseconds past [`NOW`].
     fn step_after(&mut self, after: u64, step: QueueStep) -> QueueStepOutcome {
         self.step(QueueStep {
             now: NOW + after,
-            has_job_options: true,
             ..step
         })
     }

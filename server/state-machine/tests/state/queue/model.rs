@@ -8,6 +8,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
+use super::oracle::Oracle;
 use super::*;
 use crate::world::{Request, delete, leased, revoke};
 
@@ -52,7 +53,7 @@ impl<R: FnMut(u64) -> u64> History<R> {
         let mut step = QueueStep {
             now: self.now,
             seed: (self.random)(u64::MAX),
-            ..step()
+            ..at_level(12, step())
         };
         match self.below(40) {
             0 => return revoke(lease).into(),
@@ -133,6 +134,30 @@ impl<R: FnMut(u64) -> u64> History<R> {
         request
     }
 
+    /// Returns a request at one of these feature levels. From level 14 on, several follow-ups compete for deduplication keys.
+    pub fn next_at(&mut self, levels: &[u32]) -> Request {
+        let level = levels[self.below(levels.len())];
+        if level < 14 {
+            return self.next();
+        }
+        let mut step = match self.next_with_options() {
+            Request(Some(Op::QueueStep(step))) => at_level(level, step),
+            other => return other,
+        };
+        for finish in &mut step.finish {
+            for _ in 0..3 * finish.follow_ups.len() {
+                let mut job = self.job();
+                (job.key, job.on_duplicate) = (format!("k{}", self.below(6)), self.below(3) as i32);
+                finish.follow_ups.push(QueueStep {
+                    now: self.now,
+                    seed: (self.random)(u64::MAX),
+                    ..push([job])
+                });
+            }
+        }
+        step.into()
+    }
+
     fn add_options(&mut self, job: &mut QueuePush) {
         if self.below(3) == 0 {
             (job.key, job.on_duplicate) = (format!("k{}", self.below(6)), self.below(3) as i32);
@@ -168,7 +193,8 @@ fn scan(world: &World) -> Vec<String> {
 
 #[test]
 fn restarts_and_caches_do_not_change_what_steps_do() {
-    for seed in 0..8 {
+    let levels: [&[u32]; 4] = [&[12], &[16], &[17], &[12, 16, 17]];
+    for (seed, levels) in (0..12).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut requests = StdRng::seed_from_u64(!seed);
         let mut history = History::new(|limit| requests.random_range(0..limit));
@@ -183,7 +209,7 @@ fn restarts_and_caches_do_not_change_what_steps_do() {
             assert_eq!(listed, available, "seed {seed}, round {round}");
             let request = match available.choose(&mut rng).filter(|_| rng.random_bool(0.1)) {
                 Some(id) => leased(&keys().path(Dir::Claim, id), "portable", 1).into(),
-                None => history.next(),
+                None => history.next_at(levels),
             };
             if rng.random_bool(0.2) {
                 restarting.state = restarting.reloaded();
@@ -204,12 +230,13 @@ fn restarts_and_caches_do_not_change_what_steps_do() {
 
 #[test]
 fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behind() {
-    for seed in 0..12 {
+    let levels: [&[u32]; 3] = [&[16], &[17], &[16, 17]];
+    for (seed, levels) in (0..18).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut history = History::new(|limit| rng.random_range(0..limit));
-        let mut world = World::new();
+        let (mut world, mut oracle) = (World::new(), Oracle::default());
         for round in 0..300 {
-            let outcome = world.apply(history.next_with_options()).outcome;
+            let outcome = oracle.apply(&mut world, history.next_at(levels)).outcome;
             outcome
                 .iter()
                 .for_each(|response| history.observe(response));

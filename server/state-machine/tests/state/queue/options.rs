@@ -265,9 +265,9 @@ fn a_step_of_an_earlier_level_ignores_all_options() {
         ..Policy::default()
     });
     world.step_after(0, push([limited(1), limited(1)]));
-    let jobs = world.take(2);
+    let jobs = world.step(at_level(12, claim(2))).jobs;
     assert_eq!((jobs.len(), world.count(Dir::Run)), (2, 0));
-    world.step(finish(&jobs, Action::Acknowledge));
+    world.step(at_level(12, finish(&jobs, Action::Acknowledge)));
     assert_eq!(world.count(Dir::Done), 0);
 }
 

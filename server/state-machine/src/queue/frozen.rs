@@ -1,0 +1,254 @@
+//! The rules of feature levels 12 to 16, as far as they differ from the current ones.
+//!
+//! **Do not fix anything here.** These steps are in the WALs of earlier releases, and during an upgrade members of those releases
+//! apply them too. The golden tests pin their effect. A step without `has_job_options` has the rules of levels 12 and 13.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{Caller, QueueStep};
+use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::job_queue::step::{Plan, Planner, Rules, View, len};
+use baton_recipes_core::job_queue::{
+    Candidate, Dir, Disposition, HeldJob, JobMetadata, JobOptions, Policy, id,
+};
+use bytes::Bytes;
+
+use super::view::QueueView;
+use super::{Executor, report};
+use crate::applied::Changes;
+use crate::{ApplyError, Archive, State};
+
+const DELAYED_PER_REVISION: usize = 256;
+/// Maximum number of entries that the search for a delayed job examines.
+const SEARCHED_MAX: usize = 4096;
+
+pub(super) struct Frozen;
+
+/// Returns a step without the fields that its level ignores.
+pub(super) fn effective(step: &QueueStep) -> Cow<'_, QueueStep> {
+    if step.has_job_options {
+        return Cow::Borrowed(step);
+    }
+    let mut step = step.clone();
+    for finish in &mut step.finish {
+        finish.follow_ups.clear();
+        if finish.action() == Action::Return {
+            finish.retry_ms = None;
+        }
+    }
+    for claim in &mut step.claims {
+        (claim.enforce_time_limit, claim.isolate) = (false, false);
+    }
+    Cow::Owned(step)
+}
+
+impl Rules for Frozen {
+    fn delayed_per_revision(step: &QueueStep) -> usize {
+        match step.has_job_options {
+            true => DELAYED_PER_REVISION,
+            false => usize::MAX,
+        }
+    }
+
+    /// Without job options, a job has no failure history and no successor.
+    fn dispose(
+        planner: &Planner<'_, Self>,
+        view: &impl View,
+        job: HeldJob,
+        mut disposition: Disposition,
+        results: Vec<RequestOp>,
+        plan: &mut Plan,
+    ) {
+        if planner.step().has_job_options {
+            return planner.dispose(view, job, disposition, results, plan);
+        }
+        if let Some(metadata) = disposition.metadata_mut() {
+            metadata.options = JobOptions::default();
+        }
+        planner.dispose_without_handover(view, job, disposition, results, plan);
+    }
+
+    /// The claim and the attempt are deleted last, because the metrics of those releases would otherwise count a failure.
+    fn delay(
+        planner: &Planner<'_, Self>,
+        view: &impl View,
+        job: HeldJob,
+        due: u64,
+        plan: &mut Plan,
+    ) {
+        let attempt = view.find(&planner.keys().key(Dir::Attempt, &job.id));
+        let start = plan.txn.success.len();
+        planner.delay(view, job, due, plan);
+        plan.txn.success[start..].rotate_left(1 + usize::from(attempt.is_some()));
+    }
+
+    /// A replaced job keeps its retries.
+    fn supersede(_: &Planner<'_, Self>, _: &impl View, _: &str) -> Vec<RequestOp> {
+        Vec::new()
+    }
+}
+
+impl Executor for Frozen {
+    fn plan(planner: &Planner<'_, Self>, view: QueueView<'_>) -> Option<Plan> {
+        planner.plan(&FrozenView {
+            view,
+            has_job_options: planner.step().has_job_options,
+        })
+    }
+
+    /// Follow-ups are checked on the state before the entry, and then planned again and written without a check.
+    fn run_and_complete(
+        state: &mut State,
+        caller: Option<&Caller>,
+        step: &QueueStep,
+        plan: &mut Plan,
+        archive: &dyn Archive,
+        changes: &mut Changes,
+    ) -> Result<(), ApplyError> {
+        let whole = with_follow_ups(state, step, plan, archive)?;
+        state.check_plan(caller, &whole, archive)?;
+        state.write_unchecked(plan, archive, changes);
+        for completion in &mut plan.completions {
+            for follow_up in &step.finish[completion.index].follow_ups {
+                let planner =
+                    Planner::<Self>::for_follow_ups(follow_up).expect("validated with its step");
+                let view = state.queue_view(planner.keys(), archive);
+                let mut push = Self::plan(&planner, view).unwrap_or_default();
+                state.write_unchecked(&push, archive, changes);
+                report(follow_up, &mut push, changes);
+                completion.add_follow_ups(follow_up, &push.result);
+            }
+        }
+        state.write_records(step, plan, archive, changes);
+        Ok(())
+    }
+}
+
+/// Checks the capacity of the follow-ups' queues, and returns one transaction with the writes of the plan and its follow-ups.
+fn with_follow_ups(
+    state: &State,
+    step: &QueueStep,
+    plan: &Plan,
+    archive: &dyn Archive,
+) -> Result<TxnRequest, ApplyError> {
+    let finished = step.finish.iter().zip(&plan.result.finished);
+    let ended = finished
+        .filter(|(finish, it)| it.is_dead || !it.is_lost && finish.action() == Action::Acknowledge);
+    let (mut whole, ended) = (plan.txn.clone(), ended.count() as u64);
+    let mut added: BTreeMap<&str, u64> = BTreeMap::new();
+    let finishes = plan.completions.iter().map(|it| &step.finish[it.index]);
+    for follow_up in finishes.flat_map(|finish| &finish.follow_ups) {
+        let planner =
+            Planner::<Frozen>::for_follow_ups(follow_up).expect("validated with its step");
+        let view = state.queue_view(planner.keys(), archive);
+        if let Some(capacity) = view.policy().capacity {
+            let added = added.entry(&follow_up.queue).or_default();
+            *added += planner.added(&view);
+            let freed = if follow_up.queue == step.queue {
+                ended
+            } else {
+                0
+            };
+            if *added > freed && len(&view) + *added - freed > capacity {
+                return Err(ApplyError::QueueFull(follow_up.queue.as_str().into()));
+            }
+        }
+        let push = Frozen::plan(&planner, view).unwrap_or_default();
+        whole.success.extend(push.txn.success);
+    }
+    Ok(whole)
+}
+
+/// Hides what later levels have added to a queue.
+struct FrozenView<'a> {
+    view: QueueView<'a>,
+    has_job_options: bool,
+}
+
+impl View for FrozenView<'_> {
+    fn has_runs(&self) -> bool {
+        self.has_job_options && self.view.has_runs()
+    }
+
+    fn policy(&self) -> Policy {
+        match self.has_job_options {
+            true => self.view.policy(),
+            false => self.view.policy().without_job_options(),
+        }
+    }
+
+    fn metadata(&self, key: &[u8]) -> Option<JobMetadata> {
+        match self.has_job_options {
+            true => self.view.metadata(key),
+            false => Some(JobMetadata::decode_without_options(&self.value(key)?)),
+        }
+    }
+
+    /// Without job options, a write of the attempt key after the claim counts as an abandoned attempt.
+    fn find(&self, key: &[u8]) -> Option<KeyValue> {
+        let (mut found, keys) = (self.view.find(key)?, self.view.keys);
+        if !self.has_job_options
+            && let Some(id) = keys.id(Dir::Attempt, key)
+            && let Some(claim) = self.view.find(&keys.key(Dir::Claim, id))
+            && found.mod_revision > claim.create_revision
+        {
+            found.mod_revision = 0;
+        }
+        Some(found)
+    }
+
+    /// Finds a delayed job only if it was delayed when its deduplication key was last written, and a blocked job only in the group
+    /// of `hint`.
+    fn waiting_entry(&self, id: &str, hint: &JobMetadata) -> Option<Bytes> {
+        let (keys, directories) = (self.view.keys, self.view.state.index.directories());
+        let revision = self
+            .find(&keys.key(Dir::Dedup, hint.key.as_ref()?))?
+            .mod_revision;
+        let prefix = keys.path(Dir::Later, "");
+        let suffix = format!("-{}", id::to_segment(id));
+        let start = Some((prefix.as_bytes(), revision));
+        let delayed = directories
+            .starting_at(prefix.clone().into_bytes(), start)
+            .take_while(|it| it.create_revision == revision)
+            .take(SEARCHED_MAX)
+            .map(|it| Bytes::from(it.key()))
+            .find(|key| key.ends_with(suffix.as_bytes()));
+        let member = hint.group.as_ref().map(|group| keys.member(group, id));
+        delayed.or_else(|| member.filter(|key| self.find(key).is_some()))
+    }
+
+    fn revision(&self) -> i64 {
+        self.view.revision()
+    }
+
+    fn is_paused(&self) -> bool {
+        self.view.is_paused()
+    }
+
+    fn value(&self, key: &[u8]) -> Option<Bytes> {
+        self.view.value(key)
+    }
+
+    fn value_len(&self, key: &[u8]) -> usize {
+        self.view.value_len(key)
+    }
+
+    fn count(&self, dir: Dir) -> u64 {
+        self.view.count(dir)
+    }
+
+    fn keys(&self, dir: Dir) -> impl Iterator<Item = &[u8]> {
+        self.view.keys(dir)
+    }
+
+    fn oldest(&self, name: &[u8], limit: usize) -> Vec<Bytes> {
+        self.view.oldest(name, limit)
+    }
+
+    fn available(&self) -> impl Iterator<Item = Candidate> {
+        self.view.available()
+    }
+}
