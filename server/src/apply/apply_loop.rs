@@ -356,6 +356,7 @@ impl ApplyLoop {
                 term: id.term,
                 cause,
                 revisions: &applied.events,
+                effects: &applied.effects,
                 state: &state,
                 archive: &*self.history,
                 time: started,

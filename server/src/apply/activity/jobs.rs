@@ -1,15 +1,15 @@
-//! Derives what happened to jobs from the events of their keys, so that queue steps and plain transactions count alike.
+//! Collects the events of jobs. A queue step reports them. For a plain transaction they are inferred from the order of its writes.
 //!
 //! A worker's outcome deletes the job's claim and attempt keys and then its entry. A cancellation deletes the same keys, but the
 //! entry first. The operation after the entry's deletion tells whether the payload survives, and thus whether the attempt failed.
 
 use baton_recipes_core::job_queue::{Dir, PREFIX, split_key};
-use baton_state_machine::{Event, EventKind};
+use baton_state_machine::{Effect, Event, EventKind};
 
 use super::{AppliedEntry, Cause};
 use crate::telemetry::metrics::recipes::JobEvent;
 
-/// The effect of one key's creation or deletion on a queue.
+/// The effect on a queue of a job's event, or of a key's creation or deletion.
 #[derive(Debug)]
 pub(super) struct Change<'a> {
     pub queue: &'a str,
@@ -47,10 +47,22 @@ impl<'a> JobKey<'a> {
 /// Returns the changes that `entry` made to queues.
 pub(super) fn changes<'a>(entry: &AppliedEntry<'a>) -> impl Iterator<Item = Change<'a>> + use<'a> {
     let cause = entry.cause;
-    entry.revisions.iter().flat_map(move |revision| {
+    let of_keys = entry.revisions.iter().flat_map(move |revision| {
         let events = &revision.events;
         (0..events.len()).filter_map(move |at| change(events, at, cause))
-    })
+    });
+    let reports = entry.effects.iter().filter_map(|effect| match effect {
+        Effect::JobsChanged { queue, events } => Some((queue, events)),
+        _ => None,
+    });
+    of_keys.chain(reports.flat_map(|(queue, events)| {
+        events.iter().map(move |event| Change {
+            queue,
+            event: Some(*event),
+            depth: 0,
+            dead: 0,
+        })
+    }))
 }
 
 fn change(events: &[Event], at: usize, cause: Cause) -> Option<Change<'_>> {
@@ -64,6 +76,7 @@ fn change(events: &[Event], at: usize, cause: Cause) -> Option<Change<'_>> {
         cause == Cause::Other && matches!(adjacent(-1), Some((Dir::Claim | Dir::Attempt, false)))
     };
     let event = match (key.dir, key.is_created) {
+        _ if cause == Cause::QueueStep => None,
         (Dir::Job, true) => Some(JobEvent::Pushed),
         (Dir::Body, true) if adjacent(-1) != Some((Dir::Job, false)) => Some(JobEvent::Pushed),
         (Dir::Job, false) if is_outcome() => Some(match adjacent(1) {

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use baton_proto::log::command::Op;
 use baton_proto::v1 as pb;
-use baton_state_machine::{Archive, RevisionEvents, State};
+use baton_state_machine::{Archive, Effect, RevisionEvents, State};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -28,6 +28,7 @@ use timeline::Timelines;
 pub(super) enum Cause {
     Expiry,
     RangeDeletion,
+    QueueStep,
     Other,
 }
 
@@ -36,6 +37,7 @@ impl Cause {
         match op {
             Some(Op::Expire(_)) => Self::Expiry,
             Some(Op::DeleteRange(_)) => Self::RangeDeletion,
+            Some(Op::QueueStep(_)) => Self::QueueStep,
             _ => Self::Other,
         }
     }
@@ -46,6 +48,7 @@ pub(super) struct AppliedEntry<'a> {
     pub term: u64,
     pub cause: Cause,
     pub revisions: &'a [Arc<RevisionEvents>],
+    pub effects: &'a [Effect],
     /// The state after the entry.
     pub state: &'a State,
     pub archive: &'a dyn Archive,

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest, RequestOp};
-use baton_proto::log::{Command, Expire};
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{Command, Expire, QueueFinish, QueueStep};
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::{
     Dir, Disposition, Finish, HeldJob, JobMetadata, Keys, NewJob, Shape, finish,
@@ -14,6 +15,7 @@ use baton_state_machine::Rev;
 use bytes::Bytes;
 
 use super::*;
+use crate::base::feature_level::WITH_QUEUE_RULES;
 use crate::telemetry::metrics::Text;
 
 struct NoArchive;
@@ -61,6 +63,7 @@ impl Member {
             term: self.term,
             cause: Cause::of(command.op.as_ref()),
             revisions: &applied.events,
+            effects: &applied.effects,
             state: &self.state,
             archive: &NoArchive,
             time: self.now,
@@ -269,4 +272,35 @@ async fn a_returned_expired_or_deleted_job_is_neither_completed_nor_failed() {
     member.claimed_job("00100/c", true);
     member.expire(&[1]);
     assert_eq!(member.jobs(), [3, 0, 0, 0, 1]);
+}
+
+#[tokio::test]
+async fn every_outcome_of_a_step_is_counted_once() {
+    for (action, attempts, counts) in [
+        (Action::Acknowledge, 0, [1, 1, 0, 0, 0]),
+        (Action::Fail, 0, [1, 0, 1, 0, 0]),
+        (Action::Fail, 1, [1, 0, 1, 1, 0]),
+        (Action::Return, 0, [1, 0, 0, 0, 0]),
+    ] {
+        for rules in [0, WITH_QUEUE_RULES] {
+            let mut member = Member::new();
+            let job = member.claimed_job("00100/a", true);
+            let finish = QueueFinish {
+                id: job.id,
+                fencing_token: job.token,
+                action: action.into(),
+                attempts,
+                retry_ms: Some(5),
+                ..QueueFinish::default()
+            };
+            member.apply(Op::QueueStep(QueueStep {
+                queue: "q".into(),
+                finish: vec![finish],
+                has_job_options: true,
+                rules,
+                ..QueueStep::default()
+            }));
+            assert_eq!(member.jobs(), counts, "{action:?} with rules {rules}");
+        }
+    }
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+pub use baton_recipes_core::job_queue::JobEvent;
+
 use super::{ByName, Text};
 use crate::config::MetricNames;
 
@@ -21,21 +23,6 @@ pub enum LockEvent {
     Released(Duration),
     /// A holder's lease has expired.
     Expired,
-}
-
-/// Something that happened to a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum JobEvent {
-    /// The job was created.
-    Pushed,
-    /// A worker has acknowledged the job.
-    Completed,
-    /// An attempt has ended in a retry backoff or in the dead-letter queue.
-    Failed,
-    /// The job has moved to the dead-letter queue.
-    DeadLettered,
-    /// The lease of the job's worker has expired.
-    ClaimExpired,
 }
 
 /// The counters of job queues, in the order of [`JobEvent`].
