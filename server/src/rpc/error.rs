@@ -131,7 +131,6 @@ pub enum RpcError {
     FollowUpQueueFull(Arc<str>),
     /// A later part of a PushJobs call failed, with this code and description.
     PartlyPushed(Code, Arc<str>),
-    QueueStepsUnsupported,
     SessionsUnsupported,
     SessionPrioritiesUnsupported,
     ShardGroupNotFound(Arc<str>),
@@ -481,10 +480,6 @@ impl RpcError {
                  candidate without a priority may be waiting",
             ),
             Self::PartlyPushed(code, _) => (*code, "baton: push incomplete"),
-            Self::QueueStepsUnsupported => (
-                Unimplemented,
-                "baton: `client_renews` and `abandon` are unavailable until all members are upgraded",
-            ),
             Self::InvalidField(_)
             | Self::InvalidSessionRequest(_)
             | Self::InvalidShardRequest(_)
@@ -802,7 +797,6 @@ impl RpcError {
             Self::RangeStreamSorted
             | Self::RangeStreamFiltered
             | Self::UnknownMethod
-            | Self::QueueStepsUnsupported
             | Self::SessionsUnsupported
             | Self::SessionPrioritiesUnsupported
             | Self::MembersTooOld
