@@ -2,16 +2,15 @@
 
 use std::time::Duration;
 
-use baton_client::{Code, v1};
+use baton_client::Code;
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::jobs::{JobInfo, JobState};
 use crate::Error;
 use crate::queue::rpc::is_refusal;
-use crate::queue::{JobId, Queue, QueueView, capability};
+use crate::queue::{JobId, Queue, QueueView};
 use crate::retry::{Backoff, is_outage};
-use crate::wall_clock::limit_ms;
 
 /// Maximum wait of one request.
 const LONG_POLL: Duration = Duration::from_secs(20);
@@ -70,16 +69,6 @@ impl QueueView {
                 return Err(timed_out());
             }
         }
-    }
-
-    async fn poll_job(&self, id: &JobId, wait: Duration) -> Result<JobInfo, Error> {
-        capability::require(&self.client, "waiting for a job").await?;
-        let request = v1::WaitForJobRequest {
-            queue: self.keys.name().to_owned(),
-            id: id.to_string(),
-            wait_ms: limit_ms(wait),
-        };
-        JobInfo::from_proto(&self.keys, self.client.wait_for_job(&request).await?)
     }
 }
 
