@@ -79,6 +79,11 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
             "Retry or discard them."),
         Kind::OverdueClaims => ("Overdue claims", &["BatonOverdueClaims"],
             "Find the hung workers with `batonctl queue jobs NAME --state claimed`, and restart them."),
+        Kind::IsolatedJobs => (
+            "Isolation",
+            &[],
+            "If the workers were not just restarted, find out why they died. See docs/recipes/workers.md#jobs-that-crash-their-worker.",
+        ),
         Kind::ScheduleFailing => ("Failing schedule", &["BatonScheduleFailing"],
             "Fix the job. The next successful run ends the problem."),
         Kind::ScheduleOverdue => ("Overdue schedule", &["BatonScheduleOverdue"],

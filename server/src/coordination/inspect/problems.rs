@@ -111,6 +111,7 @@ impl Survey {
         for info in &self.queues {
             problems.extend(backlog(info, thresholds).into_iter().chain(dead_jobs(info)));
             problems.extend(overdue_claims(info).into_iter().chain(full_queue(info)));
+            problems.extend(isolated_jobs(info));
         }
         problems.extend(self.schedules.iter().filter_map(schedule));
         problems.extend(self.services.iter().filter_map(service));
@@ -263,6 +264,15 @@ fn overdue_claims(info: &pb::QueueInfo) -> Option<pb::Problem> {
         );
         let queue = resource::new(ResourceKind::Queue, &info.queue);
         of(&queue, Kind::OverdueClaims, Severity::Warning, &rest)
+    })
+}
+
+fn isolated_jobs(info: &pb::QueueInfo) -> Option<pb::Problem> {
+    (info.isolated > 0).then(|| {
+        let jobs = count(info.isolated, "job");
+        let rest = format!("has {jobs} in isolation, suspected of crashing workers");
+        let queue = resource::new(ResourceKind::Queue, &info.queue);
+        of(&queue, Kind::IsolatedJobs, Severity::Notice, &rest)
     })
 }
 

@@ -16,6 +16,7 @@ const JOB_STATES = {
     JOBS_FAILING: "delayed",
     DEAD_JOBS: "dead",
     OVERDUE_CLAIMS: "claimed",
+    ISOLATED_JOBS: "claimed",
 }
 
 /** Number of similar problems from which the list collapses them into one row. */
