@@ -20,10 +20,11 @@ def info(server, name, job):
     return call(server, "/v1/queue/job", queue=name, id=job.id)
 
 
-def abandon(server, name):
-    """Claims a job with a session that then ends, as that of a crashed worker does."""
+def abandon(server, name, count=1):
+    """Claims jobs with a session that then ends, as that of a crashed worker does."""
     session = call(server, "/v1/session/open", ttl_ms=60_000)["session"]
-    assert call(server, "/v1/queue/next", queue=name, session=session, client_renews=True, wait_ms=20_000)["jobs"]
+    claim = {"queue": name, "session": session, "client_renews": True, "most": count, "wait_ms": 20_000}
+    assert len(call(server, "/v1/queue/next", **claim)["jobs"]) == count
     call(server, "/v1/session/close", session=session)
 
 
@@ -126,6 +127,80 @@ def test_suspect_runs_alone(baton_server, client, name):
         eventually(lambda: info(baton_server, name, suspect)["state"] == "CLAIMED")
         resume.set()
         assert [events.next() for _ in range(4)] == ["end before", "start suspect", "end suspect", "start after"]
+
+
+def push_suspects(server, client, name, **attempts):
+    """Pushes a job for each keyword, with that limit on attempts, and abandons all of them twice."""
+    jobs = client.queue(name)
+    jobs.set_policy(baton.QueuePolicy(backoff=0.01))
+    pushed = [jobs.push(text, attempts=limit) for text, limit in attempts.items()]
+    for _ in range(2):
+        abandon(server, name, len(pushed))
+    return pushed
+
+
+def test_long_suspects_regain_their_concurrency(baton_server, client, name):
+    jobs, together = client.queue(name), threading.Barrier(4)
+    push_suspects(baton_server, client, name, a=9, b=9, c=9)
+    with jobs.worker(lambda job: together.wait(PATIENCE), concurrency=3):
+        together.wait(PATIENCE)
+
+
+def shorten_isolation(server, proxy):
+    def rule(request):
+        response = call(server, request.path, **{**request.body, "wait_ms": 100})
+        for job in response.get("jobs", ()):
+            job["isolation_ms"] = 1
+        return reply(response)
+
+    proxy.rules["/v1/queue/next"] = rule
+
+
+@pytest.mark.parametrize("attempts", [3, 9])
+def test_suspect_can_wait_for_its_parts(baton_server, proxy, other, name, attempts):
+    jobs, together = other.queue(name), threading.Barrier(3)
+
+    def handler(job):
+        if job.text == "whole":
+            jobs.push("part")
+        together.wait(PATIENCE)
+
+    push_suspects(baton_server, other, name, whole=attempts)
+    shorten_isolation(baton_server, proxy)
+    with baton.Client(proxy.endpoint) as client, client.queue(name).worker(handler, concurrency=2):
+        together.wait(PATIENCE)
+
+
+@pytest.mark.parametrize(("first", "second"), [(3, 9), (9, 3)])
+def test_suspects_do_not_overlap_if_one_is_on_its_last_attempt(baton_server, proxy, other, name, first, second):
+    later, resume = f"{name}-2", threading.Event()
+    push_suspects(baton_server, other, name, first=first)
+    [waiting] = push_suspects(baton_server, other, later, second=second)
+    other.queue(later).pause()
+    shorten_isolation(baton_server, proxy)
+    routes = dict.fromkeys([name, later], lambda job: resume.wait(PATIENCE))
+    with baton.Client(proxy.endpoint) as client, client.worker(routes, concurrency=2):
+        eventually(lambda: proxy.seen("/v1/queue/start"))
+        other.queue(later).resume()
+        # The server takes back a suspect that does not start.
+        eventually(lambda: info(baton_server, later, waiting)["state"] == "CLAIMED")
+        eventually(lambda: info(baton_server, later, waiting)["state"] != "CLAIMED")
+        assert len(proxy.seen("/v1/queue/start")) == 1
+        resume.set()
+
+
+def test_status_names_isolation_while_it_lasts(baton_server, client, name):
+    def is_reported():
+        problems = call(baton_server, "/v1/overview").get("problems", ())
+        return any(each["kind"] == "ISOLATED_JOBS" and name in each["message"] for each in problems)
+
+    jobs, resume = client.queue(name), threading.Event()
+    push_suspects(baton_server, client, name, suspect=9)
+    with jobs.worker(lambda job: resume.wait(2 * PATIENCE), concurrency=2):
+        eventually(is_reported)
+        jobs.push("neighbour")
+        eventually(lambda: not is_reported())
+        resume.set()
 
 
 def test_acknowledgement_goes_out_between_handlers_that_block_the_event_loop(proxy, name):

@@ -61,7 +61,11 @@ class Attempt:
         self._enforced_limit: float = job._message.get("time_limit_ms", 0) / 1000
         self._limit = self._enforced_limit or terms.time_limit
         self._overdue = Lost(f"the job exceeded its time limit of {self._limit:g} s", "TIME_LIMIT")
-        self._claimed = now()
+        # A server that sends no limit expects a suspect to run alone until it ends.
+        self._isolation: float = job._message.get("isolation_ms", math.inf) / 1000
+        self._is_exclusive = bool(job._message.get("exclusive"))
+        # The time of the claim, or of a suspect's start.
+        self._started = now()
         self._handler: asyncio.Task[Verdict] | None = None
         self._handler_ended = math.inf
         self._is_signalled = False
@@ -90,6 +94,11 @@ class Attempt:
         """May be called from any thread."""
         return self._handler_ended == math.inf and now() >= self._revoked + _HUNG_AFTER
 
+    async def wait_out_isolation(self) -> None:
+        """Waits until an admitted suspect has ended, or a job of its worker has run for the isolation time."""
+        running = (each._started for each in self._worker._attempts if not each.settled.is_set())
+        await wait_any(min(running, default=0) + self._isolation, self.settled, self._worker._stopping)
+
     def _may_start(self) -> bool:
         return not self._worker._stopping.is_set() and not self._claim.error()
 
@@ -99,11 +108,12 @@ class Attempt:
             return True
         until = (self._worker._stopping, self._claim.lost)
         for other in self._worker._attempts.copy():
-            if other is not self:
-                await wait_any(math.inf, other.settled, *until)
+            limit = math.inf if self._is_exclusive or other._is_exclusive else self._isolation
+            if other is not self and not await wait_any(other._started + limit, other.settled, *until):
+                break
         if not self._may_start():
             return False
-        log.info("%s is suspected of crashing its workers, and runs alone", self._name)
+        log.info("%s is suspected of crashing its workers", self._name)
         try:
             await self._worker._deliver("/v1/queue/start", self.job._identity(), {}, *until)
         except Interrupted:
@@ -114,6 +124,7 @@ class Attempt:
         except BatonError as error:
             self._worker._report(error, queue=self._terms.queue)
             return False
+        self._started = now()
         return True
 
     async def _handle(self) -> Verdict:
@@ -143,7 +154,7 @@ class Attempt:
         return verdict
 
     async def _call(self) -> Verdict:
-        is_stale = not self.isolated and now() - self._claimed > _START_TIMEOUT and self._engine.pacer.is_congested()
+        is_stale = not self.isolated and now() - self._started > _START_TIMEOUT and self._engine.pacer.is_congested()
         if is_stale or not self._may_start():
             return Verdict("return")
         self._claim.limit(self._limit, self._overdue, slack=_EXTENSION_TIMEOUT if self._enforced_limit else 0)

@@ -279,10 +279,12 @@ class Worker:
                     self._outbox.close()
                 else:
                     self._outbox.is_open = True
-                # Claims nothing more while a job waits to start, or a suspect runs.
+                # Claims nothing more while a job waits to start, or a suspect is isolated.
                 for attempt in attempts:
-                    if not (passed := attempt.settled if attempt.isolated else attempt.admitted).is_set():
-                        await wait_any(math.inf, passed, self._stopping)
+                    if not attempt.admitted.is_set():
+                        await wait_any(math.inf, attempt.admitted, self._stopping)
+                    if attempt.isolated:
+                        await attempt.wait_out_isolation()
                 failures = 0
                 # Other workers can win the race for a selected queue. A series of losses must not become a busy loop.
                 misses = misses + 1 if self._weights and not attempts else 0
