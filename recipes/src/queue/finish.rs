@@ -63,6 +63,10 @@ pub(super) struct Claim {
     pub is_enforced: bool,
     /// Whether the job is suspected of crashing its workers. Its attempt begins only with [`start`](Self::start).
     pub is_isolated: bool,
+    /// A suspect's isolation ends once a job of its worker has run for this long. `None` for never.
+    pub isolation: Option<Duration>,
+    /// Whether this is the last attempt of a suspect.
+    pub is_exclusive: bool,
     pub effects: Mutex<Effects>,
     /// `None` if the server made the claim.
     held: Option<HeldJob>,
@@ -87,6 +91,8 @@ impl Claim {
             has_job_options: false,
             is_enforced: false,
             is_isolated: false,
+            isolation: None,
+            is_exclusive: false,
             effects: Mutex::default(),
             held: Some(claimed.job),
         }
@@ -128,6 +134,9 @@ impl Claim {
             has_job_options,
             is_enforced: enforced.is_some(),
             is_isolated: job.isolated,
+            isolation: (job.isolation_ms > 0)
+                .then(|| Duration::from_millis(job.isolation_ms.into())),
+            is_exclusive: job.exclusive,
             effects: Mutex::default(),
             held: None,
         })

@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use baton_client::{Delete, Put};
 use baton_recipes::{
-    ActiveJob, Error, Failed, LossReason, Queue, QueueView, Settled, Stop, Verdict, Worker,
+    ActiveJob, Error, Failed, LossReason, NewJob, Queue, QueueView, Settled, Stop, Verdict, Worker,
 };
 use tokio::sync::{Barrier, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, mail};
+use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, mail, store_policy};
 use crate::server_pool::run_test;
 use crate::support::{Server, baton, on_both};
 
@@ -305,6 +305,50 @@ fn a_worker_resumes_claiming_when_the_server_takes_its_suspect_back() {
         queue.push("later").await.unwrap();
         assert_eq!(started.recv().await.unwrap().0.payload(), "later");
     });
+}
+
+/// Pushes a job for each limit on attempts, and abandons all of them twice.
+async fn with_suspects(server: &Server, attempts: &[u32]) -> Queue {
+    store_policy(server, r#"{"backoff_ms": 1}"#).await;
+    let queue = mail(server).await;
+    for limit in attempts {
+        let job = NewJob::new("suspect").attempts(*limit);
+        queue.push(job).await.unwrap();
+    }
+    for _ in 0..2 {
+        let crashing = server.long_session().await;
+        let source = crashing.queue("mail").unwrap();
+        let abandoned = source.pop_many(attempts.len()).await.unwrap();
+        assert_eq!(abandoned.len(), attempts.len());
+        server.revoke(&crashing).await;
+    }
+    queue
+}
+
+#[test]
+fn long_suspects_regain_their_concurrency() {
+    run_test(baton(), async |server| {
+        let queue = with_suspects(&server, &[9, 9, 9]).await;
+        let (_worker, mut started) = remote_controlled(queue.worker().concurrency(3));
+        let _first = started.recv().await.unwrap();
+        let _second = started.recv().await.unwrap();
+        let _third = started.recv().await.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "real time"]
+fn suspects_do_not_overlap_if_one_is_on_its_last_attempt() {
+    for attempts in [[3, 9], [9, 3]] {
+        run_test(baton(), async |server| {
+            let queue = with_suspects(&server, &attempts).await;
+            let (_worker, mut started) = remote_controlled(queue.worker().concurrency(2));
+            let _first = started.recv().await.unwrap();
+            // The isolation time of a last attempt is 15 s.
+            let second = tokio::time::timeout(Duration::from_secs(17), started.recv()).await;
+            assert!(second.is_err());
+        });
+    }
 }
 
 #[test]

@@ -39,7 +39,7 @@ Each command gets a job on standard input, and the same environment as with `que
 acknowledges the job. After any other exit code, the job is retried with a backoff.
 
 Several queues share --concurrency and one poll. A job that is suspected of crashing its workers
-runs alone.
+runs alone for a limited time, which grows with each crash.
 
 On SIGTERM or SIGINT, the worker stops claiming jobs and gives the running commands --grace to
 finish. It then stops them, returns their jobs without counting an attempt, and exits with code 0.

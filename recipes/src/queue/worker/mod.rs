@@ -44,7 +44,8 @@ type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 /// ```
 ///
 /// A job whose workers have died twice, or once before its last attempt, is suspected of crashing them. If the cluster has the
-/// capability `job-options`, the worker finishes its other jobs and then runs the suspect alone.
+/// capability `job-options`, the worker finishes its other jobs and then runs the suspect alone. The server limits this isolation,
+/// at first to seconds, so long jobs regain their concurrency. A suspect's last attempt never overlaps with another suspect.
 ///
 /// Handlers share the runtime with the task that renews the session. Move blocking or CPU-bound work to
 /// [`spawn_blocking`](tokio::task::spawn_blocking).

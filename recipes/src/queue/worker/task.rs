@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::handler::{ActiveJob, Handling, Settled, Verdict};
-use super::isolation::{Isolation, Slot, overdue};
+use super::isolation::{Isolation, Slot};
 use super::outcome::settle;
 use super::sources::Sources;
 use crate::Error;
@@ -76,10 +76,11 @@ impl Tasks {
             if job.claim.is_isolated {
                 Box::pin(self.run_alone(slot, &job)).await?;
             } else {
-                self.isolation.set(slot, Slot::Running(job.job.clone()));
+                self.isolation
+                    .set(slot, Slot::Running(job.job.clone(), Instant::now()));
                 next = self.run(&job).await;
-                self.isolation.set(slot, Slot::Claiming);
             }
+            self.isolation.set(slot, Slot::Claiming);
         }
     }
 
@@ -88,10 +89,10 @@ impl Tasks {
         let _ = phase.wait_for(|phase| *phase != Phase::Running).await;
     }
 
-    /// Runs a suspect once the worker's other jobs have ended, unless the server takes it back first.
+    /// Runs a suspect in isolation, unless the server takes it back first.
     async fn run_alone(&self, slot: usize, job: &ActiveJob) -> Result<(), Error> {
         let alone = async {
-            let suspect = self.isolation.enter(slot).await;
+            let suspect = self.isolation.enter(slot, &job.job).await;
             // The cancelled claims release their jobs in the background.
             job.claim.queue.inner.session().cleaned_up().await;
             suspect
@@ -110,12 +111,12 @@ impl Tasks {
             job.settle();
             return Ok(());
         }
-        tracing::info!(queue = job.queue(), job = %job.id(), "the job is suspected of crashing its workers, and runs alone");
+        tracing::info!(queue = job.queue(), job = %job.id(), "the job is suspected of crashing its workers");
         job.start_time_limit();
-        // A handler that blocks its thread beyond the time limit must not stop the whole worker.
-        let overdue = overdue(job);
+        // A handler that blocks its thread must not stop the whole worker.
+        let isolation = self.isolation.start(slot, &job.job);
         let _alone = Task::spawn(async move {
-            overdue.await;
+            isolation.await;
             drop(suspect);
         });
         tokio::task::yield_now().await;
