@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"maps"
 	"sync"
 	"time"
 )
@@ -21,18 +20,23 @@ type attempt struct {
 	outcome, reservation sync.Once
 	// settled is closed once the outcome is reported. A handler that is past its time limit may still run.
 	settled chan struct{}
+	// admitted is closed when a suspect starts. Its isolation ends once a job of the worker has run for isolation, or never if 0.
+	admitted  chan struct{}
+	isolation time.Duration
+	// exclusive marks the last attempt of a suspect.
+	exclusive bool
 }
 
-// attemptSet has the attempts of a worker that are not settled.
+// attemptSet has the attempts of a worker that are not settled, with their start times.
 type attemptSet struct {
 	mu  sync.Mutex
-	all map[*attempt]bool
+	all map[*attempt]time.Time
 }
 
 func (s *attemptSet) add(a *attempt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.all[a] = true
+	s.all[a] = time.Now()
 }
 
 func (s *attemptSet) remove(a *attempt) {
@@ -41,15 +45,24 @@ func (s *attemptSet) remove(a *attempt) {
 	delete(s.all, a)
 }
 
-func (s *attemptSet) snapshot() map[*attempt]bool {
+// oldest returns the attempt other than except that has started first, or nil.
+func (s *attemptSet) oldest(except *attempt) (first *attempt, started time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return maps.Clone(s.all)
+	for a, at := range s.all {
+		if a != except && (first == nil || at.Before(started)) {
+			first, started = a, at
+		}
+	}
+	return first, started
 }
 
 // start runs a claimed job in the background.
 func (w *worker) start(stopping context.Context, job wireJob, c *claim) *attempt {
 	a := &attempt{claim: c, w: w, settled: make(chan struct{})}
+	if job.Isolated {
+		a.admitted, a.isolation, a.exclusive = make(chan struct{}), fromMillis(job.Isolation), job.Exclusive
+	}
 	w.reserved.Add(1)
 	w.handlers.Add(1)
 	w.unsettled.add(a)
@@ -145,19 +158,31 @@ func (a *attempt) watchForHang() (stop func()) {
 	}
 }
 
-// isolate waits until a suspect is the worker's only job, and starts its attempt. It reports whether the handler may run.
+// isolate waits until a suspect may run, and starts its attempt. It reports whether the handler may run.
 func (a *attempt) isolate(stopping context.Context) bool {
 	ctx, cancel := alsoUntil(stopping, a.ctx)
 	defer cancel()
-	for other := range a.w.unsettled.snapshot() {
-		if other != a && !await(ctx, other.settled) {
-			return false
+	for {
+		// An exclusive attempt is the oldest, because it has started alone.
+		other, started := a.w.unsettled.oldest(a)
+		limit := a.isolation
+		if other != nil && (a.exclusive || other.exclusive) {
+			limit = 0
+		}
+		if other == nil || !other.settlesWithin(ctx, started, limit) {
+			break
 		}
 	}
-	a.log(slog.LevelInfo, "baton: a job is suspected of crashing its workers, and runs alone")
+	if ctx.Err() != nil {
+		return false
+	}
+	a.log(slog.LevelInfo, "baton: a job is suspected of crashing its workers")
 	err := a.w.deliver(ctx, request{path: "/v1/queue/start", body: a.id.address(object{})})
 	switch e := detailsOf(err); {
-	case err == nil, ctx.Err() != nil:
+	case err == nil:
+		a.w.unsettled.add(a) // resets the start time
+		close(a.admitted)
+	case ctx.Err() != nil:
 	case e.Kind == ErrLost:
 		a.lose(&e)
 	default:
@@ -166,6 +191,27 @@ func (a *attempt) isolate(stopping context.Context) bool {
 		sleep(ctx, time.Second)
 	}
 	return err == nil
+}
+
+// waitOutIsolation waits until a suspect is settled, or has started and a job of its worker has run for the isolation time.
+func (a *attempt) waitOutIsolation(ctx context.Context) {
+	select {
+	case <-a.admitted:
+		_, started := a.w.unsettled.oldest(nil)
+		a.settlesWithin(ctx, started, a.isolation)
+	case <-a.settled:
+	case <-ctx.Done():
+	}
+}
+
+// settlesWithin waits for the outcome until limit after from. A limit of 0 never passes.
+func (a *attempt) settlesWithin(ctx context.Context, from time.Time, limit time.Duration) bool {
+	if limit == 0 {
+		return await(ctx, a.settled)
+	}
+	ctx, cancel := context.WithDeadline(ctx, from.Add(limit))
+	defer cancel()
+	return await(ctx, a.settled)
 }
 
 // settle reports the first outcome only. A later call waits for that report.

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
+	"regexp"
 	"testing"
 	"time"
 
@@ -24,9 +26,14 @@ func (e tracedError) Format(f fmt.State, _ rune) {
 // pushSuspect pushes a job whose worker then dies, so that the job's second and last attempt is isolated.
 func pushSuspect(ctx context.Context, t *testing.T, q queueFixture) {
 	must(q.Push(ctx, "suspect", baton.JobAttempts(2)))(t)
+	abandonJobs(t, q)
+}
+
+// abandonJobs claims the available jobs with a session that then ends.
+func abandonJobs(t *testing.T, q queueFixture) {
 	var opened struct{ Session string }
 	post(t, q.server, "/v1/session/open", `{"ttl_ms": 60000}`, &opened)
-	post(t, q.server, "/v1/queue/next", fmt.Sprintf(`{"queue": %q, "client_renews": true, "session": %q}`, q.name, opened.Session), nil)
+	post(t, q.server, "/v1/queue/next", fmt.Sprintf(`{"queue": %q, "client_renews": true, "most": 60, "session": %q}`, q.name, opened.Session), nil)
 	revokeSession(t, q.server, opened.Session)
 }
 
@@ -105,6 +112,41 @@ func TestFailures(t *testing.T) {
 		awaitStats(ctx, t, q.Queue, baton.QueueStats{Claimed: 1, Available: 1})
 		equal(t, len(w.attempts), 0)
 	})
+}
+
+func TestIsolationTime(t *testing.T) {
+	run := queueTests(t)
+	// work starts a worker with one suspect for each limit on attempts, and an isolation time of 1 ms.
+	work := func(ctx context.Context, t *testing.T, q queueFixture, limits ...int) *testWorker[int] {
+		must(q.SetPolicy(ctx, baton.QueuePolicy{Backoff: time.Millisecond}))(t)
+		for _, limit := range limits {
+			must(q.Push(ctx, limit, baton.JobAttempts(limit)))(t)
+		}
+		abandonJobs(t, q)
+		abandonJobs(t, q)
+		p := newProxy(t, q.server)
+		p.set("/v1/queue/next", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			response := httptest.NewRecorder()
+			forward.ServeHTTP(response, r)
+			respond(response.Code, regexp.MustCompile(`"isolation_ms":\s*\d+`).ReplaceAllString(response.Body.String(), `"isolation_ms":1`))(w, r)
+		})
+		return startWorker[int](ctx, t, p.client(t, baton.Options{}).Queue(q.name), baton.Concurrency(len(limits)))
+	}
+	run("long suspects regain their concurrency", func(ctx context.Context, t *testing.T, q queueFixture) {
+		w := work(ctx, t, q, 9, 9, 9)
+		for range 3 {
+			equal(t, receive(t, w.attempts).Attempt, 3)
+		}
+	})
+	for _, limits := range [][]int{{3, 9}, {9, 3}} {
+		run(fmt.Sprint("suspects do not overlap if one is on its last attempt ", limits), func(ctx context.Context, t *testing.T, q queueFixture) {
+			w := work(ctx, t, q, limits...)
+			receive(t, w.attempts)
+			awaitStats(ctx, t, q.Queue, baton.QueueStats{Claimed: 2})
+			eventually(t, "the server takes the second suspect back", func() bool { return must(q.Stats(ctx))(t).Claimed == 1 })
+			equal(t, len(w.attempts), 0)
+		})
+	}
 }
 
 func TestOutcomesAreDeliveredAfterTheSessionsDeadline(t *testing.T) {

@@ -108,6 +108,8 @@ type wireJob struct {
 	TimeLimit      int64  `json:"time_limit_ms"`
 	Headers        map[string]string
 	Isolated       bool
+	Isolation      int64 `json:"isolation_ms"`
+	Exclusive      bool
 }
 
 // wireContent is a payload, which the server returns as text if it is valid UTF-8.

@@ -178,7 +178,7 @@ func (w *worker) run(ctx context.Context) error {
 	defer abandon()
 	running, finish := context.WithCancel(context.Background())
 	w.slots, w.graceOver, w.abandoned = make(semaphore, w.concurrency), graceOver, abandoned
-	w.unsettled.all, w.wake = map[*attempt]bool{}, make(chan struct{}, 1)
+	w.unsettled.all, w.wake = map[*attempt]time.Time{}, make(chan struct{}, 1)
 
 	// The grace period runs while the last poll is being abandoned.
 	var helpers taskGroup

@@ -50,7 +50,7 @@ func (w *worker) claimJobs(ctx context.Context) error {
 			w.outbox.close()
 		}
 		if w.suspect != nil {
-			await(ctx, w.suspect.settled)
+			w.suspect.waitOutIsolation(ctx)
 			w.suspect = nil
 		}
 		switch kind := detailsOf(err).Kind; {
