@@ -54,7 +54,7 @@ type Ending = { kind: "returned" } | { kind: "threw" | "overdue"; error: unknown
 /** @internal */
 export class Attempt {
   readonly claim: Claim;
-  /** Whether the job is suspected of crashing its workers, and must run alone. */
+  /** Whether the job is suspected of crashing its workers. */
   readonly isIsolated: boolean;
   /** Resolves when the outcome has been reported. A handler that is past its time limit may still run. */
   readonly settled = new Deferred();
@@ -91,11 +91,15 @@ export class Attempt {
     return this.#isHandling && now() >= this.#revoked + HUNG_AFTER;
   }
 
-  /** Waits for the outcomes of the worker's other jobs, and starts a suspect's attempt. Returns false if the job must not run. */
+  /** Waits for the worker's other jobs, oldest first, and starts a suspect's attempt. Returns false if the job must not run. */
   async isolate(others: Iterable<Attempt>): Promise<boolean> {
     const signals = [this.#host.stopping, this.claim.stop.signal];
     try {
-      await race(Promise.all([...others].map(({ settled }) => settled.promise)), signals);
+      for (const other of [...others]) {
+        const limit = this.#message.exclusive || other.#message.exclusive ? Infinity : this.#isolationLeft(other);
+        if ((await race(other.settled.promise, signals, limit)) === TIMED_OUT) break;
+      }
+      if (isAborted(signals)) return false;
       await this.#host.deliver("/v1/queue/start", this.claim.address, signals);
       this.#began = now();
       return true;
@@ -103,6 +107,18 @@ export class Attempt {
       if (!isAborted(signals)) this.#report(error);
       return false;
     }
+  }
+
+  /** Waits until a started suspect has ended, or one of the worker's jobs, oldest first, has run for the isolation time. */
+  async waitOutIsolation(running: Iterable<Attempt>): Promise<void> {
+    for (const each of [...running]) {
+      const settled = Promise.race([this.settled.promise, each.settled.promise]);
+      if ((await race(settled, [this.#host.stopping], this.#isolationLeft(each))) === TIMED_OUT) break;
+    }
+  }
+
+  #isolationLeft(running: Attempt): number {
+    return running.#began + (this.#message.isolation_ms || Infinity) - now();
   }
 
   /** Returns a job whose handler has not started. Never rejects. */

@@ -63,6 +63,8 @@ export interface Job extends Content {
   max_attempts?: number;
   time_limit_ms?: number;
   isolated?: boolean;
+  isolation_ms?: number;
+  exclusive?: boolean;
   headers?: Record<string, string>;
 }
 

@@ -381,11 +381,11 @@ export class Worker<T = unknown> implements AsyncDisposable {
     }
   }
 
-  /** Runs a suspect while the worker has no other job. */
+  /** Starts a suspect, and resolves when its isolation ends. */
   async #runAlone(suspect: Attempt): Promise<void> {
     if (!(await suspect.isolate(this.#running.keys()))) return suspect.giveBack();
     await this.#startBatch(suspect.claim.session, [suspect]);
-    if (this.#running.has(suspect)) await race(suspect.settled.promise, [this.#stopping.signal]);
+    if (this.#running.has(suspect)) await suspect.waitOutIsolation(this.#running.keys());
   }
 
   /** Starts the jobs in order, and returns those that cannot start in time or before the worker stops. */

@@ -1,14 +1,14 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 
 import type { Job, Queue } from "baton-client";
 
 import { aborted, drained, Gate, mock, newQueue, post, reaches, until } from "./support.js";
 
-/** Claims the next job in a session of its own, and ends that session, as a crash does. */
-async function crash({ name }: Queue<unknown>): Promise<void> {
+/** Claims the next jobs in a session of their own, and ends that session, as a crash does. */
+async function crash({ name }: Queue<unknown>, most = 1): Promise<void> {
   const { session } = await post("/v1/session/open", { ttl_ms: 60_000 });
-  assert.ok((await post("/v1/queue/next", { queue: name, session, client_renews: true, wait_ms: 60_000 })).jobs);
+  assert.ok((await post("/v1/queue/next", { queue: name, session, most, client_renews: true, wait_ms: 60_000 })).jobs);
   await post("/v1/session/close", { session });
 }
 
@@ -75,6 +75,44 @@ test("a suspect runs alone", async (t) => {
   await drained(queue);
   assert.equal(events.join(" "), "+before -before +suspect -suspect +after -after");
 });
+
+/** Returns a queue with one suspect for each limit on attempts, and an isolation time of 1 ms. */
+async function withSuspects(t: TestContext, limits: number[]): Promise<Queue<unknown>> {
+  const proxy = await mock(t, (call) => {
+    if (call.path !== "/v1/queue/next") return call.forward();
+    post(call.path, { ...call.body, wait_ms: 100 }).then(
+      (body) =>
+        call.reply(200, { ...body, jobs: (body.jobs as object[] | undefined)?.map((job) => ({ ...job, isolation_ms: 1 })) }),
+      call.forward,
+    );
+  });
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  await queue.setPolicy({ backoff: 1 });
+  for (const attempts of limits) await queue.push(attempts, { attempts });
+  await crash(queue, limits.length);
+  await crash(queue, limits.length);
+  return queue;
+}
+
+test("long suspects regain their concurrency", async (t) => {
+  const [queue, gate] = [await withSuspects(t, [9, 9, 9]), new Gate()];
+  let started = 0;
+  queue.work(() => (++started === 3 ? gate.open() : gate.opened), { concurrency: 3 });
+  await drained(queue);
+});
+
+for (const first of [3, 9]) {
+  test(`suspects do not overlap if the ${first === 3 ? "first" : "second"} is on its last attempt`, async (t) => {
+    const [queue, gate] = [await withSuspects(t, [first, first === 3 ? 9 : 3]), new Gate()];
+    let started = 0;
+    queue.work(() => ++started === 1 && gate.opened, { concurrency: 2 });
+    await reaches(queue, { claimed: 2 });
+    // The server takes back a suspect that does not start.
+    await reaches(queue, { claimed: 1 });
+    gate.open();
+    assert.equal(started, 1);
+  });
+}
 
 test("a failure has the stack traces of the error and its cause", async (t) => {
   const queue = await newQueue(t);
