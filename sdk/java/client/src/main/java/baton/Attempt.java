@@ -1,6 +1,8 @@
 package baton;
 
 import java.lang.System.Logger.Level;
+import java.util.Comparator;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
 import java.util.function.Supplier;
@@ -29,6 +31,9 @@ final class Attempt {
     private volatile Observation observation = Observation.NONE;
     private volatile Thread handlerThread;
     private Future<?> limitTimer;
+    private final CompletableFuture<Void> suspectStarted = new CompletableFuture<>();
+    /** The time of the claim, or of a suspect's start. */
+    private volatile long started = Clock.now();
 
     Attempt(Worker worker, Job job, Worker.Handler handler) {
         this.worker = worker;
@@ -66,9 +71,11 @@ final class Attempt {
         }
         CompletableFuture<Object> aborted = CompletableFuture.anyOf(worker.stopping, job.whenLost());
         try {
-            for (Attempt other : worker.attempts()) {
-                if (other != this) {
-                    CompletableFuture.anyOf(other.settled, aborted).join();
+            for (Attempt other : oldestFirst()) {
+                boolean exclusive = job.isExclusive() || other.job.isExclusive();
+                long deadline = exclusive ? Clock.NEVER : job.isolationEnd(other.started);
+                if (other != this && !other.settlesBy(deadline, aborted)) {
+                    break;
                 }
             }
             return mayStart() && startSuspect(aborted) && mayStart();
@@ -78,16 +85,43 @@ final class Attempt {
         }
     }
 
+    /** Waits until a suspect has ended, or has started and a job of its worker has run for the isolation time. */
+    void waitOutIsolation() {
+        CompletableFuture.anyOf(suspectStarted, settled, worker.stopping).join();
+        List<Attempt> running = oldestFirst();
+        if (!running.isEmpty()) {
+            settlesBy(job.isolationEnd(running.get(0).started), worker.stopping);
+        }
+    }
+
+    /** Returns the attempts without an outcome. An exclusive one comes first, because it has started alone. */
+    private List<Attempt> oldestFirst() {
+        return worker.attempts().stream()
+                .filter(each -> !each.settled.isDone())
+                .sorted(Comparator.comparingLong(each -> each.started))
+                .toList();
+    }
+
+    private boolean settlesBy(long deadline, CompletableFuture<?> aborted) {
+        CompletableFuture<Void> due = new CompletableFuture<>();
+        Future<?> timer = context.threads.schedule(Clock.until(deadline), () -> due.complete(null));
+        CompletableFuture.anyOf(settled, aborted, due).join();
+        timer.cancel(false);
+        return settled.isDone();
+    }
+
     private boolean mayStart() {
         return !worker.task.isStopping() && job.isHeld();
     }
 
     private boolean startSuspect(CompletableFuture<Object> aborted) {
-        Threads.LOG.log(Level.INFO, job + " is suspected of crashing its workers, and runs alone");
+        Threads.LOG.log(Level.INFO, job + " is suspected of crashing its workers");
         Call call = new Call("/v1/queue/start", job.claim(), Clock.NEVER);
         aborted.thenRun(call::cancel);
         try {
             context.transport.run(call);
+            started = Clock.now();
+            suspectStarted.complete(null);
             return true;
         } catch (LostException e) {
             job.lose(e);

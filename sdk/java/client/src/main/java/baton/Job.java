@@ -237,9 +237,20 @@ public final class Job extends Grant {
         return own != 0 ? own : terms.attempts();
     }
 
-    /** Returns whether the job is suspected of crashing its workers, and must run alone. */
+    /** Returns whether the job is suspected of crashing its workers. */
     boolean isIsolated() {
         return fields.flag("isolated");
+    }
+
+    /** Returns whether this is the last attempt of a suspect. */
+    boolean isExclusive() {
+        return fields.flag("exclusive");
+    }
+
+    /** Returns when a suspect's isolation ends, given the start of its worker's oldest job. */
+    long isolationEnd(long started) {
+        long limit = Clock.millis(fields.number("isolation_ms"));
+        return limit == 0 ? Clock.NEVER : started + limit;
     }
 
     boolean isLimitEnforced() {

@@ -2,7 +2,6 @@ package baton;
 
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
 /** Claims the jobs of a worker. Only the worker's own thread uses it. */
@@ -66,7 +65,7 @@ final class JobPoller {
         try {
             for (Attempt attempt : poll()) {
                 if (attempt.job.isIsolated()) {
-                    CompletableFuture.anyOf(attempt.settled, worker.stopping).join();
+                    attempt.waitOutIsolation();
                 }
             }
         } catch (BatonException e) {

@@ -5,6 +5,7 @@ import static baton.MockServer.error;
 import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
 import java.io.IOException;
@@ -118,6 +119,49 @@ class AttemptTest {
                 Client client = clientOf(server).build()) {
             client.queue("q").work(3, job -> delivered.await());
             expect("/v1/queue/acknowledge a", "/v1/queue/start b", "/v1/queue/acknowledge b");
+        }
+    }
+
+    private static String suspect(String id, boolean exclusive) {
+        return "{'id':'%s','fencing_token':'7','isolated':true,'isolation_ms':1,'exclusive':%b}"
+                .formatted(id, exclusive);
+    }
+
+    @Test
+    void longSuspectsRegainTheirConcurrency() throws Exception {
+        CountDownLatch together = new CountDownLatch(3);
+        try (MockServer server =
+                        serverOf(request -> OK, suspect("a", false), suspect("b", false), suspect("c", false));
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(3, job -> {
+                together.countDown();
+                together.await();
+            });
+            together.await();
+        }
+    }
+
+    @Test
+    void noSuspectStartsBesideALastAttempt() throws Exception {
+        expectNoOverlap(suspect("a", true), suspect("b", false));
+    }
+
+    @Test
+    void aLastAttemptStartsBesideNoSuspect() throws Exception {
+        expectNoOverlap(suspect("a", false), suspect("b", true));
+    }
+
+    private void expectNoOverlap(String... jobs) throws Exception {
+        CountDownLatch finish = new CountDownLatch(1);
+        try (MockServer server = serverOf(request -> OK, jobs);
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(2, job -> finish.await());
+            expect("/v1/queue/start a");
+            delivered.await();
+            String early = events.poll(200, TimeUnit.MILLISECONDS);
+            finish.countDown();
+            assertNull(early);
+            expect("/v1/queue/acknowledge a", "/v1/queue/start b");
         }
     }
 
