@@ -123,7 +123,11 @@ impl<'a> Writes<'a> {
                 Some(Request::RequestPut(put)) => self.put(put),
                 Some(Request::RequestDeleteRange(delete)) => {
                     let range = KeyRange::new(delete.key.clone(), delete.range_end.clone());
-                    self.puts.retain(|key, _| !range.contains(key));
+                    if range.is_single() {
+                        self.puts.remove(&delete.key);
+                    } else {
+                        self.puts.retain(|key, _| !range.contains(key));
+                    }
                     self.replaced.push(range);
                 }
                 Some(Request::RequestTxn(nested)) => self.txn(nested, branches),
