@@ -247,6 +247,7 @@ fn exactly_one_try_wins_a_priority_election_after_a_resignation() {
 #[test]
 fn concurrent_tries_each_claim_a_job_if_there_are_enough() {
     with_cluster(1, |cluster| async move {
+        cluster.publish_all().await;
         let members: Vec<AuthInterceptor> = (1..=MEMBERS).map(|id| serve(&cluster, id)).collect();
         let push = PushJobsRequest {
             queue: "jobs".to_owned(),
