@@ -1,4 +1,4 @@
-//! Time slices for long background reads and for TLS handshakes.
+//! Time slices for long background reads.
 //!
 //! A task that yields after a fixed amount of work gets one turn per batch of entries, and starves when the batches are long. A
 //! slice therefore lasts as long as the task has just had to wait: up to half of a busy thread, and next to nothing of an idle
@@ -14,7 +14,7 @@ use super::state_lock::StateLock;
 /// Maximum length of a slice, which bounds the delay that it causes for a lock.
 const SLICE_MAX: Duration = Duration::from_millis(1);
 
-/// Replaces [`SLICE_MAX`] for work that must not fall behind and has waited much longer, typically for a heavy entry. A lock has then waited too.
+/// Replaces [`SLICE_MAX`] for maintenance that has waited much longer, typically for a heavy entry. A lock has then waited too.
 const CATCH_UP_MAX: Duration = Duration::from_millis(50);
 
 /// The time until which a task may run without yielding. The default slice is over.
@@ -29,7 +29,7 @@ impl TimeSlice {
     }
 
     /// Like [`after`](Self::after), but keeps a third of the time however heavy the entries are.
-    fn keeping_share(paused: Instant) -> Self {
+    fn of_maintenance(paused: Instant) -> Self {
         let catch_up = Instant::now() + CATCH_UP_MAX.min(paused.elapsed() / 2);
         Self(Self::after(paused).0.max(Some(catch_up)))
     }
@@ -40,19 +40,10 @@ impl TimeSlice {
 
     /// Yields and begins the next slice if this one is over.
     pub async fn pause(&mut self) {
-        self.pause_with(Self::after).await;
-    }
-
-    /// Like [`pause`](Self::pause), but keeps a third of the time however long the other tasks take.
-    pub async fn pause_keeping_share(&mut self) {
-        self.pause_with(Self::keeping_share).await;
-    }
-
-    async fn pause_with(&mut self, next: fn(Instant) -> Self) {
         if self.is_over() {
             let paused = Instant::now();
             tokio::task::yield_now().await;
-            *self = next(paused);
+            *self = Self::after(paused);
         }
     }
 }
@@ -63,7 +54,7 @@ pub async fn in_slices(state: &StateLock, mut step: impl FnMut(&State) -> bool) 
     loop {
         {
             let state = state.read();
-            let slice = TimeSlice::keeping_share(paused);
+            let slice = TimeSlice::of_maintenance(paused);
             loop {
                 if step(&state) {
                     return;

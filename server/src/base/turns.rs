@@ -7,19 +7,16 @@ use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-use super::time_slice::TimeSlice;
-
 // Separate queues, or the handshake of a session that fails over would wait for every bulk connection.
 thread_local! {
-    static HANDSHAKES: Arc<Mutex<TimeSlice>> = Arc::default();
+    static HANDSHAKES: Arc<Mutex<()>> = Arc::default();
     static BULK: Arc<Mutex<()>> = Arc::default();
 }
 
-/// Waits until a TLS handshake may begin. Handshakes get a share of the thread's time, because a pass can take long: a client whose
-/// member has failed cannot renew its session before its handshake.
+/// Waits until a TLS handshake may begin. More than one per pass would make the renewals of established sessions time out in a large
+/// failover. Busy writers make a pass long, so they [give way](after_handshakes) instead.
 pub(crate) async fn for_handshake() {
-    let turns = HANDSHAKES.with(Arc::clone);
-    turns.lock().await.pause_keeping_share().await;
+    take(HANDSHAKES.with(Arc::clone)).await;
 }
 
 /// Waits for the handshakes that are queued on this thread.
@@ -31,9 +28,13 @@ pub(crate) async fn after_handshakes() {
     }
 }
 
-/// Waits until a connection with queued bulk calls may be polled. Admits one caller per pass.
+/// Waits until a connection with queued bulk calls may be polled.
 pub(crate) async fn for_bulk() {
-    let turns = BULK.with(Arc::clone);
+    take(BULK.with(Arc::clone)).await;
+}
+
+/// Admits one caller per pass.
+async fn take(turns: Arc<Mutex<()>>) {
     let _turn = turns.lock().await;
     tokio::task::yield_now().await;
 }
@@ -49,19 +50,6 @@ mod tests {
     use super::*;
 
     const LONG: Duration = Duration::from_secs(60);
-
-    #[tokio::test(start_paused = true)]
-    async fn after_a_long_pass_handshakes_get_half_as_long() {
-        let mut first = pin!(for_handshake());
-        assert!(poll!(&mut first).is_pending());
-        tokio::time::advance(Duration::from_millis(20)).await;
-        first.await;
-        for _ in 0..10 {
-            assert!(poll!(pin!(for_handshake())).is_ready());
-            tokio::time::advance(Duration::from_millis(1)).await;
-        }
-        assert!(poll!(pin!(for_handshake())).is_pending());
-    }
 
     #[tokio::test(start_paused = true)]
     async fn work_waits_for_queued_handshakes_without_blocking_later_ones() {
