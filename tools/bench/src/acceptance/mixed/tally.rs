@@ -6,8 +6,8 @@ use baton_recipes::Error;
 
 use super::backlog::GROUPS;
 
-/// Number of refusals that are printed.
-const REFUSALS_SHOWN: u64 = 5;
+/// Number of refusals that are printed, and of lost sessions.
+const FAILURES_SHOWN: u64 = 5;
 
 #[derive(Default)]
 pub struct Tally {
@@ -30,12 +30,12 @@ impl Tally {
     }
 
     pub fn fail(&mut self, error: &Error) {
-        if matches!(error, Error::Lost(_)) {
-            self.lost_sessions += 1;
-            return;
-        }
-        self.refusals += 1;
-        if self.refusals <= REFUSALS_SHOWN {
+        let count = match error {
+            Error::Lost(_) => &mut self.lost_sessions,
+            _ => &mut self.refusals,
+        };
+        *count += 1;
+        if *count <= FAILURES_SHOWN {
             println!("  a job call failed: {error}");
         }
     }
