@@ -80,8 +80,6 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
-      # A member with many clients moves them to the other members first.
-      terminationGracePeriodSeconds: 90
       containers:
         - name: batond
           # Build this image from packaging/Containerfile and push it to your registry.

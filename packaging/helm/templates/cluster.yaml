@@ -85,8 +85,10 @@ spec:
           labelSelector:
             matchLabels: { app: {{ $name | quote }} }
       {{- end }}
+      {{- if $state.autopilot }}
       # A member with many clients moves them to the other members first.
       terminationGracePeriodSeconds: 90
+      {{- end }}
       containers:
         - name: batond
           {{- include "baton.container" (list .Values.image .Values.resources) | nindent 10 }}
