@@ -245,7 +245,9 @@ impl Queue {
                 return Err(cannot_commit_effects(&results));
             }
             // The server cleans up a leftover run only at its deadline, which these may lack.
-            if claim.has_job_options && (claim.is_isolated || job.progress.get().is_some()) {
+            let may_have_run =
+                claim.is_isolated || claim.attempt > 1 || job.progress.get().is_some();
+            if claim.has_job_options && may_have_run {
                 results.push(delete(&self.inner.keys.key(Dir::Run, job.id().as_str())));
             }
             let held = claim.held().await?;

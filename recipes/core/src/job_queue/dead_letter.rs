@@ -26,6 +26,7 @@ pub fn revive(keys: &Keys, id: &str, entry: &KeyValue) -> TxnRequest {
         ..JobMetadata::decode(&entry.value)
     };
     metadata.options.after = None;
+    metadata.options.superseded_at = None;
     metadata.options.clear_suspicion();
     let mut txn = remove(entry);
     reserve_dedup_key(&mut txn, keys, id, &metadata);

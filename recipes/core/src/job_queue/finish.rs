@@ -67,7 +67,7 @@ impl HeldJob {
 
     /// Returns the job's own maximum number of attempts, or else `default`.
     fn max_attempts(&self, default: Option<u32>) -> Option<u32> {
-        self.metadata.options.attempts.or(default)
+        self.metadata.options.max_attempts().or(default)
     }
 
     /// Whether the job may be what crashes its workers. One crash is rarely the job's fault, so it is enough only if another

@@ -20,6 +20,9 @@ pub struct JobOptions {
     /// Maximum attempts, which overrides those of the worker and the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
+    /// The last attempt of a job whose successor replaces it. It overrides `attempts` until the job is revived.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub superseded_at: Option<u32>,
     /// Time limit of each attempt, which overrides those of the worker and the policy.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub time_limit_ms: Option<u32>,
@@ -29,7 +32,7 @@ pub struct JobOptions {
     /// Number of attempts since the last reported outcome that were abandoned, and are already counted as failures.
     #[serde(skip_serializing_if = "is_default")]
     pub crashes: u32,
-    /// Number of times since then that a worker was too busy to run the job as a suspect.
+    /// Number of times since then that the job was delayed because of a worker's other jobs.
     #[serde(skip_serializing_if = "is_default")]
     pub deferrals: u32,
     /// The job with the same deduplication key that must end before this one starts.
@@ -65,6 +68,11 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 }
 
 impl JobOptions {
+    /// Returns the job's own limit on attempts, if it has one.
+    pub(super) fn max_attempts(&self) -> Option<u32> {
+        self.superseded_at.or(self.attempts)
+    }
+
     /// Records that a worker has reported an outcome, so the job is no longer a suspect.
     pub(super) fn clear_suspicion(&mut self) {
         (self.crashes, self.deferrals) = (0, 0);

@@ -26,6 +26,9 @@ pub struct Run {
     /// Whether the job was delivered as a suspect.
     #[serde(skip_serializing_if = "is_default")]
     pub is_isolated: bool,
+    /// Whether this is the last retry of a job that is not a suspect. A crash would dead-letter the job.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_last_retry: bool,
     /// Whether the worker has yet to start the suspect.
     #[serde(skip_serializing_if = "is_default")]
     pub is_pending: bool,
@@ -49,6 +52,11 @@ impl Run {
     /// a claim does that is ended by a plain transaction.
     pub fn of_claim(pair: &KeyValue, token: i64) -> Option<Self> {
         (pair.mod_revision >= token).then(|| Self::decode(&pair.value))
+    }
+
+    /// Whether one of two runs on the same worker is a suspect whose crash would dead-letter the other.
+    pub(super) fn conflicts_with(&self, other: &Self) -> bool {
+        self.is_isolated && other.is_last_retry || other.is_isolated && self.is_last_retry
     }
 
     /// Starts the time limit, if there is one.

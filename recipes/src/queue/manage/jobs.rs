@@ -99,7 +99,7 @@ pub struct JobInfo {
     pub time_limit: Option<Duration>,
     /// The time until the server's limit on a running attempt ends.
     pub time_left: Option<Duration>,
-    /// Whether a claimed job runs alone, because it is suspected of crashing its workers.
+    /// Whether a claimed job is suspected of crashing its workers, and was therefore isolated for a limited time.
     pub is_isolated: bool,
     /// The last progress that the worker of a claimed job has reported.
     pub progress: Option<JobProgress>,

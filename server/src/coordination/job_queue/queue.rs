@@ -56,8 +56,7 @@ impl Queue {
     }
 
     pub(super) fn range(&self, dir: Dir) -> KeyRange {
-        let all = self.keys.all(dir);
-        KeyRange::new(all.key, all.range_end)
+        KeyRange::in_queue(&self.keys, dir)
     }
 
     /// Returns the range of all the queue's keys.

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_recipes_core::job_queue::{Candidate, Dir, Keys, id, split_key};
 
-use super::view::range;
 use crate::index::{Index, merged};
 use crate::{Event, EventKind, KeyRange};
 
@@ -166,7 +165,7 @@ impl Cursors {
             (None, Some(from)) if claimed >= CLAIMED_MIN => {
                 let cursor = Cursor {
                     keys: keys.clone(),
-                    claims: range(keys, Dir::Claim),
+                    claims: KeyRange::in_queue(keys, Dir::Claim),
                     from,
                     behind: BTreeSet::new(),
                 };
@@ -255,7 +254,7 @@ mod tests {
     fn sorted(state: &State, keys: &Keys) -> Vec<Bytes> {
         let mut jobs = Vec::new();
         for dir in Candidate::DIRS {
-            for entry in state.index.live(&range(keys, dir)) {
+            for entry in state.index.live(&KeyRange::in_queue(keys, dir)) {
                 if let Some(id) = keys.id(dir, entry.key())
                     && !state.exists(&keys.key(Dir::Claim, id))
                 {

@@ -45,8 +45,7 @@ impl State {
 
     /// Counts the delayed jobs that a claim at `now` makes available.
     fn due_jobs(&self, keys: &Keys, now: u64) -> u64 {
-        let delayed = keys.all(Dir::Later);
-        let delayed = KeyRange::new(delayed.key, delayed.range_end);
+        let delayed = KeyRange::in_queue(keys, Dir::Later);
         let first = self.index.live(&delayed).take(PROMOTE_MAX);
         let due = first.filter_map(|entry| keys.parse_later(entry.key()));
         due.take_while(|(due, _)| *due <= now).count() as u64

@@ -12,7 +12,7 @@ use baton_proto::log::{Caller, QueueStep};
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::step::{Plan, Planner, Rules, View, len};
 use baton_recipes_core::job_queue::{
-    Candidate, Dir, Disposition, HeldJob, JobMetadata, JobOptions, Policy, id,
+    Candidate, Dir, Disposition, HeldJob, JobMetadata, JobOptions, Policy, Run, id,
 };
 use bytes::Bytes;
 
@@ -46,6 +46,8 @@ pub(super) fn effective(step: &QueueStep) -> Cow<'_, QueueStep> {
 }
 
 impl Rules for Frozen {
+    const PROTECTS_LAST_RETRY: bool = false;
+
     fn delayed_per_revision(step: &QueueStep) -> usize {
         match step.has_job_options {
             true => DELAYED_PER_REVISION,
@@ -171,6 +173,10 @@ struct FrozenView<'a> {
 impl View for FrozenView<'_> {
     fn has_runs(&self) -> bool {
         self.has_job_options && self.view.has_runs()
+    }
+
+    fn runs_of_lease(&self, _: i64) -> Vec<Run> {
+        Vec::new()
     }
 
     fn policy(&self) -> Policy {

@@ -4,7 +4,9 @@ use std::cell::OnceCell;
 
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::step::View;
-use baton_recipes_core::job_queue::{Candidate, Dir, JobMetadata, Keys, Policy};
+use baton_recipes_core::job_queue::{
+    Candidate, Dir, JobMetadata, Keys, PREFIX, Policy, Run, split_key,
+};
 use bytes::Bytes;
 
 use super::staged::Staged;
@@ -12,6 +14,9 @@ use crate::directories::Listed;
 use crate::entry::{KeyEntry, with_value};
 use crate::mutants::{Mutant, planted};
 use crate::{Archive, KeyRange, State, quotas};
+
+/// Maximum number of a lease's keys among which a claim looks for runs. It keeps the step light.
+const LEASE_KEYS_MAX: usize = 2048;
 
 pub(super) struct QueueView<'a> {
     pub state: &'a State,
@@ -48,10 +53,12 @@ pub(super) fn value(state: &State, key: &[u8], archive: &dyn Archive) -> Option<
     Some(with_value(visible, archive, Bytes::copy_from_slice))
 }
 
-/// Returns the range of all keys in a directory of a queue.
-pub(super) fn range(keys: &Keys, dir: Dir) -> KeyRange {
-    let all = keys.all(dir);
-    KeyRange::new(all.key, all.range_end)
+impl KeyRange {
+    /// Returns the range of all keys in a directory of a queue.
+    pub fn in_queue(keys: &Keys, dir: Dir) -> Self {
+        let all = keys.all(dir);
+        Self::new(all.key, all.range_end)
+    }
 }
 
 impl View for QueueView<'_> {
@@ -63,6 +70,18 @@ impl View for QueueView<'_> {
         *self
             .has_runs
             .get_or_init(|| self.keys(Dir::Run).next().is_some())
+    }
+
+    fn runs_of_lease(&self, lease: i64) -> Vec<Run> {
+        let run = |key: &Bytes| {
+            let (queue, _) = split_key(key).filter(|(_, dir)| *dir == Dir::Attempt)?;
+            let keys = Keys::new(str::from_utf8(queue).ok()?).ok()?;
+            let claim = self.find(&keys.key(Dir::Claim, keys.id(Dir::Run, key)?))?;
+            Run::of_claim(&self.pair(key.clone())?, claim.create_revision)
+        };
+        let lease = self.state.lease(lease).into_iter();
+        let keys = lease.flat_map(|lease| lease.keys.range(Bytes::from(PREFIX)..));
+        keys.take(LEASE_KEYS_MAX).filter_map(run).collect()
     }
 
     fn policy(&self) -> Policy {
@@ -106,7 +125,7 @@ impl View for QueueView<'_> {
     }
 
     fn count(&self, dir: Dir) -> u64 {
-        let range = range(self.keys, dir);
+        let range = KeyRange::in_queue(self.keys, dir);
         match self.staged {
             Some(staged) => staged.count(self.state, &range) as u64,
             None => self.state.index.count(&range) as u64,
@@ -135,7 +154,10 @@ impl View for QueueView<'_> {
         [Dir::Later, Dir::Group].into_iter().find_map(|dir| {
             let mut stored = self.state.job_keys(self.keys, dir, id);
             let stored = stored.find(|key| self.find(key).is_some());
-            stored.or_else(|| self.staged?.job_key(&range(self.keys, dir), id))
+            stored.or_else(|| {
+                self.staged?
+                    .job_key(&KeyRange::in_queue(self.keys, dir), id)
+            })
         })
     }
 

@@ -1,5 +1,7 @@
 //! Plans claims: promotion of due jobs, the choice of jobs, and handoff to waiters.
 
+use std::cell::LazyCell;
+
 use baton_proto::log::{QueueClaim, QueueDelivery};
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
@@ -24,6 +26,10 @@ const CLAIM_BYTES_MAX: usize = 3 << 20;
 
 /// Maximum number of abandoned jobs that one claim backs off or dead-letters.
 const OVERDUE_MAX: usize = 64;
+
+/// Maximum number of deferrals that keep a suspect and a last retry apart, about five minutes in all. One of the two jobs may be
+/// waiting for the other.
+const DEFERRALS_MAX: u32 = 6;
 
 /// The work that a claim would find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -159,7 +165,7 @@ impl<R: Rules> Planner<'_, R> {
     }
 
     /// Claims the first available jobs and returns their ids. Overdue jobs among them are backed off or dead-lettered instead,
-    /// and successors that must still wait are delayed.
+    /// and jobs that must wait for a predecessor or for another job of the worker are delayed.
     fn choose(&self, view: &impl View, claim: &QueueClaim, plan: &mut Plan) -> Vec<String> {
         let keys = &self.keys;
         // Each job stores the label and the queue's name twice, which would multiply a long one.
@@ -173,6 +179,7 @@ impl<R: Rules> Planner<'_, R> {
         }
         let policy = with_attempts(view, claim.attempts);
         let (mut bytes, mut overdue) = (0, 0);
+        let neighbours = LazyCell::new(|| view.runs_of_lease(claim.lease));
         for candidate in view.available() {
             let attempt = keys.key(Dir::Attempt, &candidate.id);
             let earlier = view.find(&attempt);
@@ -186,7 +193,12 @@ impl<R: Rules> Planner<'_, R> {
                 .as_ref()
                 .and_then(|it| self.blocked_until(view, &it.metadata));
             let run = self.new_run(&policy, claim, job.as_ref());
-            let is_delivered = disposition.is_none() && blocked_until.is_none();
+            let is_deferred = job.as_ref().zip(run.as_ref()).is_some_and(|(job, run)| {
+                (run.is_isolated || run.is_last_retry)
+                    && job.metadata.options.deferrals < DEFERRALS_MAX
+                    && neighbours.iter().any(|other| run.conflicts_with(other))
+            });
+            let is_delivered = disposition.is_none() && blocked_until.is_none() && !is_deferred;
             let is_isolated = is_delivered && run.as_ref().is_some_and(|run| run.is_isolated);
             if is_isolated && !ids.is_empty() {
                 break;
@@ -208,6 +220,7 @@ impl<R: Rules> Planner<'_, R> {
                     self.dispose_overdue(view, job, disposition, plan)
                 }
                 (Some(job), None, Some(due)) => R::delay(self, view, job, due, plan),
+                (Some(job), None, None) if is_deferred => self.defer(view, job, plan),
                 _ => {
                     let ops = &mut plan.txn.success;
                     ops.push(put(&claim_key, claim.label.clone(), claim.lease));

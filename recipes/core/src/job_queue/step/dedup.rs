@@ -128,7 +128,7 @@ impl<R: Rules> Planner<'_, R> {
         let token = claim.as_ref().map_or(i64::MAX, |it| it.create_revision);
         let mut job = HeldJob::new(id.to_owned(), token, None, metadata, attempt.as_ref());
         let used = job.attempt - u32::from(claim.is_none());
-        job.metadata.options.attempts = Some(used.max(1));
+        job.metadata.options.superseded_at = Some(used.max(1));
         let value = job.metadata.encode();
         match used > 0 && self.keys.tail(Dir::Later, &entry).is_some() {
             // The successor must not wait for the backoff.

@@ -200,8 +200,8 @@ impl<R: Rules> Planner<'_, R> {
         }
     }
 
-    /// Takes a suspect from a worker that is too busy to start it. The delay lets that worker claim other jobs again.
-    fn defer(&self, view: &impl View, mut job: HeldJob, plan: &mut Plan) {
+    /// Delays a job that cannot start beside a worker's other jobs. The delay lets that worker claim other jobs again.
+    pub(super) fn defer(&self, view: &impl View, mut job: HeldJob, plan: &mut Plan) {
         let (abandoned, options) = (job.abandoned(), &mut job.metadata.options);
         let due = self.step.now.saturating_add(options.start_timeout_ms());
         options.crashes = options.crashes.saturating_add(abandoned);

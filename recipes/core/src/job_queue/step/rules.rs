@@ -21,6 +21,9 @@ impl Rules for Current {}
 
 /// A version of the planner's rules. The provided methods are the current rules.
 pub trait Rules: Sized {
+    /// Whether a job's last retry is kept apart from suspects.
+    const PROTECTS_LAST_RETRY: bool = true;
+
     /// Maximum number of delayed jobs with a deduplication key that a push creates in one revision.
     fn delayed_per_revision(_step: &QueueStep) -> usize {
         DELAYED_PER_REVISION

@@ -29,12 +29,17 @@ impl<R: Rules> Planner<'_, R> {
         let own = job.and_then(|job| job.metadata.options.time_limit_ms);
         let time_limit_ms = own.or(default.filter(|_| claim.enforce_time_limit));
         let is_isolated = claim.isolate && job.is_some_and(|job| job.is_suspect(policy.attempts));
-        (is_isolated || time_limit_ms.is_some()).then(|| {
+        let is_last_retry = R::PROTECTS_LAST_RETRY
+            && claim.isolate
+            && !is_isolated
+            && job.is_some_and(|job| job.attempt > 1 && job.is_last_attempt(policy.attempts));
+        (is_isolated || is_last_retry || time_limit_ms.is_some()).then(|| {
             let mut run = Run {
                 time_limit_ms: time_limit_ms.unwrap_or_default(),
                 attempts: claim.attempts,
                 client_renews: claim.enforce_time_limit,
                 is_isolated,
+                is_last_retry,
                 is_pending: true,
                 ..Run::default()
             };

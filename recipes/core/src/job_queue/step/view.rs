@@ -3,7 +3,7 @@
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
-use crate::job_queue::{Candidate, Dir, JobMetadata, Policy};
+use crate::job_queue::{Candidate, Dir, JobMetadata, Policy, Run};
 
 /// The current state of one queue. All results must be the same on every member.
 pub trait View {
@@ -12,6 +12,9 @@ pub trait View {
 
     /// Whether [`Dir::Run`] has a key. It saves most queues a lookup per job.
     fn has_runs(&self) -> bool;
+
+    /// Returns the runs of a lease's claims, in all queues.
+    fn runs_of_lease(&self, lease: i64) -> Vec<Run>;
 
     /// The queue's stored policy.
     fn policy(&self) -> Policy;

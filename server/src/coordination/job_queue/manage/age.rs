@@ -11,10 +11,7 @@ use crate::coordination::job_queue::queue::now;
 /// makes it available. Visits at most the claimed jobs, which keep their entries, and one other job of each priority.
 pub(super) fn oldest_available(coordinator: &Coordinator, keys: &Keys) -> Option<u64> {
     let (state, now) = (coordinator.core().state().read(), now(coordinator));
-    let range = |dir| {
-        let all = keys.all(dir);
-        KeyRange::new(all.key, all.range_end)
-    };
+    let range = |dir| KeyRange::in_queue(keys, dir);
     let is_unclaimed = |id: &str| state.create_revision(&keys.key(Dir::Claim, id)).is_none();
     let age = |dir| {
         let is_available = |key: &[u8]| keys.id(dir, key).is_some_and(is_unclaimed);

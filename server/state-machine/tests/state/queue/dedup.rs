@@ -1,6 +1,7 @@
 //! The deduplication modes.
 
 use baton_proto::v1::OnDuplicate::{self, Replace, RunAfter, Skip};
+use baton_recipes_core::job_queue::revive;
 
 use super::*;
 
@@ -97,6 +98,24 @@ fn a_replacement_does_not_wait_for_the_backoff_of_the_predecessor() {
     assert!(world.step(claim(1)).result.is_incomplete);
     assert_eq!(world.drain(0), ["c"]);
     assert_eq!(world.count(Dir::Dead), 1);
+}
+
+#[test]
+fn a_superseded_job_is_revived_with_its_own_limit_on_attempts() {
+    for attempts in [0, 5] {
+        let mut world = world();
+        world.step(push([QueuePush {
+            attempts,
+            ..keyed("a", Skip)
+        }]));
+        let running = world.take(1);
+        world.step(push([keyed("b", Replace)]));
+        world.step(finish(&running, Action::Fail));
+        assert_eq!(world.drain(0), ["b"]);
+        let dead = world.range(keys().all(Dir::Dead)).unwrap().kvs;
+        world.apply(revive(&keys(), &running[0].id, &dead[0]));
+        assert_eq!(world.take(1)[0].max_attempts, attempts);
+    }
 }
 
 #[test]

@@ -79,7 +79,7 @@ fn a_long_history_of_alternating_earlier_levels_has_this_checksum() {
 
 #[test]
 fn a_long_history_at_level_17_has_this_checksum() {
-    assert_eq!(checksum(|history| history.next_at(&[17])), 2_108_009_625);
+    assert_eq!(checksum(|history| history.next_at(&[17])), 1_320_598_166);
 }
 
 type Random = Box<dyn FnMut(u64) -> u64>;

@@ -128,6 +128,40 @@ fn a_job_that_crashes_its_workers_is_dead_lettered_alone() {
 }
 
 #[test]
+fn a_suspect_and_a_last_retry_share_a_worker_only_after_six_deferrals() {
+    for queues in [["suspect", "retry"], ["retry", "suspect"]] {
+        let mut world = world();
+        let to = |queue: &str, step| QueueStep {
+            queue: queue.into(),
+            ..step
+        };
+        let take = |queue| {
+            to(
+                queue,
+                claim_with(|it| (it.isolate, it.attempts) = (true, 2)),
+            )
+        };
+        for queue in queues {
+            world.step_after(0, to(queue, push([job("a")])));
+        }
+        let failing = world.step_after(0, take("retry")).jobs;
+        world.step_after(0, to("retry", finish(&failing, Action::Fail)));
+        world.step_after(0, take("suspect"));
+        world.crash();
+        assert_eq!(world.step_after(MINUTE, take(queues[0])).jobs.len(), 1);
+        let attempts = (1..=7).map(|round| {
+            let jobs = world.step_after(round * 3 * MINUTE, take(queues[1])).jobs;
+            jobs.first().map_or(0, |job| job.attempt)
+        });
+        assert_eq!(
+            Vec::from_iter(attempts),
+            [0, 0, 0, 0, 0, 0, 2],
+            "{queues:?}"
+        );
+    }
+}
+
+#[test]
 fn a_suspect_uses_no_attempt_until_it_starts() {
     let mut world = world();
     world.step_after(0, push([job("a")]));

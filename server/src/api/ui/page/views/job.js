@@ -77,7 +77,7 @@ const jobFacts = ({ job = {}, ...info }) =>
         "Deduplication key": job.key && code(job.key),
         Worker: info.session ? sessionLink(info.session, info.worker) : escapeText(info.worker),
         "Fencing token": job.fencing_token,
-        Isolation: job.isolated && "Runs alone, because its workers have crashed",
+        Isolation: job.isolated && "Isolated for a limited time, because its workers have crashed",
     })
 
 /**
