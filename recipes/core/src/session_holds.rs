@@ -38,17 +38,17 @@ pub const LABEL_BYTES_MAX: usize = 1024;
 
 /// Returns the key that stores the highest ended ID. A lease is a client-renewed session if this key is attached to it.
 pub fn ended_key(lease: i64) -> Bytes {
-    format!("{}/ended", keys::lanes(lease)).into()
+    (keys::lanes(lease) + "/ended").into()
 }
 
 /// Returns the directory of a session's records.
 pub fn records(lease: i64) -> String {
-    format!("{}/holds", keys::lanes(lease))
+    keys::lanes(lease) + "/holds"
 }
 
 /// Returns the key of a hold's record.
 pub fn record_key(lease: i64, id: u64) -> Bytes {
-    format!("{}/{}", records(lease), sortable(id)).into()
+    (records(lease) + "/" + &sortable(id)).into()
 }
 
 /// Returns the directory of a session's links.
@@ -103,7 +103,9 @@ pub fn term_token(key: &[u8], created: i64) -> Option<i64> {
 
 /// Formats an ID so that byte order is numeric order.
 fn sortable(id: u64) -> String {
-    format!("{id:016x}")
+    // Each call of a session builds several keys, and `format!` pads slowly.
+    let digit = |at: u32| char::from(b"0123456789abcdef"[(id >> (4 * at)) as usize % 16]);
+    (0..16).rev().map(digit).collect()
 }
 
 /// Turns a new lease into a session.

@@ -7,6 +7,7 @@
 //! carries the original request and a note, from which, with the entry's response, any member can rebuild the call's first response.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
 
 use baton_proto::log::stored_answer::Answer;
 use baton_proto::log::{Caller, Command, EvictedRequests, QueueStepResult, StoredAnswer};
@@ -137,8 +138,9 @@ impl DedupTable {
                     .filter(|it| request.rules == DedupRules::Shared || own.contains(&it.asked))
             }),
             None => self.stored(id).or_else(|| {
-                let prefix = Bytes::from([id, SCOPE_SEPARATOR].concat());
-                let (next, _) = self.numbers.range(prefix.clone()..).next()?;
+                let prefix = [id, SCOPE_SEPARATOR].concat();
+                let from = (Bound::Included(&prefix[..]), Bound::Unbounded);
+                let (next, _) = self.numbers.range::<[u8], _>(from).next()?;
                 self.stored(next.starts_with(&prefix).then_some(next)?)
             }),
         };

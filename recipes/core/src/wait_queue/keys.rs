@@ -97,7 +97,11 @@ pub fn session(lease: i64) -> String {
 
 /// Returns the directory of a session's lanes and its other private keys.
 pub fn lanes(lease: i64) -> String {
-    format!("{LANES}{}", LeaseHex(lease))
+    // Leaves room for the rest of a key.
+    let mut path = String::with_capacity(64);
+    fmt::write(&mut path, format_args!("{LANES}{}", LeaseHex(lease)))
+        .expect("writing to a String cannot fail");
+    path
 }
 
 /// Returns the key of one of a session's deduplication lanes.

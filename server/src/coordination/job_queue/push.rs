@@ -1,5 +1,7 @@
 //! The PushJob and PushJobs RPCs, and the follow-ups of an acknowledgement.
 
+use std::pin::pin;
+
 use baton_proto::log::{Caller, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::FOLLOW_UPS_MAX;
@@ -114,7 +116,8 @@ impl Queue {
             let len = self.part_len(coordinator, &caller, rest);
             // The first part checks the call's capacity for all.
             let capacity = (number == 0).then_some(capacity);
-            let work = self.push_part(coordinator, &caller, rest, len, capacity);
+            // Pinned here, so that the call has space for it only once.
+            let work = pin!(self.push_part(coordinator, &caller, rest, len, capacity));
             let outcome = coordinator.deduplicate_with(&caller, |first| replay(first, rest), work);
             match outcome
                 .await
