@@ -23,6 +23,10 @@ pub struct Command {
     /// Exempts the command from the NOSPACE alarm, because it may use the storage reserve. Since level 11.
     #[prost(bool, tag = "41")]
     pub uses_reserve: bool,
+    /// Commands that share this entry, in place of `op`. They are applied in order, each as if it had an entry of its own. Batches
+    /// do not nest. Since level 17.
+    #[prost(message, repeated, tag = "44")]
+    pub batch: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Op",
         tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42, 43"

@@ -1016,6 +1016,9 @@ impl serde::Serialize for Command {
         if self.uses_reserve {
             len += 1;
         }
+        if !self.batch.is_empty() {
+            len += 1;
+        }
         if self.op.is_some() {
             len += 1;
         }
@@ -1043,6 +1046,9 @@ impl serde::Serialize for Command {
         }
         if self.uses_reserve {
             struct_ser.serialize_field("usesReserve", &self.uses_reserve)?;
+        }
+        if !self.batch.is_empty() {
+            struct_ser.serialize_field("batch", &self.batch)?;
         }
         if let Some(v) = self.op.as_ref() {
             match v {
@@ -1177,6 +1183,7 @@ impl<'de> serde::Deserialize<'de> for Command {
             "time",
             "uses_reserve",
             "usesReserve",
+            "batch",
             "put",
             "delete_range",
             "deleteRange",
@@ -1254,6 +1261,7 @@ impl<'de> serde::Deserialize<'de> for Command {
             Caller,
             Time,
             UsesReserve,
+            Batch,
             Put,
             DeleteRange,
             Txn,
@@ -1318,6 +1326,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "caller" => Ok(GeneratedField::Caller),
                             "time" => Ok(GeneratedField::Time),
                             "usesReserve" | "uses_reserve" => Ok(GeneratedField::UsesReserve),
+                            "batch" => Ok(GeneratedField::Batch),
                             "put" => Ok(GeneratedField::Put),
                             "deleteRange" | "delete_range" => Ok(GeneratedField::DeleteRange),
                             "txn" => Ok(GeneratedField::Txn),
@@ -1380,6 +1389,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                 let mut caller__ = None;
                 let mut time__ = None;
                 let mut uses_reserve__ = None;
+                let mut batch__ = None;
                 let mut op__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -1426,6 +1436,12 @@ impl<'de> serde::Deserialize<'de> for Command {
                                 return Err(serde::de::Error::duplicate_field("usesReserve"));
                             }
                             uses_reserve__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Batch => {
+                            if batch__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("batch"));
+                            }
+                            batch__ = Some(map_.next_value()?);
                         }
                         GeneratedField::Put => {
                             if op__.is_some() {
@@ -1695,6 +1711,7 @@ impl<'de> serde::Deserialize<'de> for Command {
                     caller: caller__,
                     time: time__.unwrap_or_default(),
                     uses_reserve: uses_reserve__.unwrap_or_default(),
+                    batch: batch__.unwrap_or_default(),
                     op: op__,
                 })
             }

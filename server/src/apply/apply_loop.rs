@@ -34,8 +34,8 @@ use super::lessor::LeaseView;
 use super::lock_traffic::LockTraffic;
 use super::pending_proposals::{Outcome, PendingProposals};
 use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
-use crate::base::core_thread;
 use crate::base::state_lock::StateLock;
+use crate::base::{core_thread, feature_level};
 use crate::storage::compactor::Removal;
 use crate::storage::flusher::Flusher;
 use crate::storage::salvage;
@@ -62,11 +62,21 @@ pub enum Payload {
 }
 
 impl Payload {
-    fn op(&self) -> Option<&Op> {
-        match self {
-            Self::Command(command) => command.op.as_ref(),
-            Self::Blank | Self::Membership(_) => None,
-        }
+    fn ops(&self) -> impl Iterator<Item = &Op> {
+        let commands = match self {
+            Self::Command(command) => feature_level::parts(command),
+            Self::Blank | Self::Membership(_) => &[],
+        };
+        commands.iter().filter_map(|command| command.op.as_ref())
+    }
+
+    /// Returns the commands that share the entry, if any, and then the entry's own payload.
+    fn into_parts(mut self) -> impl Iterator<Item = Self> {
+        let shared = match &mut self {
+            Self::Command(command) => std::mem::take(&mut command.batch),
+            Self::Blank | Self::Membership(_) => Vec::new(),
+        };
+        shared.into_iter().map(Self::Command).chain([self])
     }
 }
 
@@ -217,7 +227,7 @@ impl ApplyLoop {
     pub async fn apply(self: &Arc<Self>, mut entries: Vec<Entry>) -> io::Result<()> {
         self.check_order(&entries)?;
         self.until_loaded_for(&entries).await;
-        let ops = entries.iter().filter_map(|entry| entry.payload.op());
+        let ops = entries.iter().flat_map(|entry| entry.payload.ops());
         self.lock_traffic.observe(ops);
         while !entries.is_empty() {
             let (len, cost) = self.next_batch(&entries);
@@ -247,8 +257,10 @@ impl ApplyLoop {
         }
         loaded.until_keys().await;
         for entry in entries {
-            if let Some(Op::Txn(txn)) = entry.payload.op() {
-                loaded.require(State::oldest_read(txn)).await;
+            for op in Vec::from_iter(entry.payload.ops()) {
+                if let Op::Txn(txn) = op {
+                    loaded.require(State::oldest_read(txn)).await;
+                }
             }
         }
     }
@@ -271,8 +283,8 @@ impl ApplyLoop {
         let state = self.state.read_in_apply_loop();
         let mut total = 0;
         for (len, entry) in entries.iter().enumerate() {
-            let op = entry.payload.op();
-            let cost = op.map_or(cost::ENTRY, |op| state.cost(op, cost::LIGHT));
+            let costs = entry.payload.ops().map(|op| state.cost(op, cost::LIGHT));
+            let cost = costs.sum::<u64>().max(cost::ENTRY);
             if len > 0 && total + cost >= cost::LIGHT {
                 return (len, total);
             }
@@ -345,25 +357,28 @@ impl ApplyLoop {
         for entry in entries {
             let (id, rows_before) = (entry.id, rows.len());
             let is_compared = self.restart_hash_if_requested(&entry.payload);
-            let cause = Cause::of(entry.payload.op());
-            let mut applied = self.apply_one(&mut state, entry, &mut outcomes, &mut rows);
-            for changes in &applied.events {
-                revision = next_revision(revision, id, changes)?;
-                self.history.ring().push(changes.clone());
+            for payload in entry.payload.into_parts() {
+                let cause = Cause::of(payload.ops().next());
+                let part = Entry { id, payload };
+                let mut applied = self.apply_one(&mut state, part, &mut outcomes, &mut rows);
+                for changes in &applied.events {
+                    revision = next_revision(revision, id, changes)?;
+                    self.history.ring().push(changes.clone());
+                }
+                assert_revision(&state, revision);
+                self.activity.observe(&AppliedEntry {
+                    term: id.term,
+                    cause,
+                    revisions: &applied.events,
+                    effects: &applied.effects,
+                    state: &state,
+                    archive: &*self.history,
+                    time: started,
+                });
+                events.append(&mut applied.events);
+                effects.append(&mut applied.effects);
+                rows.append(&mut applied.rows);
             }
-            assert_revision(&state, revision);
-            self.activity.observe(&AppliedEntry {
-                term: id.term,
-                cause,
-                revisions: &applied.events,
-                effects: &applied.effects,
-                state: &state,
-                archive: &*self.history,
-                time: started,
-            });
-            events.append(&mut applied.events);
-            effects.append(&mut applied.effects);
-            rows.append(&mut applied.rows);
             self.hashes.add(id, &rows[rows_before..], revision);
             if is_compared {
                 // Every member must digest the same state, wherever its batch ends.
@@ -786,6 +801,33 @@ mod tests {
         }
         assert_eq!(apply_loop.state.read().key_count(), 0);
         apply(2, 6).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn commands_have_the_same_outcomes_in_one_entry_as_in_several() {
+        let grant = || command(Op::LeaseGrant(LeaseGrantRequest { id: 7, ttl: 60 }));
+        let commands = (0..).zip([put(0), grant(), grant(), put(0)]);
+        let batch = Vec::from_iter(commands.map(|(request_id, command)| Command {
+            origin: 1,
+            request_id,
+            ..command
+        }));
+        let outcomes = async |commands: Vec<Command>| {
+            let (apply_loop, _work) = apply_loop_over(State::new());
+            let outcomes = [0, 1, 2, 3].map(|id| apply_loop.waiters.wait(id, 1));
+            let entries = (1..).zip(commands).map(|(index, command)| Entry {
+                id: log::LogId { term: 1, index },
+                payload: Payload::Command(command),
+            });
+            apply_loop.apply(entries.collect()).await.unwrap();
+            outcomes.map(|mut it| format!("{:?}", it.try_recv().unwrap()))
+        };
+        let separate = outcomes(batch.clone()).await;
+        let shared = Command {
+            batch,
+            ..Command::default()
+        };
+        assert_eq!(outcomes(vec![shared]).await, separate);
     }
 
     #[test]

@@ -61,6 +61,8 @@ pub const WITH_OBSERVERS: u32 = 15;
 pub const WITH_AUTOPILOT: u32 = 16;
 /// First feature level at which queue steps follow the rules of this release.
 pub const WITH_QUEUE_RULES: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
+/// First feature level at which several commands can share a log entry.
+pub const WITH_BATCHES: u32 = 17;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -72,18 +74,19 @@ pub fn published(version: &str) -> String {
 
 /// Parses the level from a published version.
 fn of(version: &str) -> u32 {
-    let level = version.split_once(MARK).map(|(_, level)| level.parse());
-    level.and_then(Result::ok).unwrap_or(0)
+    let level = version
+        .rfind('+')
+        .and_then(|at| version[at..].strip_prefix(MARK));
+    level.and_then(|level| level.parse().ok()).unwrap_or(0)
 }
 
 /// Returns the cluster's feature level, the minimum over all members. A member that has not started yet counts as level 0, unless
 /// the started members support membership changes: then it is assumed to match them. With authentication enabled the level is at
 /// least [`WITH_USERS`], because an older member would have stopped at the entry that enabled it.
 pub fn of_cluster(state: &State) -> u32 {
-    let versions = state.members().keys().map(|id| state.member_version(*id));
-    let (started, others): (Vec<_>, Vec<_>) = versions.partition(Option::is_some);
-    let lowest = started.into_iter().flatten().map(of).min().unwrap_or(0);
-    let lowest = match others.is_empty() || lowest >= WITH_MEMBERS {
+    let mut versions = state.members().keys().map(|id| state.member_version(*id));
+    let lowest = versions.clone().flatten().map(of).min().unwrap_or(0);
+    let lowest = match lowest >= WITH_MEMBERS || versions.all(|it| it.is_some()) {
         true => lowest,
         false => 0,
     };
@@ -136,6 +139,14 @@ pub fn needed_by(op: &Op) -> u32 {
     }
 }
 
+/// Returns the commands that share an entry, or else the entry's only command.
+pub fn parts(entry: &Command) -> &[Command] {
+    match entry.batch.is_empty() {
+        true => std::slice::from_ref(entry),
+        false => &entry.batch,
+    }
+}
+
 /// Decodes the command of the log entry at `index`.
 ///
 /// # Errors
@@ -151,13 +162,15 @@ pub fn decode(index: u64, command: Bytes) -> io::Result<Command> {
         )
     };
     let command = Command::decode(command).map_err(|error| unknown(error.to_string()))?;
-    if command.level > LEVEL {
-        let level = command.level;
+    let level = parts(&command)
+        .iter()
+        .fold(command.level, |level, it| level.max(it.level));
+    if level > LEVEL {
         return Err(unknown(format!(
             "it requires feature level {level}, but this release supports up to level {LEVEL}"
         )));
     }
-    if command.op.is_none() {
+    if parts(&command).iter().any(|it| it.op.is_none()) {
         return Err(unknown(
             "its command type is unknown to this release".to_owned(),
         ));
@@ -229,6 +242,11 @@ mod tests {
             ..put
         };
         assert!(decode(&newer).unwrap_err().to_string().contains("entry 7"));
+        let batch = Command {
+            batch: vec![newer],
+            ..Command::default()
+        };
+        assert!(decode(&batch).is_err());
         // Field 99, as a later release might write it, and no known field.
         let unknown_kind = Bytes::from_static(&[0x9a, 0x06, 0]);
         assert!(super::decode(7, unknown_kind).is_err());

@@ -9,6 +9,7 @@ mod members;
 pub(crate) mod overload;
 pub mod proposal;
 mod propose;
+mod propose_batch;
 mod propose_error;
 mod read_barrier;
 pub(crate) mod read_index;

@@ -114,6 +114,7 @@ impl Core {
             let shared = &*self.shared;
             let proposer = shared.waiters.enter();
             let id = proposer.id();
+            let shared_cost = self.shared_cost(&op);
             let mut command = self.encode(id, caller, op)?;
             self.propose_backpressure().await;
             let mut superseded = pin!(superseded);
@@ -137,7 +138,13 @@ impl Core {
                     Box::pin(pause.wait(self)).await?;
                     continue;
                 }
-                match self.outcome(id, &command, leadership, outcome).await {
+                let outcome = match shared_cost {
+                    Some(cost) if self.share(id, &command, cost, leadership) => {
+                        outcome.await.unwrap_or(Outcome::Unknown)
+                    }
+                    _ => self.outcome(id, &command, leadership, outcome).await,
+                };
+                match outcome {
                     Outcome::Applied(Err(ApplyError::AuthRevisionOld)) => {
                         let refreshed = self.refresh_auth_revision(&command);
                         command = refreshed.ok_or(ApplyError::AuthRevisionOld)?;
@@ -165,8 +172,8 @@ impl Core {
             level: feature_level::needed_by(&op).max(self.rules_level(&op)),
             caller: caller.cloned(),
             time: self.history_timestamp(&op),
-            uses_reserve: false,
             op: Some(op),
+            ..Command::default()
         };
         self.set_feature_level(&mut command)?;
         let command = Bytes::from(command.encode_to_vec());
@@ -293,7 +300,7 @@ impl Core {
     }
 
     /// Submits the command to the leader and waits for its outcome.
-    async fn outcome(
+    pub(super) async fn outcome(
         &self,
         id: u64,
         command: &Bytes,

@@ -11,9 +11,11 @@ mod leases;
 mod lost_data;
 mod restarts;
 mod schedules;
+mod shared_entries;
 #[path = "../sim_cluster/mod.rs"]
 mod sim_cluster;
 mod stalled_apply;
+mod tokens;
 
 use std::ops::Bound;
 use std::sync::Arc;

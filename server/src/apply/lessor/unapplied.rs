@@ -49,10 +49,14 @@ impl Unapplied {
         for (index, command) in entries {
             self.scanned = index;
             let Some(command) = command else { continue };
-            match feature_level::decode(index, command).map(|command| (command.op, command.caller))
-            {
-                Ok((Some(op), caller)) => self.record_op(index, &op, caller.as_ref()),
-                Ok((None, _)) | Err(_) => self.last_of_any = index,
+            let Ok(entry) = feature_level::decode(index, command) else {
+                self.last_of_any = index;
+                continue;
+            };
+            for command in feature_level::parts(&entry) {
+                if let Some(op) = &command.op {
+                    self.record_op(index, op, command.caller.as_ref());
+                }
             }
         }
     }
