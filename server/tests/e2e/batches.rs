@@ -1,9 +1,12 @@
 //! Several calls in one HTTP request.
 
 use baton_test_cluster::process::Member;
+use rand::SeedableRng;
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom;
 use serde_json::{Value, json};
 
-use crate::support::http::post;
+use crate::support::http::{metrics, post};
 use crate::support::start_single;
 
 const PUSH: &str = "/v1/queue/push/batch";
@@ -98,4 +101,109 @@ async fn each_call_is_authenticated() {
             "{results}"
         );
     }
+}
+
+#[tokio::test]
+async fn the_calls_of_a_batch_share_a_raft_entry() {
+    let cluster = start_single().await;
+    let member = &cluster.members[0];
+    let index = async || member.client().status().await.unwrap().raft_index;
+    let before = index().await;
+    push_batch(member, "", &vec![push("q", ""); 64]).await;
+    // The member's own maintenance may add entries.
+    assert!(index().await - before < 8);
+}
+
+/// Makes generated calls on a new member. Returns their outcomes, and the call counters of their RPCs.
+async fn outcomes(is_batched: bool) -> (Vec<Value>, Vec<String>) {
+    let cluster = start_single().await;
+    let member = &cluster.members[0];
+    let open = call(member, "/v1/session/open", "", json!({"ttl_ms": 600_000})).await;
+    let (session, mut random) = (&open["session"], SmallRng::seed_from_u64(1));
+    let job = json!({"queue": ["q", ""], "id": ["01000/a", "a"], "fencing_token": [5, "x"]});
+    let mut outcomes = Vec::new();
+    for (path, choices) in [
+        (
+            "counter",
+            json!({"counter": ["a", "b", ""], "add": [1, "-7", i64::MAX, 0.5]}),
+        ),
+        (
+            "queue/push",
+            json!({"queue": ["q", "q", "/"], "key": ["k", null], "capacity": [0, 2]}),
+        ),
+        ("queue/acknowledge", job.clone()),
+        ("queue/fail", job.clone()),
+        ("queue/return", job),
+        (
+            "session/acquire",
+            json!({"session": [session, session, 7], "id": [0, 1, 2, 3], "lock": ["a"], "read": [true]}),
+        ),
+        (
+            "session/release",
+            json!({"session": [session, 7], "id": [0, 1, 2, 9]}),
+        ),
+    ] {
+        let calls = Vec::from_iter((0..16).map(|_| {
+            let mut request = choices.clone();
+            for value in request.as_object_mut().unwrap().values_mut() {
+                *value = value
+                    .as_array()
+                    .unwrap()
+                    .choose(&mut random)
+                    .unwrap()
+                    .clone();
+            }
+            json!({ "request": request })
+        }));
+        if is_batched {
+            let batch = call(
+                member,
+                &format!("/v1/{path}/batch"),
+                "",
+                json!({ "calls": calls }),
+            )
+            .await;
+            let results = batch["results"].as_array().unwrap().iter();
+            outcomes.extend(results.map(|it| it.get("error").unwrap_or(&it["result"]).clone()));
+            continue;
+        }
+        for call in calls {
+            let page = post(
+                member,
+                &format!("/v1/{path}"),
+                "",
+                &call["request"].to_string(),
+            )
+            .await;
+            outcomes.push(serde_json::from_str(&page.body).unwrap());
+        }
+    }
+    // IDs and keys are random, and the other fields belong to only one of etcd's error formats.
+    let ignored = [
+        "id",
+        "key",
+        "error",
+        "grpc_code",
+        "http_code",
+        "http_status",
+    ];
+    for outcome in &mut outcomes {
+        outcome
+            .as_object_mut()
+            .unwrap()
+            .retain(|name, _| !ignored.contains(&name.as_str()));
+    }
+    let page = metrics(member).await;
+    let counters = page
+        .lines()
+        .filter(|it| it.contains("baton.v1.Baton") && !it.ends_with(" 0"));
+    let mut counters = Vec::from_iter(counters.map(str::to_owned));
+    counters.sort();
+    (outcomes, counters)
+}
+
+#[tokio::test]
+async fn batched_calls_have_the_outcomes_and_metrics_of_single_calls() {
+    let (batched, single) = tokio::join!(outcomes(true), outcomes(false));
+    assert_eq!(batched, single);
 }

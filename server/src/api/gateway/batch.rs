@@ -1,24 +1,24 @@
 //! Batches: several calls of one RPC in one HTTP request, at the RPC's path followed by `/batch`.
 //!
-//! A batch is only a transport. Each call is authorized, admitted, deduplicated and committed as if it had arrived alone, so a client
-//! may retry it alone or in another batch. An error for the whole request means that no call has started.
+//! The calls share their authentication and their Raft entries. Each call is still authorized, admitted, deduplicated and applied as
+//! if it had arrived alone, so a client may retry it alone or in another batch. An error for the whole request means that no call has
+//! started.
 
 use std::borrow::Cow;
 
-use bytes::Bytes;
 use futures_util::future::join_all;
-use futures_util::stream;
-use http::{HeaderMap, HeaderValue, StatusCode, request};
-use prost_reflect::{DynamicMessage, MethodDescriptor};
+use http::header::CONTENT_TYPE;
+use http::{HeaderValue, StatusCode, request};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tonic::Status;
 
+use super::rpc::Rpc;
 use super::validation::{Validation, Warnings};
 use super::{Gateway, json};
 use crate::api::http::{CallError, HttpResponse, RequestBody, build_response};
+use crate::base::core_thread::pausable;
 use crate::rpc::metadata::REQUEST_ID;
-use crate::telemetry::audit::Origin;
 
 /// Follows the path of the RPC.
 pub(super) const SUFFIX: &str = "/batch";
@@ -44,34 +44,42 @@ struct Call<'a> {
 /// Runs the calls concurrently, and responds with their results in the order of the request.
 pub(super) async fn serve(
     gateway: &Gateway,
-    method: &MethodDescriptor,
+    rpc: &Rpc,
     request: &request::Parts,
     body: RequestBody,
 ) -> Result<HttpResponse, CallError> {
-    let metadata = super::metadata(&request.headers)?;
+    let mut metadata = super::metadata(&request.headers)?;
     if metadata.contains_key(REQUEST_ID) {
         let why = "a batch must not have a request ID header: set `request_id` in each call";
         return Err(Status::invalid_argument(why).into());
     }
     let validation = Validation::of(&request.uri)?;
-    let origin = body.origin();
     let text = body.read(gateway.json_bytes_max).await?;
-    let calls = parse(&text)?.into_iter().map(|call| {
-        let metadata = metadata.clone();
-        async move {
-            let mut warnings = Warnings::default();
-            let text = call.request.get().as_bytes();
-            let result = match validation.parse(text, method.input(), &mut warnings) {
-                Ok(message) => {
-                    run(gateway, method, origin, metadata, &call.request_id, message).await
-                }
-                Err(refusal) => Err(refusal),
-            };
-            warnings.add_to_object(super::text(result, true))
-        }
+    let mut calls = parse(&text)?;
+    // Holds mostly end in the order of their IDs. In reverse, only the first release has to raise its session's watermark.
+    let is_reversed = rpc.descriptor.name() == "ReleaseHold";
+    if is_reversed {
+        calls.reverse();
+    }
+    // Each call copies the metadata, and only the gRPC layer needs this.
+    metadata.remove(CONTENT_TYPE);
+    let direct = &pausable(gateway.direct.open(rpc.path.path(), metadata)).await;
+    let calls = calls.iter().map(|call| async move {
+        let mut warnings = Warnings::default();
+        let response = async {
+            let message = rpc.parse(call.request.get().as_bytes(), validation, &mut warnings)?;
+            let request_id = request_id(&call.request_id)?;
+            let _permit = gateway.permits.acquire().await;
+            rpc.format(&direct.call(request_id, message.into()).await?)
+        };
+        let text = super::text(response.await, true);
+        warnings.add_to_object(text)
     });
-    let results = join_all(calls).await.join(&b',');
-    let text = [&b"{\"results\":["[..], &results, b"]}"].concat();
+    let mut results = pausable(gateway.direct.core.sharing_entries(join_all(calls))).await;
+    if is_reversed {
+        results.reverse();
+    }
+    let text = [&b"{\"results\":["[..], &results.join(&b','), b"]}"].concat();
     Ok(build_response(StatusCode::OK, "application/json", text))
 }
 
@@ -88,23 +96,9 @@ fn parse(text: &[u8]) -> Result<Vec<Call<'_>>, Status> {
     Ok(calls)
 }
 
-async fn run(
-    gateway: &Gateway,
-    method: &MethodDescriptor,
-    origin: Origin,
-    mut metadata: HeaderMap,
-    request_id: &str,
-    message: DynamicMessage,
-) -> Result<Bytes, Status> {
-    if !request_id.is_empty() {
-        let invalid =
-            |_| Status::invalid_argument("`request_id` must not contain control characters");
-        let id = HeaderValue::from_str(request_id).map_err(invalid)?;
-        metadata.insert(REQUEST_ID, id);
-    }
-    let messages = stream::iter([Ok(message)]);
-    let mut responses = gateway.call(method, origin, metadata, messages).await?;
-    // Reads the final status, without which the call would count as cancelled.
-    responses.rest.message().await?;
-    Ok(responses.first.unwrap_or_default())
+fn request_id(id: &str) -> Result<Option<HeaderValue>, Status> {
+    let id = (!id.is_empty())
+        .then(|| HeaderValue::from_str(id))
+        .transpose();
+    id.map_err(|_| Status::invalid_argument("`request_id` must not contain control characters"))
 }

@@ -215,7 +215,7 @@ impl FieldSet {
 
 /// A key of a JSON object. A bare `Cow` would always be copied.
 #[derive(Deserialize)]
-struct Name<'a>(#[serde(borrow)] Cow<'a, str>);
+pub(super) struct Name<'a>(#[serde(borrow)] pub(super) Cow<'a, str>);
 
 /// The location of a value, which displays as in `jobs[2].text`.
 enum Path<'a> {

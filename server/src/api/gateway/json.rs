@@ -2,7 +2,6 @@
 //! Input may also use camelCase names, unquoted integers and either Base64 alphabet, with or without line breaks.
 
 use bytes::Bytes;
-use prost::Message;
 use prost_reflect::{
     DeserializeOptions, DynamicMessage, EnumDescriptor, EnumValueDescriptor, FieldDescriptor, Kind,
     MessageDescriptor, SerializeOptions,
@@ -11,7 +10,6 @@ use serde::Deserialize;
 use serde_json::{Deserializer, Serializer, Value};
 use serde_path_to_error::{Segment, Track};
 use tonic::Status;
-use tonic::codec::{self, BufferSettings, DecodeBuf, EncodeBuf};
 
 use super::field_error;
 
@@ -111,51 +109,6 @@ pub(super) fn field(message: &MessageDescriptor, name: &str) -> Option<FieldDesc
 pub(super) fn enum_value(kind: &EnumDescriptor, name: &str) -> Option<EnumValueDescriptor> {
     kind.values()
         .find(|value| value.name().eq_ignore_ascii_case(name))
-}
-
-/// By default, tonic allocates 8 KiB for each direction of a call, which a stream keeps for as long as it is open.
-fn buffers() -> BufferSettings {
-    BufferSettings::new(256, 32 << 10)
-}
-
-/// Encodes request messages as protobuf.
-pub(super) struct Encoder;
-
-impl codec::Encoder for Encoder {
-    type Item = DynamicMessage;
-    type Error = Status;
-
-    fn encode(
-        &mut self,
-        message: DynamicMessage,
-        buffer: &mut EncodeBuf<'_>,
-    ) -> Result<(), Status> {
-        message.encode_raw(buffer);
-        Ok(())
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        buffers()
-    }
-}
-
-/// Decodes protobuf responses of one type and converts them to JSON.
-pub(super) struct Decoder(pub(super) MessageDescriptor);
-
-impl codec::Decoder for Decoder {
-    type Item = Bytes;
-    type Error = Status;
-
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
-        let internal = |error: &dyn std::fmt::Display| Status::internal(error.to_string());
-        let message =
-            DynamicMessage::decode(self.0.clone(), buffer).map_err(|error| internal(&error))?;
-        write(&message).map(Some).map_err(|error| internal(&error))
-    }
-
-    fn buffer_settings(&self) -> BufferSettings {
-        buffers()
-    }
 }
 
 pub(super) fn write(message: &DynamicMessage) -> serde_json::Result<Bytes> {

@@ -1,7 +1,7 @@
 //! etcd's JSON gateway: the gRPC services over plain HTTP.
 //!
 //! Routes come from the HTTP annotations in the `.proto` files. Each request becomes an in-process gRPC call, which is
-//! authorized, measured and handled like a remote one; only the message encoding differs.
+//! authorized, measured and handled like a remote one; only the message encoding differs. A [`batch`] takes a shorter path.
 
 mod batch;
 mod field_error;
@@ -10,8 +10,10 @@ mod field_scan;
 pub mod fuzz;
 mod json;
 mod requests;
+mod rpc;
 mod socket;
 mod suggestion;
+mod transcode;
 mod validation;
 
 use std::collections::BTreeMap;
@@ -22,10 +24,10 @@ use baton_proto::v1::error::Reason;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
-use http::{HeaderMap, Method, Request, Response, StatusCode, Uri, Version};
+use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use prost_reflect::{DynamicMessage, MethodDescriptor};
+use prost_reflect::MethodDescriptor;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 use tonic::body::Body;
@@ -33,7 +35,7 @@ use tonic::codec::{EncodeBody, Streaming};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-use super::grpc::descriptor_at;
+use super::grpc::{Direct, descriptor_at};
 use super::http::{CallError, HttpResponse, MountedHandler, RequestBody, disable_proxy_buffering};
 use crate::base::ack_timeout::AckTimeout;
 use crate::core::overload::Reservation;
@@ -42,6 +44,7 @@ use crate::rpc::reason::with_reason;
 use crate::rpc::row::Audit;
 use crate::rpc::table;
 use crate::telemetry::audit::Origin;
+use rpc::Rpc;
 use validation::{Validation, Warnings};
 
 /// Legacy aliases of `/v3/`.
@@ -56,9 +59,10 @@ pub type Calls = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
 
 /// Translates JSON requests over HTTP into gRPC calls.
 pub struct Gateway {
-    /// RPC descriptors by HTTP path.
-    methods: BTreeMap<String, MethodDescriptor>,
+    /// RPCs by HTTP path.
+    methods: BTreeMap<String, Arc<Rpc>>,
     calls: Calls,
+    direct: Direct,
     /// Maximum size of a JSON message.
     json_bytes_max: usize,
     /// Limits the number of concurrent calls.
@@ -78,10 +82,14 @@ struct Responses {
 impl Gateway {
     /// Creates a gateway to `calls`, which accepts messages of up to `message_bytes_max`. Calls beyond `calls_max` wait, as in
     /// etcd, where all gateway calls share one connection and its stream limit.
-    pub fn new(calls: Calls, message_bytes_max: usize, calls_max: u32) -> Self {
+    pub fn new(calls: Calls, direct: Direct, message_bytes_max: usize, calls_max: u32) -> Self {
+        let methods = methods().into_iter();
         Self {
-            methods: methods(),
+            methods: methods
+                .map(|(path, it)| (path, Arc::new(Rpc::new(it))))
+                .collect(),
             calls,
+            direct,
             // Allow for the overhead of Base64 (4/3) and field names.
             json_bytes_max: 2 * message_bytes_max,
             permits: Arc::new(Semaphore::new(calls_max as usize)),
@@ -120,7 +128,7 @@ impl Gateway {
             let served = Box::pin(batch::serve(self, method, &request, body)).await;
             return served.unwrap_or_else(|refusal| refusal.into_response(false));
         }
-        let is_stream = method.is_server_streaming();
+        let is_stream = method.descriptor.is_server_streaming();
         let mut warnings = Warnings::default();
         let mut response = match self.call_method(method, request, body, &mut warnings).await {
             Ok(responses) if is_stream => responses.into_lines(),
@@ -131,7 +139,7 @@ impl Gateway {
         response
     }
 
-    fn method(&self, path: &str) -> Result<&MethodDescriptor, Status> {
+    fn method(&self, path: &str) -> Result<&Arc<Rpc>, Status> {
         let rest = OLD_PREFIXES.iter().find_map(|old| path.strip_prefix(old));
         let method = match rest {
             Some(rest) => self.methods.get(&format!("/v3/{rest}")),
@@ -141,15 +149,15 @@ impl Gateway {
     }
 
     /// Returns the RPC whose batches are served at `path`.
-    fn batched_method(&self, path: &str) -> Option<&MethodDescriptor> {
+    fn batched_method(&self, path: &str) -> Option<&Arc<Rpc>> {
         let method = self.methods.get(path.strip_suffix(batch::SUFFIX)?)?;
-        let row = table::method_at(path_of(method).path());
+        let row = table::method_at(method.path.path());
         row.is_batchable.then_some(method)
     }
 
     async fn call_method(
         &self,
-        method: &MethodDescriptor,
+        method: &Arc<Rpc>,
         request: http::request::Parts,
         body: RequestBody,
         warnings: &mut Warnings,
@@ -160,16 +168,17 @@ impl Gateway {
         drop(request);
         let origin = body.origin();
         // Only etcd's API has request streams, so these need no field validation.
-        if method.is_client_streaming() {
-            let kind = method.input();
-            let parse = move |text: &[u8]| json::parse(text, kind.clone());
+        if method.descriptor.is_client_streaming() {
+            let rpc = Arc::clone(method);
+            let parse =
+                move |text: &[u8]| rpc.parse(text, Validation::Etcd, &mut Warnings::default());
             let chunks = body.into_chunks();
             let chunks = chunks.map_err(|unread| Status::invalid_argument(unread.reason));
             let messages = requests::parse_stream(chunks, self.json_bytes_max, parse);
             return Ok(self.call(method, origin, metadata, messages).await?);
         }
         let text = body.read(self.json_bytes_max).await?;
-        let message = validation.parse(&text, method.input(), warnings)?;
+        let message = method.parse(&text, validation, warnings)?;
         Ok(self
             .call(method, origin, metadata, stream::iter([Ok(message)]))
             .await?)
@@ -178,20 +187,21 @@ impl Gateway {
     /// Starts a call and waits for its first response.
     async fn call(
         &self,
-        method: &MethodDescriptor,
+        method: &Arc<Rpc>,
         origin: Origin,
         metadata: HeaderMap,
-        messages: impl Stream<Item = Result<DynamicMessage, Status>> + Send + 'static,
+        messages: impl Stream<Item = Result<Vec<u8>, Status>> + Send + 'static,
     ) -> Result<Responses, Status> {
         let permit = Arc::clone(&self.permits).acquire_owned().await.ok();
-        let body = EncodeBody::new_client(json::Encoder, messages, None, None);
+        let body = EncodeBody::new_client(rpc::Encoder, messages, None, None);
         let mut call = Request::new(Body::new(body));
         *call.method_mut() = Method::POST;
         *call.version_mut() = Version::HTTP_2;
-        *call.uri_mut() = path_of(method);
+        *call.uri_mut() = method.path.clone();
         *call.headers_mut() = metadata;
         // The audit log records the origin, and a watch chooses its progress interval by it.
-        if method.is_client_streaming() || table::method_at(call.uri().path()).audit != Audit::Never
+        if method.descriptor.is_client_streaming()
+            || table::method_at(call.uri().path()).audit != Audit::Never
         {
             call.extensions_mut().insert(origin);
         }
@@ -200,7 +210,7 @@ impl Gateway {
             return Err(status);
         }
         let (mut head, body) = response.into_parts();
-        let decoder = json::Decoder(method.output());
+        let decoder = rpc::Decoder(Arc::clone(method));
         let mut rest =
             Streaming::new_response(decoder, body, StatusCode::OK, None, Some(usize::MAX));
         Ok(Responses {
@@ -327,11 +337,6 @@ fn methods() -> BTreeMap<String, MethodDescriptor> {
         ((*path).to_owned(), method)
     });
     methods.collect()
-}
-
-fn path_of(method: &MethodDescriptor) -> Uri {
-    let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    Uri::try_from(path).expect("service and method names form a valid URI path")
 }
 
 #[cfg(test)]

@@ -2,15 +2,14 @@
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
-use prost_reflect::DynamicMessage;
 use tonic::Status;
 
 /// Parses `chunks` as a sequence of concatenated JSON objects, each limited to `bytes_max` and converted by `parse`.
-pub(super) fn parse_stream<C>(
+pub(super) fn parse_stream<C, T>(
     chunks: C,
     bytes_max: usize,
-    parse: impl Fn(&[u8]) -> Result<DynamicMessage, Status> + Clone,
-) -> impl Stream<Item = Result<DynamicMessage, Status>>
+    parse: impl Fn(&[u8]) -> Result<T, Status> + Clone,
+) -> impl Stream<Item = Result<T, Status>>
 where
     C: Stream<Item = Result<Bytes, Status>>,
 {

@@ -13,7 +13,6 @@ use http::{HeaderMap, Request, StatusCode};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use prost_reflect::MethodDescriptor;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
@@ -22,6 +21,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
 use tonic::Status;
 
+use super::rpc::Rpc;
 use super::validation::{Validation, Warnings};
 use super::{Gateway, requests};
 use crate::api::http::{HttpResponse, RequestBody, UpgradeGuard};
@@ -99,7 +99,7 @@ fn token(headers: &HeaderMap) -> Option<HeaderValue> {
 /// Runs the call until it ends or the client closes the connection.
 async fn relay(
     gateway: &Gateway,
-    method: &MethodDescriptor,
+    method: &Arc<Rpc>,
     validation: Validation,
     origin: Origin,
     metadata: HeaderMap,
@@ -124,16 +124,16 @@ async fn relay(
     };
     let texts = ReceiverStream::new(texts).map(Ok);
     let warnings = Arc::new(Mutex::new(Warnings::default()));
-    let (kind, found) = (method.input(), Arc::clone(&warnings));
-    let parse = move |text: &[u8]| validation.parse(text, kind.clone(), &mut found.lock());
+    let (rpc, found) = (Arc::clone(method), Arc::clone(&warnings));
+    let parse = move |text: &[u8]| rpc.parse(text, validation, &mut found.lock());
     let messages = requests::parse_stream(texts, gateway.json_bytes_max, parse);
-    let messages = messages.take(if method.is_client_streaming() {
+    let messages = messages.take(if method.descriptor.is_client_streaming() {
         usize::MAX
     } else {
         1
     });
     let responding = async {
-        let is_stream = method.is_server_streaming();
+        let is_stream = method.descriptor.is_server_streaming();
         let mut responses = match gateway.call(method, origin, metadata, messages).await {
             Ok(responses) => responses.into_results().boxed(),
             Err(status) => stream::iter([Err(status)]).boxed(),

@@ -1,8 +1,9 @@
 //! Tests of the gateway's JSON mapping and request parsing.
 
 use baton_test_cluster::inputs::inputs;
+use http::Uri;
 use prost::Message;
-use prost_reflect::{Kind, MapKey, MessageDescriptor, Value};
+use prost_reflect::{DynamicMessage, Kind, MapKey, MessageDescriptor, Value};
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -22,6 +23,63 @@ fn messages_round_trip_through_json() {
                 assert_eq!(read.encode_to_vec(), message.encode_to_vec(), "{text}");
             }
         }
+    }
+}
+
+#[test]
+fn a_transcoded_response_is_what_reflection_writes() {
+    let mut random = SmallRng::seed_from_u64(12);
+    for rpc in methods().into_values().map(Rpc::new) {
+        for _ in 0..50 {
+            let message = any(&rpc.descriptor.output(), 4, &mut random);
+            let expected = json::write(&message).unwrap();
+            assert_eq!(rpc.format(&message.encode_to_vec()).unwrap(), expected);
+        }
+    }
+}
+
+#[test]
+fn a_transcoded_request_is_what_strict_reflection_parses() {
+    let mut random = SmallRng::seed_from_u64(13);
+    let values = r#"null true 0 -0 -1 1.0 4294967296 9223372036854775808 "" "+1" "-0" "QQ" "QR==" "skip" "REPLACE" [] [[]] ["a"]
+        [null] [{}] {} {"":""} {"a":1} {"a":"1","a":"2"}"#;
+    for kind in methods().values().map(MethodDescriptor::input) {
+        let schema = transcode::Schema::of(&kind);
+        let is_transcoded = |text: &str| {
+            let Some(encoded) = schema.to_protobuf(text.as_bytes()) else {
+                return false;
+            };
+            let expected =
+                Validation::Strict.parse(text.as_bytes(), kind.clone(), &mut Warnings::default());
+            let expected = expected.expect(text).encode_to_vec();
+            let decode = |bytes: &[u8]| (DynamicMessage::decode(kind.clone(), bytes), bytes.len());
+            assert_eq!(decode(&encoded), decode(&expected), "{text}");
+            true
+        };
+        let mut fields = Vec::new();
+        for field in kind.fields() {
+            for name in [field.name(), field.json_name()] {
+                fields.extend(
+                    values
+                        .split_whitespace()
+                        .map(|value| format!("\"{name}\":{value}")),
+                );
+            }
+        }
+        fields.retain(|field| is_transcoded(&format!("{{{field}}}")));
+        let mut regular = 0;
+        for _ in 0..50 {
+            let text = json::write(&any(&kind, 4, &mut random)).unwrap();
+            let text = str::from_utf8(&text).unwrap();
+            regular += usize::from(is_transcoded(text));
+            // The extra field may repeat another, or its oneof.
+            is_transcoded(&format!(
+                "{{{},{}",
+                fields.choose(&mut random).map_or("", String::as_str),
+                &text[1..]
+            ));
+        }
+        assert!(regular > 5, "{regular} of {}", kind.name());
     }
 }
 

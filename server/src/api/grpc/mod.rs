@@ -7,7 +7,9 @@ mod audit;
 mod auth;
 mod auth_interceptor;
 mod baton;
+pub(super) mod call_limits;
 mod cluster;
+mod direct;
 mod election;
 mod health;
 mod kv;
@@ -43,6 +45,7 @@ use crate::rpc::{Context, Limits};
 
 pub(crate) use auth_interceptor::Route;
 pub use auth_interceptor::{AuthInterceptor, Authenticator};
+pub use direct::Direct;
 pub use routes::Routes;
 
 /// Returns the descriptor of the RPC at a gRPC path.

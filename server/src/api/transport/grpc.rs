@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use tower::BoxError;
 
 use super::header;
-use crate::api::grpc::{AuthInterceptor, Route};
+use crate::api::grpc::{AuthInterceptor, Route, call_limits};
 use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
 use crate::base::log_throttle::LogThrottle;
 use crate::rpc::error::RpcError;
@@ -64,10 +64,11 @@ where
     };
     let response = match timeout {
         None => Either::Left(response),
-        Some(timeout) => Either::Right(tokio::time::timeout(timeout, response).map(|response| {
-            let too_late = || Status::deadline_exceeded("context deadline exceeded").into_http();
-            response.unwrap_or_else(|_| Ok(too_late()))
-        })),
+        Some(timeout) => {
+            Either::Right(tokio::time::timeout(timeout, response).map(|response| {
+                response.unwrap_or_else(|_| Ok(call_limits::too_late().into_http()))
+            }))
+        }
     };
     response.map(move |Ok(response)| {
         let (mut head, body) = response.into_parts();
@@ -98,11 +99,9 @@ fn translate_decode_error(headers: &mut HeaderMap) {
     const INTERNAL: &str = "13";
     let message = header(headers, MESSAGE).map(|message| message.replace("%20", " "));
     let refusal = match (header(headers, STATUS), message) {
-        (Some(OUT_OF_RANGE), Some(message)) => parse_too_large(&message).map(|(found, limit)| {
-            Status::resource_exhausted(format!(
-                "grpc: received message larger than max ({found} vs. {limit})"
-            ))
-        }),
+        (Some(OUT_OF_RANGE), Some(message)) => {
+            parse_too_large(&message).map(|(found, limit)| call_limits::too_large(found, limit))
+        }
         // Only transactions can nest deeply enough to reach the decoder's recursion limit.
         (Some(INTERNAL), Some(message)) if message.ends_with("recursion limit reached") => {
             Some(RpcError::TooManyOps.into())
@@ -276,17 +275,8 @@ impl Counted {
             return;
         };
         call.finish(code);
-        if let (Some(limit), Some(took)) = (self.slow_call, call.unary_time())
-            && took > limit
-            && (!self.is_urgent || SLOW_RENEWALS.should_log(()))
-        {
-            tracing::warn!(
-                method = call.path(),
-                took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
-                code,
-                "request stats"
-            );
-        }
+        let should_log = || !self.is_urgent || SLOW_RENEWALS.should_log(());
+        call_limits::log_if_slow(&call, code, self.slow_call, should_log);
     }
 }
 

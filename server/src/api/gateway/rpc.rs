@@ -1,0 +1,104 @@
+//! An RPC as the gateway sees it: its gRPC path, and the conversion of its messages.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::{Buf, BufMut, Bytes};
+use http::Uri;
+use prost::Message;
+use prost_reflect::{DynamicMessage, MethodDescriptor};
+use tonic::Status;
+use tonic::codec::{self, BufferSettings, DecodeBuf, EncodeBuf};
+
+use super::json;
+use super::transcode::Schema;
+use super::validation::{Validation, Warnings};
+
+pub(super) struct Rpc {
+    pub(super) descriptor: MethodDescriptor,
+    pub(super) path: Uri,
+    request: OnceLock<Schema>,
+    response: OnceLock<Schema>,
+}
+
+impl Rpc {
+    pub(super) fn new(method: MethodDescriptor) -> Self {
+        let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
+        Self {
+            descriptor: method,
+            path: Uri::try_from(path).expect("service and method names form a valid URI path"),
+            request: OnceLock::new(),
+            response: OnceLock::new(),
+        }
+    }
+
+    /// Converts a request from JSON to protobuf.
+    pub(super) fn parse(
+        &self,
+        text: &[u8],
+        validation: Validation,
+        warnings: &mut Warnings,
+    ) -> Result<Vec<u8>, Status> {
+        let schema = self
+            .request
+            .get_or_init(|| Schema::of(&self.descriptor.input()));
+        match schema.to_protobuf(text) {
+            Some(message) => Ok(message),
+            None => Ok(validation
+                .parse(text, self.descriptor.input(), warnings)?
+                .encode_to_vec()),
+        }
+    }
+
+    /// Converts a response from protobuf to JSON.
+    pub(super) fn format(&self, message: &[u8]) -> Result<Bytes, Status> {
+        let schema = self
+            .response
+            .get_or_init(|| Schema::of(&self.descriptor.output()));
+        if let Some(text) = schema.to_json(message) {
+            return Ok(text.into());
+        }
+        let internal = |error: &dyn std::fmt::Display| Status::internal(error.to_string());
+        let message = DynamicMessage::decode(self.descriptor.output(), message)
+            .map_err(|error| internal(&error))?;
+        json::write(&message).map_err(|error| internal(&error))
+    }
+}
+
+/// By default, tonic allocates 8 KiB for each direction of a call, which a stream keeps for as long as it is open.
+fn buffers() -> BufferSettings {
+    BufferSettings::new(256, 32 << 10)
+}
+
+/// Passes on requests that are already encoded.
+pub(super) struct Encoder;
+
+impl codec::Encoder for Encoder {
+    type Item = Vec<u8>;
+    type Error = Status;
+
+    fn encode(&mut self, message: Vec<u8>, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
+    }
+}
+
+/// Converts the responses of an RPC to JSON.
+pub(super) struct Decoder(pub(super) Arc<Rpc>);
+
+impl codec::Decoder for Decoder {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        let message = buffer.copy_to_bytes(buffer.remaining());
+        self.0.format(&message).map(Some)
+    }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        buffers()
+    }
+}

@@ -1,0 +1,39 @@
+//! The reports of a call that exceeds a limit on time or size, whether it came through the transport or [directly](super::direct).
+
+use std::time::Duration;
+
+use tonic::Status;
+
+use crate::telemetry::metrics::Call;
+
+/// Returns grpc-go's error for an expired `grpc-timeout`.
+pub(crate) fn too_late() -> Status {
+    Status::deadline_exceeded("context deadline exceeded")
+}
+
+/// Returns grpc-go's error for a request of `found` bytes.
+pub(crate) fn too_large(found: u64, limit: u64) -> Status {
+    Status::resource_exhausted(format!(
+        "grpc: received message larger than max ({found} vs. {limit})"
+    ))
+}
+
+/// Logs a unary call that took longer than `limit`, if `should_log` agrees.
+pub(crate) fn log_if_slow(
+    call: &Call,
+    code: usize,
+    limit: Option<Duration>,
+    should_log: impl FnOnce() -> bool,
+) {
+    if let (Some(limit), Some(took)) = (limit, call.unary_time())
+        && took > limit
+        && should_log()
+    {
+        tracing::warn!(
+            method = call.path(),
+            took_ms = u64::try_from(took.as_millis()).unwrap_or(u64::MAX),
+            code,
+            "request stats"
+        );
+    }
+}

@@ -1,0 +1,205 @@
+//! Passes the calls of an HTTP batch straight to their handler. They are routed and authenticated once, and otherwise limited
+//! and measured like gRPC calls.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_proto::v1::baton_server::Baton as _;
+use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use http::{Extensions, HeaderMap, HeaderValue};
+use prost::Message;
+use tokio::time::{Instant, timeout_at};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Request, Response, Status};
+
+use super::baton::Baton;
+use super::{Authenticator, Services, call_limits};
+use crate::api::gate::Gate;
+use crate::base::core_thread;
+use crate::core::Core;
+use crate::rpc::error::RpcError;
+use crate::rpc::metadata::{CLIENT_API_VERSION, REQUEST_ID, is_out_of_service_for, parse_timeout};
+use crate::rpc::table;
+use crate::telemetry::metrics::{Call, Calls};
+
+/// A call in progress, which yields its encoded response.
+type Running<'a> = BoxFuture<'a, Result<Vec<u8>, Status>>;
+type Handler = for<'a> fn(&'a Baton, Request<Bytes>) -> Result<Running<'a>, Status>;
+
+/// Returns the handler of the batchable RPC at a gRPC path.
+fn handler_at(path: &str) -> Option<Handler> {
+    Some(match path.strip_prefix("/baton.v1.Baton/")? {
+        "Count" => |it, request| Ok(encoded(it.count(decode(request)?))),
+        "PushJob" => |it, request| Ok(encoded(it.push_job(decode(request)?))),
+        "AcknowledgeJob" => |it, request| Ok(encoded(it.acknowledge_job(decode(request)?))),
+        "FailJob" => |it, request| Ok(encoded(it.fail_job(decode(request)?))),
+        "ReturnJob" => |it, request| Ok(encoded(it.return_job(decode(request)?))),
+        "Acquire" => |it, request| Ok(encoded(it.acquire(decode(request)?))),
+        "ReleaseHold" => |it, request| Ok(encoded(it.release_hold(decode(request)?))),
+        _ => return None,
+    })
+}
+
+fn decode<T: Message + Default>(request: Request<Bytes>) -> Result<Request<T>, Status> {
+    let (metadata, extensions, message) = request.into_parts();
+    let message = T::decode(message).map_err(|error| Status::internal(error.to_string()))?;
+    Ok(Request::from_parts(metadata, extensions, message))
+}
+
+fn encoded<T: Message + 'static>(call: BoxFuture<'_, Result<Response<T>, Status>>) -> Running<'_> {
+    call.map(|response| Ok(response?.get_ref().encode_to_vec()))
+        .boxed()
+}
+
+/// The batchable RPCs of a member.
+pub struct Direct {
+    pub(crate) core: Core,
+    service: Baton,
+    gate: Arc<Gate>,
+    authenticator: Authenticator,
+    metrics: Calls,
+    slow_call: Option<Duration>,
+}
+
+/// The part that all calls of a batch have in common.
+pub(crate) struct DirectCalls<'a> {
+    direct: &'a Direct,
+    path: &'a str,
+    handler: Handler,
+    metadata: HeaderMap,
+    deadline: Option<Instant>,
+    /// The caller and its token, or the error with which every call fails.
+    identity: Result<Extensions, Status>,
+}
+
+impl Direct {
+    /// Calls that take longer than `slow_call` are logged.
+    pub(crate) fn new(
+        services: &Services,
+        gate: Arc<Gate>,
+        metrics: Calls,
+        slow_call: Option<Duration>,
+    ) -> Self {
+        Self {
+            core: services.rpc.core.clone(),
+            service: Baton::new(&services.coordinator),
+            authenticator: services.authenticator(),
+            gate,
+            metrics,
+            slow_call,
+        }
+    }
+
+    /// Authenticates the calls of the batchable RPC at a gRPC path.
+    pub(crate) async fn open<'a>(&'a self, path: &'a str, metadata: HeaderMap) -> DirectCalls<'a> {
+        let method = table::method_at(path);
+        let timeout = text(&metadata, "grpc-timeout").and_then(parse_timeout);
+        let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
+        let (mut head, ()) = http::Request::new(()).into_parts();
+        head.headers = metadata;
+        let authorize = async {
+            if is_out_of_service_for(&self.core, method) {
+                return Err(RpcError::RefusedOutOfService.into());
+            }
+            if self.gate.holds(path) {
+                self.gate.pass().await?;
+            }
+            Ok(self.authenticator.authorize(method, &mut head).await?)
+        };
+        let authorized = until(deadline, Box::pin(authorize)).await;
+        DirectCalls {
+            direct: self,
+            path,
+            handler: handler_at(path).expect("every batchable RPC has a handler"),
+            metadata: head.headers,
+            deadline,
+            identity: authorized.map(|()| head.extensions),
+        }
+    }
+}
+
+impl DirectCalls<'_> {
+    /// Makes one call. The request and the response are encoded as protobuf.
+    pub(crate) async fn call(
+        &self,
+        request_id: Option<HeaderValue>,
+        message: Bytes,
+    ) -> Result<Vec<u8>, Status> {
+        let version = text(&self.metadata, CLIENT_API_VERSION);
+        let call = self.direct.metrics.start(self.path, version);
+        let mut call = call.expect("every RPC has metrics");
+        if message.len() as u64 > core_thread::BRIEF_BYTES {
+            core_thread::leave().await;
+        }
+        let response = match self.start(&call, request_id, message) {
+            Ok(running) => until(self.deadline, running).await,
+            Err(refusal) => Err(refusal),
+        };
+        if let Ok(response) = &response {
+            call.sent(1, response.len() as u64);
+        }
+        let code = response.as_ref().map_or_else(Status::code, |_| Code::Ok) as usize;
+        call.finish(code);
+        call_limits::log_if_slow(&call, code, self.direct.slow_call, || true);
+        response
+    }
+
+    fn start(
+        &self,
+        call: &Call,
+        request_id: Option<HeaderValue>,
+        message: Bytes,
+    ) -> Result<Running<'_>, Status> {
+        let identity = self.identity.clone()?;
+        let (bytes, bytes_max) = (
+            message.len() as u64,
+            self.direct.authenticator.message_bytes_max as u64,
+        );
+        call.received().add(1, bytes);
+        if bytes > bytes_max {
+            return Err(call_limits::too_large(bytes, bytes_max));
+        }
+        let mut metadata = self.metadata.clone();
+        if let Some(id) = request_id {
+            metadata.insert(const { http::HeaderName::from_static(REQUEST_ID) }, id);
+        }
+        let request = Request::from_parts(MetadataMap::from_headers(metadata), identity, message);
+        (self.handler)(&self.direct.service, request)
+    }
+}
+
+fn text<'a>(metadata: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    metadata.get(name)?.to_str().ok()
+}
+
+async fn until<T>(
+    deadline: Option<Instant>,
+    work: BoxFuture<'_, Result<T, Status>>,
+) -> Result<T, Status> {
+    match deadline {
+        Some(deadline) => timeout_at(deadline, work)
+            .await
+            .map_err(|_| call_limits::too_late())?,
+        None => work.await,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rpc::row::Audit;
+
+    #[test]
+    fn every_batchable_rpc_has_a_handler_and_needs_no_audit_record() {
+        for path in baton_proto::RPCS {
+            let method = table::method_at(path);
+            assert_eq!(handler_at(path).is_some(), method.is_batchable, "{path}");
+            assert!(
+                !method.is_batchable || method.audit == Audit::Never,
+                "{path}"
+            );
+        }
+    }
+}
