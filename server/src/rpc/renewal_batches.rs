@@ -15,7 +15,7 @@ use super::error::RpcError;
 
 /// Minimum time between two batches. A renewal on a quiet member is sent at once.
 const INTERVAL: Duration = Duration::from_millis(5);
-/// Renewals per second from which batches are further apart. A batch costs the cluster as much CPU time as several renewals.
+/// Leases renewed per second from which batches are further apart. A batch costs the cluster as much CPU time as several renewals.
 const FREQUENT: usize = 32;
 /// Frequent renewals wait for at most their TTL divided by this, well before the lessor would count the lease as quiet.
 const TTL_DIVISOR: u32 = 100;
@@ -47,8 +47,8 @@ struct State {
     number: u64,
     /// When the previous batch was closed.
     closed_at: Option<Instant>,
-    /// The arrival times of the last [`FREQUENT`] renewals.
-    arrivals: VecDeque<Instant>,
+    /// The last [`FREQUENT`] distinct leases, and when each was renewed. A few clients that renew in a loop cannot fill a batch.
+    arrivals: VecDeque<(i64, Instant)>,
 }
 
 #[derive(Default)]
@@ -61,13 +61,14 @@ struct Batch {
 
 impl State {
     /// Records a renewal of a lease with this `ttl`, and returns the time by which to send it.
-    fn arrive(&mut self, now: Instant, ttl: Duration) -> Instant {
+    fn arrive(&mut self, now: Instant, id: i64, ttl: Duration) -> Instant {
+        self.arrivals.retain(|(other, _)| *other != id);
         let is_frequent = self.arrivals.len() == FREQUENT
             && self
                 .arrivals
                 .pop_front()
-                .is_some_and(|at| now - at < Duration::from_secs(1));
-        self.arrivals.push_back(now);
+                .is_some_and(|(_, at)| now - at < Duration::from_secs(1));
+        self.arrivals.push_back((id, now));
         let interval = match is_frequent {
             true => (ttl / TTL_DIVISOR).clamp(INTERVAL, INTERVAL_MAX),
             false => INTERVAL,
@@ -110,7 +111,7 @@ impl RenewalBatches {
         state.open.ids.push(id);
         state.open.callers.push(caller);
         let now = Instant::now();
-        let due = state.arrive(now, ttl);
+        let due = state.arrive(now, id, ttl);
         if due <= now || state.open.ids.len() >= BATCH_MAX {
             let (number, batch) = state.close();
             tokio::spawn(Arc::clone(self).send(leases.clone(), number, batch));
@@ -221,6 +222,15 @@ mod tests {
             assert_eq!(last.unwrap(), 2);
             assert_eq!(began.elapsed(), ttl / 100 + LATENCY);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_lease_that_is_renewed_in_a_loop_waits_for_no_batch() {
+        let (leader, began) = (Leader::default(), Instant::now());
+        for _ in 0..100 {
+            leader.renew(7).await;
+        }
+        assert_eq!(began.elapsed(), 100 * LATENCY);
     }
 
     #[tokio::test(start_paused = true)]
