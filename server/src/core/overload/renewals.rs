@@ -35,10 +35,14 @@ impl RenewalTimer<'_> {
 }
 
 impl Overload {
+    /// Returns the part of a renewal's duration that the distance to the leader does not explain.
+    fn delay(&self, took: Duration) -> Duration {
+        took.saturating_sub(2 * self.fastest_renewal.get())
+    }
+
     pub(super) fn renewed(&self, term: u64, took: Duration, ttls: &[i64]) {
         self.fastest_renewal.record(term, took);
-        let delay = took.saturating_sub(2 * self.fastest_renewal.get());
-        let safe_ttl = delay.div_duration_f32(DELAYED_PER_SECOND) as i64 + 1;
+        let safe_ttl = self.delay(took).div_duration_f32(DELAYED_PER_SECOND) as i64 + 1;
         let is_delayed = |ttl: &&i64| **ttl > 0 && TTL_MIN.max(**ttl) < safe_ttl;
         let delayed = ttls.iter().filter(is_delayed).count();
         self.delayed_renewals.record(ttls.len() - delayed, false);
@@ -49,7 +53,7 @@ impl Overload {
 impl Drop for RenewalTimer<'_> {
     fn drop(&mut self) {
         let overload = &self.core.shared.overload;
-        let is_slow = self.started.elapsed() > SLOW + 2 * overload.fastest_renewal.get();
+        let is_slow = overload.delay(self.started.elapsed()) > SLOW;
         overload.slow_renewals.record(self.count, is_slow);
     }
 }
