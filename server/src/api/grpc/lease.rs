@@ -8,6 +8,8 @@ use baton_state_machine::Access;
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 
+use crate::coordination::Coordinator;
+use crate::coordination::sessions::binding::StreamBinding;
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::table::lease as rpcs;
@@ -20,13 +22,17 @@ const BATCHES_IN_FLIGHT: usize = 256;
 
 pub(super) struct Lease {
     rpc: Context,
+    coordinator: Coordinator,
 }
 
 type KeepAlives = Pin<Box<dyn Stream<Item = Result<pb::LeaseKeepAliveResponse, Status>> + Send>>;
 
 impl Lease {
-    pub(super) fn new(rpc: &Context) -> Self {
-        Self { rpc: rpc.clone() }
+    pub(super) fn new(coordinator: &Coordinator) -> Self {
+        Self {
+            rpc: coordinator.rpc.clone(),
+            coordinator: coordinator.clone(),
+        }
     }
 }
 
@@ -61,12 +67,17 @@ impl pb::lease_server::Lease for Lease {
         let caller = self.rpc.admit::<rpcs::LeaseKeepAlive>(&request)?;
         let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
         let (rpc, caller) = (Arc::new(self.rpc.clone()), Arc::new(caller));
+        let mut binding = StreamBinding::new(&self.coordinator, &request);
         let renewals = request
             .into_inner()
             .ready_chunks(BATCH_MAX)
             .map(move |batch| Arc::clone(&rpc).keep_alive(Arc::clone(&caller), batch))
             .buffered(BATCHES_IN_FLIGHT)
-            .flat_map(stream::iter);
+            .flat_map(stream::iter)
+            .inspect(move |response| match (&mut binding, response) {
+                (Some(binding), Ok(response)) if response.ttl > 0 => binding.renewed(response.id),
+                _ => {}
+            });
         let renewals = end_with(renewals, async move { Status::from(end.await) });
         Ok(Response::new(Box::pin(renewals)))
     }

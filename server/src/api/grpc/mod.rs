@@ -111,7 +111,7 @@ impl Services {
         let routes = Routes::default()
             .with(sized!(KvServer, kv::Kv::new(&self.rpc)))
             .with(watch::WatchServer::new(&self.rpc, decode_max))
-            .with(sized!(LeaseServer, lease::Lease::new(&self.rpc)))
+            .with(sized!(LeaseServer, lease::Lease::new(&self.coordinator)))
             .with(sized!(ClusterServer, cluster::Cluster::new(&self.rpc)))
             .with(sized!(
                 MaintenanceServer,

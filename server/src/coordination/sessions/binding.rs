@@ -2,18 +2,24 @@
 //!
 //! Nothing here waits for the state's lock or a commit on the path of a renewal.
 
+use std::time::Duration;
+
 use baton_proto::log::{BindSession, Caller};
 use baton_state_machine::{ApplyError, ROOT};
 use bytes::Bytes;
+use tokio::time::Instant;
 use tonic::Request;
 
-use crate::auth::PresentedToken;
+use crate::auth::{PresentedToken, Tokens};
 use crate::base::core_thread::pausable;
 use crate::base::feature_level::WITH_SESSION_BINDINGS;
 use crate::coordination::Coordinator;
 use crate::core::ProposeError;
 use crate::core::admission::lease_cost;
 use crate::rpc::error::RpcError;
+
+/// Minimum time between two checks of a keepalive stream's token, so that a series of brief leases costs few entries.
+const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the hash of a request's token, or empty bytes if the request has none.
 pub(crate) fn token_hash<T>(request: &Request<T>) -> Bytes {
@@ -94,4 +100,51 @@ pub(super) fn refresh(coordinator: &Coordinator, caller: &Caller, lease: i64, to
     tokio::spawn(pausable(async move {
         bind(&coordinator, &caller, request).await
     }));
+}
+
+/// Keeps the simple token of a `LeaseKeepAlive` stream bound to one of the stream's leases. Otherwise the other members would forget
+/// the token, and after a failover the renewals would wait for a login, behind the logins of all other clients.
+pub(crate) struct StreamBinding {
+    coordinator: Coordinator,
+    caller: Caller,
+    token_hash: Bytes,
+    next_check: Instant,
+}
+
+impl StreamBinding {
+    /// Returns `None` unless the request has a simple token.
+    pub(crate) fn new<T>(coordinator: &Coordinator, request: &Request<T>) -> Option<Self> {
+        let caller = request.extensions().get::<Caller>()?;
+        let token_hash = token_hash(request);
+        let is_simple = matches!(coordinator.rpc.auth.tokens, Tokens::Simple(_));
+        (is_simple && !token_hash.is_empty()).then(|| Self {
+            coordinator: coordinator.clone(),
+            caller: caller.clone(),
+            token_hash,
+            next_check: Instant::now(),
+        })
+    }
+
+    /// Takes note that the stream has renewed `lease`.
+    pub(crate) fn renewed(&mut self, lease: i64) {
+        let (now, core) = (Instant::now(), self.coordinator.core());
+        if now < self.next_check {
+            return;
+        }
+        self.next_check = now + STREAM_CHECK_INTERVAL;
+        let view = core.lease_view();
+        // The lease may be an SDK's session, or another client may renew it too.
+        let is_free = (view.binding(lease)).is_none_or(|it| it.token_hash.is_empty());
+        if is_free
+            && view.session_of_token(&self.token_hash).is_none()
+            && core.recheck_credentials(&self.caller).is_ok()
+        {
+            refresh(
+                &self.coordinator,
+                &self.caller,
+                lease,
+                self.token_hash.clone(),
+            );
+        }
+    }
 }

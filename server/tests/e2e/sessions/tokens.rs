@@ -90,6 +90,40 @@ async fn a_simple_token_that_its_session_keeps_in_use_is_valid_until_the_session
     assert!(put(&server).await.is_err());
 }
 
+async fn keep_alive(server: &AuthServer, token: &str, id: i64) -> Result<(), Status> {
+    let path = "/etcdserverpb.Lease/LeaseKeepAlive";
+    server
+        .call(token, path, etcd::LeaseKeepAliveRequest { id })
+        .await
+}
+
+async fn applied_index(server: &AuthServer) -> u64 {
+    let status = server.call(&server.root, "/etcdserverpb.Maintenance/Status", ());
+    let status: etcd::StatusResponse = status.await.unwrap();
+    status.raft_applied_index
+}
+
+#[tokio::test]
+async fn a_simple_token_renews_an_etcd_lease_after_a_restart_until_the_password_changes() {
+    let (mut server, _) = start(&[]).await;
+    let grant = etcd::LeaseGrantRequest { id: 7, ttl: 300 };
+    server
+        .as_root("/etcdserverpb.Lease/LeaseGrant", grant)
+        .await;
+    let token = authenticate(&server.client.channel(), "both").await;
+    let before = applied_index(&server).await;
+    keep_alive(&server, &token, 7).await.unwrap();
+    until("the token is bound", async || {
+        applied_index(&server).await > before
+    })
+    .await;
+    restart(&mut server).await;
+    keep_alive(&server, &token, 7).await.unwrap();
+    server.root = authenticate(&server.client.channel(), "root").await;
+    server.change_password("both").await;
+    assert!(keep_alive(&server, &token, 7).await.is_err());
+}
+
 #[tokio::test]
 async fn an_expired_jwt_renews_its_own_session_and_nothing_else() {
     let (server, session) = start(&[JWT]).await;
