@@ -18,6 +18,8 @@ pub struct Autopilot {
     pub join: Vec<Url>,
     /// This member's `--expected-size`. The cluster's value is replicated, and may differ.
     pub expected_size: u32,
+    /// False if `expected_size` is the default, which never resizes a cluster.
+    pub is_size_given: bool,
     /// Time after which an unreachable voter is removed, or `None` to keep it.
     pub remove_dead_after: Option<Duration>,
     /// Number of voters below which no dead voter is removed.
@@ -56,6 +58,7 @@ impl Autopilot {
         Ok(Some(Self {
             join,
             expected_size,
+            is_size_given: settings.is_given("expected-size"),
             remove_dead_after: non_zero(settings.duration("remove-dead-after")),
             min_size: settings.at_least_one("min-size")?,
             leader_priority: settings.within("leader-priority")?,

@@ -15,6 +15,7 @@ use baton_state_machine::{Lease, ROOT, Rev, Size, State, Table};
 use prost::Message;
 use serde_json::json;
 
+use crate::storage::inheritance::{self, Inheritance};
 use crate::storage::read_position;
 use crate::storage::{AllRows, Snapshot};
 
@@ -35,6 +36,7 @@ pub struct Backup<'a> {
     applied: LogId,
     /// IDs of removed members, which can never rejoin.
     removed: Vec<u64>,
+    inheritance: Option<Inheritance>,
 }
 
 impl<'a> Backup<'a> {
@@ -63,6 +65,7 @@ impl<'a> Backup<'a> {
             state,
             applied: applied.unwrap_or_default(),
             removed: membership.removed,
+            inheritance: membership.membership.as_ref().and_then(Inheritance::of),
         })
     }
 
@@ -186,8 +189,13 @@ impl<'a> Backup<'a> {
             }
         }
         let holds_kept = self.state.holds_kept();
-        if holds_kept > 0 {
+        if holds_kept > 0 || self.inheritance.is_some() {
             writer.bucket(bucket::SETTINGS)?;
+        }
+        if let Some(inheritance) = &self.inheritance {
+            writer.row(inheritance::BACKUP_KEY, &serde_json::to_vec(inheritance)?)?;
+        }
+        if holds_kept > 0 {
             writer.row(Extensions::HOLDS_KEPT, &holds_kept.to_be_bytes())?;
         }
         Ok(())

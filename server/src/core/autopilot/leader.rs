@@ -12,7 +12,7 @@ use super::plan::{JoinStep, Liveness, Observations, Policy, Role, Roster};
 use super::stored_size;
 use crate::base::chaos::{Mutant, planted};
 use crate::base::feature_level::{self, WITH_AUTOPILOT};
-use crate::config::{Autopilot, EXPECTED_SIZES};
+use crate::config::Autopilot;
 use crate::core::Core;
 
 /// A member is in sync if it has applied what the leader had applied this many probe rounds ago.
@@ -108,11 +108,11 @@ impl Core {
         }
     }
 
-    /// Adopts a cluster that was restored, forced, or bootstrapped without autopilot. Adoption never shrinks it.
+    /// Adopts a cluster that has neither set nor inherited an expected size.
     async fn set_initial_size(&self, base: Option<LogId>, settings: &Autopilot) {
         if self.is_ready() && self.supports_autopilot() {
-            let size = settings.expected_size.max(self.voters().len() as u32);
-            self.commit_step(base, &Kind::Resize(size), "autopilot was turned on")
+            let resize = self.initial_size(settings.expected_size);
+            self.commit_step(base, &resize, "autopilot was turned on")
                 .await;
         }
     }
@@ -127,12 +127,12 @@ impl Core {
         feature_level::of_cluster(&self.state().read()) >= WITH_AUTOPILOT
     }
 
-    /// Adds a member without data, whose `--expected-size` is `size`, and returns its ID. Returns `None` if this member does not
-    /// lead a quorum, or the joiner has to ask again.
+    /// Adds a member without data, and returns its ID. Returns `None` if this member does not lead a quorum, or the joiner has to
+    /// ask again.
     ///
     /// # Errors
     /// The reason why the joiner cannot be admitted now.
-    pub(crate) async fn admit(&self, joiner: &Member, size: u32) -> Result<Option<u64>, String> {
+    pub(crate) async fn admit(&self, joiner: &Member) -> Result<Option<u64>, String> {
         if planted(Mutant::AutopilotKeepsId)
             && let Some((old, _)) = self.roster().1.predecessors(joiner).next()
         {
@@ -143,8 +143,8 @@ impl Core {
         }
         for _ in 0..JOIN_STEPS_MAX {
             let (base, roster) = self.roster();
-            self.check_joiner(&roster, joiner, size).await?;
-            match roster.join_step(joiner, size) {
+            self.check_joiner(&roster, joiner).await?;
+            match roster.join_step(joiner) {
                 JoinStep::Admit(id) => return Ok(Some(id)),
                 JoinStep::Change(change) => {
                     let urls = joiner.peer_ur_ls.join(",");
@@ -156,12 +156,7 @@ impl Core {
         Ok(None)
     }
 
-    async fn check_joiner(
-        &self,
-        roster: &Roster,
-        joiner: &Member,
-        size: u32,
-    ) -> Result<(), String> {
+    async fn check_joiner(&self, roster: &Roster, joiner: &Member) -> Result<(), String> {
         let refusals = [
             (
                 self.identity().autopilot.is_none(),
@@ -173,10 +168,6 @@ impl Core {
             ),
             // The founder sets the size after it has enabled authentication.
             (roster.expected_size == 0, "the leader is still starting"),
-            (
-                !EXPECTED_SIZES.contains(&size),
-                "the leader does not support this --expected-size",
-            ),
             (
                 self.was_removed(joiner.id),
                 "an earlier attempt to join has expired",

@@ -6,6 +6,7 @@
 
 mod leader;
 mod plan;
+mod recovery;
 
 use std::sync::atomic::Ordering;
 
@@ -27,6 +28,11 @@ impl Core {
     pub fn expected_size(&self) -> Option<usize> {
         let size = stored_size(&self.shared.membership.lock());
         (self.identity().autopilot.is_some() && size > 0).then_some(size as usize)
+    }
+
+    /// Returns the change that sets a cluster's first expected size. It never makes a voter surplus.
+    fn initial_size(&self, size: u32) -> Kind {
+        Kind::Resize(size.max(self.voters().len() as u32))
     }
 
     /// Decides whether this stopping member leaves the cluster. From then on, a member that leaves refuses leadership.

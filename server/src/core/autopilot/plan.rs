@@ -78,11 +78,9 @@ impl Roster {
         })
     }
 
-    /// Returns the next step for a member without data, whose predecessors are down. `size` is its `--expected-size`.
-    pub fn join_step(&self, joiner: &Member, size: u32) -> JoinStep {
+    /// Returns the next step for a member without data, whose predecessors are down.
+    pub fn join_step(&self, joiner: &Member) -> JoinStep {
         let is_added = self.members.iter().any(|(it, _)| it.id == joiner.id);
-        let future_voters = self.members.len() - self.with_role(Role::Manual).count();
-        let grows = future_voters >= self.expected_size as usize && size > self.expected_size;
         // The addition precedes the removal, so that an interruption does not lose the predecessor's role.
         JoinStep::Change(match self.predecessors(joiner).next() {
             None if is_added => return JoinStep::Admit(joiner.id),
@@ -94,7 +92,6 @@ impl Roster {
                 is_observer: old.is_observer,
                 ..joiner.clone()
             }),
-            None if grows => Kind::Resize(size),
             _ => Kind::Stage(joiner.clone()),
         })
     }
@@ -216,38 +213,35 @@ mod tests {
     fn an_emptied_voter_is_admitted_under_a_new_id_once_its_old_one_is_removed() {
         let (mut roster, joiner) = (roster("vvv", 3), member(9, 2));
         assert_eq!(
-            roster.join_step(&joiner, 5),
+            roster.join_step(&joiner),
             JoinStep::Change(Kind::Stage(joiner.clone()))
         );
         roster.members.push((joiner.clone(), Role::Staged));
-        assert_eq!(
-            roster.join_step(&joiner, 5),
-            JoinStep::Change(Kind::Remove(2))
-        );
+        assert_eq!(roster.join_step(&joiner), JoinStep::Change(Kind::Remove(2)));
         roster.members.remove(1);
-        assert_eq!(roster.join_step(&joiner, 5), JoinStep::Admit(9));
+        assert_eq!(roster.join_step(&joiner), JoinStep::Admit(9));
     }
 
     #[test]
     fn an_emptied_observer_stays_an_observer() {
-        let step = roster("vvvo", 3).join_step(&member(9, 4), 3);
+        let step = roster("vvvo", 3).join_step(&member(9, 4));
         assert!(matches!(step, JoinStep::Change(Kind::Add(it)) if it.is_observer && it.id == 9));
     }
 
     #[test]
     fn a_member_that_an_operator_added_keeps_its_id() {
         assert_eq!(
-            roster("vvvu", 3).join_step(&member(9, 4), 3),
+            roster("vvvu", 3).join_step(&member(9, 4)),
             JoinStep::Admit(4)
         );
     }
 
     #[test]
-    fn only_an_additional_member_raises_the_expected_size() {
-        let grows = |roles| {
-            roster(roles, 3).join_step(&member(9, 9), 5) == JoinStep::Change(Kind::Resize(5))
-        };
-        assert_eq!(["vvv", "vvs", "vvo"].map(grows), [true, true, false]);
+    fn an_additional_member_does_not_change_the_expected_size() {
+        for (roles, size) in [("v", 1), ("vvv", 3), ("vvs", 3)] {
+            let step = roster(roles, size).join_step(&member(9, 9));
+            assert_eq!(step, JoinStep::Change(Kind::Stage(member(9, 9))));
+        }
     }
 
     #[test]
