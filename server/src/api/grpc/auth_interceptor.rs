@@ -18,6 +18,7 @@ use tower::Service;
 
 use super::audit;
 use super::routes::{ResponseFuture, Routes};
+use crate::api::gate::Gate;
 use crate::auth::{Auth, ClientCertificate, Jwt, PresentedToken, SimpleTokens, Tokens};
 use crate::core::Core;
 use crate::rpc::metadata::is_out_of_service_for;
@@ -177,7 +178,14 @@ impl Authenticator {
             Ok(user) => Ok(user),
             Err(unknown) => {
                 let index = unknown.may_come_with.ok_or(RpcError::InvalidAuthToken)?;
-                let applied = self.core.until_applied(index);
+                let applied = Box::pin(async {
+                    tokio::select! {
+                        biased;
+                        () = self.core.until_applied(index) => {}
+                        // After a restore, the index may belong to the lost cluster's log.
+                        Ok(()) = self.core.read_barrier() => {}
+                    }
+                });
                 let applied = tokio::time::timeout(TOKEN_REPLICATION_TIMEOUT, applied).await;
                 applied.map_err(|_| RpcError::InvalidAuthToken)?;
                 tokens.user(token).map_err(|_| RpcError::InvalidAuthToken)
@@ -249,6 +257,7 @@ impl Route {
 pub struct AuthInterceptor {
     routes: Arc<Routes>,
     authenticator: Option<Authenticator>,
+    gate: Option<Arc<Gate>>,
 }
 
 impl AuthInterceptor {
@@ -257,6 +266,7 @@ impl AuthInterceptor {
         Self {
             routes: Arc::new(routes),
             authenticator: Some(authenticator),
+            gate: None,
         }
     }
 
@@ -265,7 +275,14 @@ impl AuthInterceptor {
         Self {
             routes: Arc::new(routes),
             authenticator: None,
+            gate: None,
         }
+    }
+
+    /// Makes calls pass `gate` before they are authenticated.
+    pub(crate) fn behind(mut self, gate: Arc<Gate>) -> Self {
+        self.gate = Some(gate);
+        self
     }
 
     /// Looks up the RPC at `path`, and decides whether this member serves it.
@@ -293,6 +310,17 @@ impl AuthInterceptor {
         if route.is_refused {
             let refusal = Status::from(RpcError::RefusedOutOfService);
             return Box::pin(std::future::ready(Ok(refusal.into_http())));
+        }
+        if let Some(gate) = &self.gate
+            && gate.holds(request.uri().path())
+        {
+            let (gate, this) = (Arc::clone(gate), self.clone());
+            return Box::pin(async move {
+                match gate.pass().await {
+                    Ok(()) => this.dispatch(route, request).await,
+                    Err(refusal) => Ok(Status::from(refusal).into_http()),
+                }
+            });
         }
         let Some(authenticator) = &self.authenticator else {
             return self.routes.dispatch(request);
