@@ -880,6 +880,8 @@ pub mod problem {
         JobsFailing = 40,
         /// Workers isolate jobs that are suspected of crashing them. Always a `NOTICE`.
         IsolatedJobs = 41,
+        /// A new connection between two members would fail, because one rejects the certificate of the other.
+        CertificateRejected = 42,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -930,6 +932,7 @@ pub mod problem {
                 Self::HoldsExpiring => "HOLDS_EXPIRING",
                 Self::JobsFailing => "JOBS_FAILING",
                 Self::IsolatedJobs => "ISOLATED_JOBS",
+                Self::CertificateRejected => "CERTIFICATE_REJECTED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -977,6 +980,7 @@ pub mod problem {
                 "HOLDS_EXPIRING" => Some(Self::HoldsExpiring),
                 "JOBS_FAILING" => Some(Self::JobsFailing),
                 "ISOLATED_JOBS" => Some(Self::IsolatedJobs),
+                "CERTIFICATE_REJECTED" => Some(Self::CertificateRejected),
                 _ => None,
             }
         }

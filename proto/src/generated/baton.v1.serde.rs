@@ -20055,6 +20055,7 @@ impl serde::Serialize for problem::Kind {
             Self::HoldsExpiring => "HOLDS_EXPIRING",
             Self::JobsFailing => "JOBS_FAILING",
             Self::IsolatedJobs => "ISOLATED_JOBS",
+            Self::CertificateRejected => "CERTIFICATE_REJECTED",
         };
         serializer.serialize_str(variant)
     }
@@ -20108,6 +20109,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
             "HOLDS_EXPIRING",
             "JOBS_FAILING",
             "ISOLATED_JOBS",
+            "CERTIFICATE_REJECTED",
         ];
 
         struct GeneratedVisitor;
@@ -20190,6 +20192,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
                     "HOLDS_EXPIRING" => Ok(problem::Kind::HoldsExpiring),
                     "JOBS_FAILING" => Ok(problem::Kind::JobsFailing),
                     "ISOLATED_JOBS" => Ok(problem::Kind::IsolatedJobs),
+                    "CERTIFICATE_REJECTED" => Ok(problem::Kind::CertificateRejected),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }

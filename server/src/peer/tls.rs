@@ -13,6 +13,7 @@ use http::Uri;
 use http::uri::Scheme;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::Instant;
 use tokio_rustls::client::TlsStream;
@@ -20,7 +21,7 @@ use tokio_util::either::Either;
 use tower::Service;
 
 use crate::config::Url;
-use crate::tls::Tls;
+use crate::tls::{Tls, explain};
 
 /// The host name that a certificate must have on a Unix socket.
 const UNIX_SOCKET_HOST: &str = "localhost";
@@ -75,6 +76,28 @@ impl Connector {
             ..self.clone()
         };
         Ok((connector, uri))
+    }
+
+    /// Dials `url`, and returns the reason if either side rejects the TLS handshake.
+    pub(super) async fn rejection(self, url: String) -> Option<String> {
+        let (mut connector, uri) = self.to(&url).ok()?;
+        if uri.scheme() != Some(&Scheme::HTTPS) {
+            return None;
+        }
+        let error = match connector.call(uri).await {
+            Ok(stream) => {
+                // In TLS 1.3, the server verifies the client's certificate after the client has completed its handshake.
+                let mut stream = stream.into_inner();
+                let _ = stream.shutdown().await;
+                stream.read_u8().await.err()?
+            }
+            Err(error) => *error.downcast::<io::Error>().ok()?,
+        };
+        matches!(
+            error.kind(),
+            io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied
+        )
+        .then(|| explain(error.to_string()))
     }
 
     /// Races staggered connection attempts and returns the first that succeeds.

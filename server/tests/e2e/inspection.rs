@@ -176,7 +176,11 @@ async fn a_member_that_is_down_reduces_the_failure_tolerance() {
     let mut cluster = start_cluster(&baton(), 3).await;
     let tolerates = async |member: &Member, failures: u64| {
         let overview = Api(member, "").call("/v1/overview", json!({})).await;
-        overview["has_quorum"] == true && overview["failure_tolerance"] == failures
+        let page = metrics(member).await;
+        overview["has_quorum"] == true
+            && overview["failure_tolerance"] == failures
+            && page.contains(&format!("\nbaton_cluster_failure_tolerance {failures}\n"))
+            && page.contains("\nbaton_cluster_voters 3\n")
     };
     until("tolerance 1", async || {
         tolerates(&cluster.members[0], 1).await

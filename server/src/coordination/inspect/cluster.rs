@@ -18,6 +18,7 @@ use crate::base::feature_level;
 use crate::base::incarnation::Incarnation;
 use crate::core::Core;
 use crate::peer::CallError;
+use crate::telemetry::metrics::Text;
 
 /// How long a call waits for a quorum and for each member. With the default timeouts, this outlasts an election.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
@@ -37,15 +38,24 @@ pub(super) struct Cluster<'a> {
 impl<'a> Cluster<'a> {
     /// Requests the report of every member.
     pub(super) async fn probe(core: &'a Core) -> Self {
-        let mut members = listed_members(core);
+        let members = listed_members(core);
         let probes: Vec<_> = members.iter().map(|it| health_of(core, it.id)).collect();
         let replies = join_all(probes).await;
         let reports = members.iter().zip(replies);
         let reports = reports.filter_map(|(member, report)| Some((member.id, report?)));
+        let reports = reports.collect();
+        Self::new(core, members, reports)
+    }
+
+    fn new(
+        core: &'a Core,
+        mut members: Vec<pb::ClusterMember>,
+        reports: BTreeMap<u64, HealthReport>,
+    ) -> Self {
         let cluster = Self {
             core,
             members: Vec::new(),
-            reports: reports.collect(),
+            reports,
         };
         members.iter_mut().for_each(|it| cluster.add_status(it));
         members.sort_by(|a, b| a.name.cmp(&b.name));
@@ -193,6 +203,20 @@ impl<'a> Cluster<'a> {
     fn of_member(&self, id: u64, kind: Kind, severity: Severity, rest: &str) -> pb::Problem {
         problems::of(&resource::member(self.core, id), kind, severity, rest)
     }
+}
+
+/// Writes the failure tolerance. It comes from the periodic probes, so that a scrape never waits for a member that is down.
+pub(super) fn write_gauges(text: &mut Text, core: &Core) {
+    let cluster = Cluster::new(core, listed_members(core), core.recent_health_reports());
+    let mut gauge = |name: &str, help: &str, value: usize| {
+        text.family(name, "gauge", help);
+        text.sample(name, &[], value);
+    };
+    let tolerance = cluster.leader().map_or(0, |_| cluster.failure_tolerance());
+    let help = "Number of healthy voters beyond a quorum, as this member sees them.";
+    gauge("baton_cluster_failure_tolerance", help, tolerance);
+    let help = "Number of voters, healthy or not.";
+    gauge("baton_cluster_voters", help, cluster.voters().count());
 }
 
 fn listed_members(core: &Core) -> Vec<pb::ClusterMember> {

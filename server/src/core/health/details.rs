@@ -1,5 +1,6 @@
 //! The part of a health report that the overview requests and the periodic probe omits.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::peer::{Contact, HealthDetails, HealthReport};
@@ -30,6 +31,18 @@ impl Core {
             let _ = timeout(SELF_CHECK_TIMEOUT, latest.changed()).await;
         }
         let checked = latest.borrow().clone().unwrap_or_default();
+        self.report_with(checked)
+    }
+
+    /// Returns the reports of this member and of the voters that have recently replied to its probes.
+    pub(crate) fn recent_health_reports(&self) -> BTreeMap<u64, HealthReport> {
+        let own = (self.member_id(), self.report_with(HealthDetails::default()));
+        let probes = self.shared.health.probes.lock();
+        let others = probes.iter().map(|(id, probe)| (*id, probe.report.clone()));
+        others.chain([own]).collect()
+    }
+
+    fn report_with(&self, checked: HealthDetails) -> HealthReport {
         let voters = self.shared.raft.voters_matched(Duration::MAX).into_iter();
         let contacts = voters.map(|(member, (_, silence))| Contact {
             member,

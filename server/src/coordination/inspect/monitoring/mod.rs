@@ -2,6 +2,7 @@
 //! GetDiagnostics RPCs.
 
 mod gauges;
+mod handshakes;
 mod member;
 mod metric_rules;
 mod quotas;
@@ -18,8 +19,8 @@ use baton_recipes_core::job_queue::{Dir, Keys};
 use baton_state_machine::{Access, KeyRange};
 use tokio::runtime::Handle;
 
-use super::Survey;
 use super::backup::{self, Backup};
+use super::{Survey, cluster};
 use crate::apply::activity::Activity;
 use crate::config::NamePatterns;
 use crate::coordination::Coordinator;
@@ -45,14 +46,15 @@ pub(crate) struct ProcessInfo {
 }
 
 impl Coordinator {
-    /// Returns the metrics of locks, queues, schedules, quotas and backups in the Prometheus text format. Only the leader reports the
-    /// gauges of recipes, and the other members report 0, so that a sum over all members is the cluster's total.
+    /// Returns the metrics of locks, queues, schedules, quotas, backups and voters in the Prometheus text format. Only the leader
+    /// reports the gauges of recipes, and the other members report 0, so that a sum over all members is the cluster's total.
     pub(crate) async fn recipe_metrics(&self) -> String {
         let counts = self.activity().map(Activity::counts);
         let (names, counts) = counts.unwrap_or_default();
         let mut text = Text::default();
         counts.write(&mut text);
         backup::write_gauges(&mut text, Backup::last(self.core()).await);
+        cluster::write_gauges(&mut text, self.core());
         let quotas = self.quota_metrics(&names.quotas);
         if !self.core().is_leader() {
             gauges::write(&mut text, None, names);

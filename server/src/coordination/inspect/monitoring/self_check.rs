@@ -11,6 +11,7 @@ use baton_state_machine::queue_of_prefix;
 use tokio::time::{Instant, timeout};
 
 use super::ProcessInfo;
+use super::handshakes::Handshakes;
 use super::metric_rules::{self, events};
 use super::trends::Trends;
 use crate::base::client_capacity::recent_shortage;
@@ -33,6 +34,7 @@ impl Coordinator {
     pub(crate) async fn run_self_checks(&self) {
         let Some(process) = &self.process else { return };
         let (core, started, mut trends) = (self.core(), Instant::now(), Trends::default());
+        let mut handshakes = Handshakes::default();
         while let Some((samples, low_disk)) = measure(core.clone(), Arc::clone(process)).await {
             let member = resource::member(core, core.member_id());
             let mut found = of_state(core, &member, started.elapsed());
@@ -52,13 +54,17 @@ impl Coordinator {
             let (_, counts) = process.activity.counts();
             found.extend(metric_rules::of_recipes(&counts, &mut trends));
             found.extend(of_quotas(core, &mut trends));
+            found.extend_from_slice(&handshakes.problems);
             trends.sweep();
             core.publish_self_check(HealthDetails {
                 problems: found,
                 resources: Some(resources(&samples)),
                 ..HealthDetails::default()
             });
-            let _ = timeout(INTERVAL, core.until_self_check_is_requested()).await;
+            let requested = timeout(INTERVAL, core.until_self_check_is_requested()).await;
+            if requested.is_ok() {
+                handshakes.refresh(core).await;
+            }
         }
     }
 }
