@@ -11,6 +11,8 @@ use crate::output::word;
 
 /// Name of the CA certificate beside a generated file.
 pub const CA_FILE: &str = "ca.crt";
+/// Directory of the applications' credentials, beside the administrator's file.
+pub const APPS_DIRECTORY: &str = "apps";
 
 /// Formats a file. `ca_directory` is the directory of [`CA_FILE`], if the cluster needs one.
 pub fn format(

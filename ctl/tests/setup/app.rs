@@ -1,9 +1,10 @@
-//! `app add` and `--env-file`.
+//! `app add`, `app remove` and `--env-file`.
 
 use super::Workspace;
 use crate::support::{LONG_TIMEOUT, Server};
 
 const ADD: &str = "batonctl --env-file admin.env app add billing";
+const ADMIN: &str = "batonctl --env-file admin.env";
 const APP: &str = "batonctl --env-file apps/billing/client.env";
 const DENIED: &str = "permission denied";
 
@@ -96,4 +97,31 @@ async fn variables_override_the_env_file_only_if_a_variable_names_it() {
     let list = "BATONCTL_ENV_FILE=admin.env BATONCTL_USER=nobody:x batonctl user list";
     workspace.fails(list, "authentication failed").await;
     workspace.ok(&format!("{list} --env-file admin.env")).await;
+}
+
+#[tokio::test]
+async fn adding_an_application_again_does_not_revive_its_password() {
+    let (_server, workspace) = start().await;
+    workspace.ok(ADD).await;
+    for revoke in ["app remove", "user delete"] {
+        let script = format!(
+            "cp apps/billing/client.env leaked; {ADMIN} {revoke} billing; {ADD}; {APP} get billing/k"
+        );
+        workspace.ok(&script).await;
+        let leaked = "batonctl --env-file leaked get billing/k";
+        workspace.fails(leaked, "authentication failed").await;
+    }
+}
+
+#[tokio::test]
+async fn an_applications_role_is_removed_once_no_other_user_has_it() {
+    let (_server, workspace) = start().await;
+    let remove = format!("{ADMIN} app remove billing");
+    let shared =
+        format!("{ADD}; {ADMIN} user grant-role root billing; {remove}; {ADMIN} role get billing");
+    workspace.ok(&shared).await;
+    workspace
+        .ok(&format!("{ADMIN} user revoke-role root billing; {remove}"))
+        .await;
+    workspace.fails(&remove, "not found").await;
 }

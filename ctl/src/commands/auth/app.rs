@@ -1,4 +1,4 @@
-//! `batonctl app add`: creates an application's role, user and credentials file. Every step can be repeated.
+//! `batonctl app`: adds an application's role, user and credentials file, and removes the application. Every step can be repeated.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use super::app_grant::Grant;
 use super::ensure_role;
 use crate::commands::{plain_name, random_secret};
 use crate::context::Context;
-use crate::env_file::{self, CA_FILE};
+use crate::env_file::{self, APPS_DIRECTORY, CA_FILE};
 use crate::error::{Failure, Result, certificate_hint};
 use crate::files::{self, PUBLIC, SECRET};
 use crate::go;
@@ -21,10 +21,11 @@ use crate::progress::waiting;
 const CREDENTIALS_FILE: &str = "client.env";
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Add an application, with its grants and credentials
+/// Add and remove applications, with their grants and credentials
 #[derive(Debug, Subcommand)]
 pub enum App {
     Add(Add),
+    Remove(Remove),
 }
 
 /// Create a user and a role for an application, and write its credentials
@@ -76,11 +77,13 @@ impl Add {
             let sibling = context.flags.env_file.clone().unwrap_or_default();
             given
                 .is_none()
-                .then(|| sibling.with_file_name("apps").join(&self.name))
+                .then(|| sibling.with_file_name(APPS_DIRECTORY).join(&self.name))
         });
         let given = given.or_else(|| self.rotate_password.then(random_secret));
+        // All attempts share one new password, because one that timed out may still create the user.
+        let fresh = random_secret();
         let apply = async || {
-            self.apply(context, given.as_deref(), directory.as_deref())
+            self.apply(context, given.as_deref(), &fresh, directory.as_deref())
                 .await
         };
         let grants = waiting("waiting for the cluster", retry(self.wait, apply)).await?;
@@ -114,6 +117,7 @@ impl Add {
         &self,
         context: &Context,
         given: Option<&str>,
+        fresh: &str,
         directory: Option<&Path>,
     ) -> Result<Vec<Grant>> {
         let (client, name) = (&context.client, &self.name);
@@ -123,7 +127,8 @@ impl Add {
             .flatten();
         let exists = client.user_list().await?.users.contains(name);
         let is_enabled = client.auth_status().await?.enabled;
-        let known = given.or(saved.as_deref());
+        // The user may have been deleted because its saved password leaked.
+        let known = given.or(saved.as_deref().filter(|_| exists));
         let is_current = match known {
             Some(password) if exists && is_enabled => accepts(client, name, password).await?,
             // Passwords cannot be verified while authentication is disabled.
@@ -138,11 +143,16 @@ impl Add {
         }
         let login = Credentials {
             user: name.clone(),
-            password: known.map_or_else(random_secret, str::to_owned),
+            password: known.unwrap_or(fresh).to_owned(),
         };
         // The file comes first, so that the cluster never has a password that is recorded nowhere.
         if let Some(directory) = directory {
             save(context, directory, &login)?;
+        }
+        if known.is_none() && saved.is_some_and(|it| it != fresh) {
+            print_stderr(format_args!(
+                "user {name} did not exist, so it gets a new password: deploy the credentials again"
+            ));
         }
         // The grants precede the user, so that an interrupted run still completes the default grants.
         let grants = self.grants(exists);
@@ -210,6 +220,55 @@ impl Add {
             }
         }
         output::print(text)
+    }
+}
+
+/// Delete an application's user and role, which revokes its credentials
+#[derive(Args, Debug)]
+#[command(after_help = "\
+The application's keys and jobs remain, and its locks are released when their leases expire. A role that other users have is kept.
+
+Examples:
+  batonctl app remove billing")]
+pub struct Remove {
+    /// Name of the application
+    #[arg(value_parser = plain_name)]
+    name: String,
+}
+
+impl Remove {
+    pub async fn run(self, context: &Context) -> Result<()> {
+        let (client, name) = (&context.client, &self.name);
+        if name == "root" {
+            return Err(Failure::arguments(
+                "root is the administrator, not an application",
+            ));
+        }
+        let users = client.user_list().await?.users;
+        let has_role = client.role_list().await?.roles.contains(name);
+        if users.contains(name) {
+            client.user_delete(name).await?;
+        } else if !has_role {
+            return Err(Failure::error(format!(
+                "application {name:?} not found: `batonctl user list` shows the names"
+            )));
+        }
+        let mut is_shared = false;
+        for user in users.iter().filter(|it| *it != name) {
+            if client.user_get(user).await?.roles.contains(name) {
+                print_stderr(format_args!(
+                    "keeping role {name}, because user {user:?} has it"
+                ));
+                is_shared = true;
+            }
+        }
+        if has_role && !is_shared {
+            client.role_delete(name).await?;
+        }
+        output::print(match context.output.is_json() {
+            true => format!("{}\n", serde_json::json!({ "name": name })),
+            false => format!("Application {name} is removed. Its keys and jobs remain.\n"),
+        })
     }
 }
 
