@@ -167,7 +167,7 @@ pub async fn run() -> Result<()> {
         Command::Version(version) => return version.run(),
         Command::Cluster(cluster::Cluster::Init(init)) => return init.run(),
         Command::Cluster(cluster::Cluster::AddHost(add)) => return add.run(),
-        Command::Cert(cluster::Cert::Renew(renew)) => return renew.run(),
+        Command::Cert(cert) => return cert.run(),
         _ => {}
     }
     if flags.debug {
@@ -223,6 +223,7 @@ pub async fn run() -> Result<()> {
         Command::Snapshot(snapshot) => snapshot.run(&context).await,
         Command::Downgrade(downgrade) => downgrade.run(&context).await,
         Command::App(auth::App::Add(add)) => add.run(&context).await,
+        Command::App(auth::App::Remove(remove)) => remove.run(&context).await,
         Command::Auth(auth) => auth.run(&context).await,
         Command::User(user) => user.run(&context).await,
         Command::Role(role) => role.run(&context).await,

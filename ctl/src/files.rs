@@ -37,6 +37,24 @@ pub fn write(path: &Path, text: &str, mode: u32) -> Result<()> {
     write().map_err(cannot("write", path))
 }
 
+/// Replaces a file's text with the result of `change`, keeping its mode. Returns whether the text has changed.
+pub fn edit(path: &Path, change: impl FnOnce(&str) -> String) -> Result<bool> {
+    let old = read(path)?;
+    let new = change(&old);
+    if new != old {
+        let mode = fs::metadata(path).map_err(cannot("read", path))?.mode();
+        write(path, &new, mode)?;
+    }
+    Ok(new != old)
+}
+
+/// Renames a file within its directory.
+pub fn rename(from: &Path, to: &Path) -> Result<()> {
+    fs::rename(from, to)
+        .and_then(|()| File::open(create_parent(to)?)?.sync_all())
+        .map_err(cannot("write", to))
+}
+
 /// Creates a private directory, which appears only after `fill` has completed it. Fails if `path` is not empty.
 pub fn create_directory(path: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
     let parent = create_parent(path).map_err(cannot("create", path))?;

@@ -1,12 +1,12 @@
-//! `batonctl cluster` and `cert`: generate the files of a secure cluster, resize it and renew its certificates.
+//! `batonctl cluster`: generates the files of a secure cluster, and resizes it.
 
 mod ca;
+mod cert;
 mod directory;
 mod host;
 
 use std::cmp::Ordering;
 use std::net::IpAddr;
-use std::path::PathBuf;
 
 use baton_proto::v1;
 use clap::{Args, Subcommand, value_parser};
@@ -16,7 +16,8 @@ use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::files;
 use crate::output::{self, print_stderr};
-use directory::Directory;
+pub use cert::Cert;
+use directory::{Directory, Issuing};
 use host::{HostArgument, Member};
 
 /// Maximum number of voters that autopilot maintains.
@@ -33,17 +34,6 @@ pub enum Cluster {
     Init(Init),
     AddHost(AddHost),
     Resize(Resize),
-}
-
-/// The flags of the commands that issue certificates.
-#[derive(Args, Debug)]
-struct Issuing {
-    /// Directory of the cluster's CA and generated files
-    #[arg(long, default_value = "baton-cluster")]
-    dir: PathBuf,
-    /// Validity of the members' certificates, in days
-    #[arg(long, default_value = "365", value_parser = value_parser!(u32).range(1..=i64::from(ca::DAYS)))]
-    days: u32,
 }
 
 /// Write a CA, each member's configuration and the administrator's credentials
@@ -86,9 +76,11 @@ impl Init {
         output::print(format!(
             "Created {dir}. Keep it private and back it up: it holds the CA key and the root password.\n\n\
              Copy each member's directory to its host, and start all members:\n{starts}\n\
+             Once the cluster runs, delete this file if it remains, because it could create a second cluster:\n  {marker}\n\n\
              Then add an application:\n  batonctl --env-file {admin} app add NAME\n\n\
              Web UI: {url}/ui/ (user root; the password is in {admin})\n",
             dir = files::word(&dir),
+            marker = files::word(&directory.creation_marker()),
             starts = start_commands(&directory, directory.members()),
             url = directory.members()[0].client_url(),
         ))
@@ -120,13 +112,16 @@ impl AddHost {
         }
         directory.add(&members, self.issuing.days)?;
         let urls: Vec<_> = members.iter().map(Member::client_url).collect();
+        let peer_urls: Vec<_> = members.iter().map(Member::peer_url).collect();
         output::print(format!(
             "If the cluster is growing, set its new size:\n  batonctl --env-file {} cluster resize SIZE\n\n\
              Copy each member's directory to its host, and start the member:\n{}\n\
-             Then add to the clients' BATONCTL_ENDPOINTS: {}\n",
+             Then add to the clients' BATONCTL_ENDPOINTS: {}\n\n\
+             Check that `join` in every host's batond.yaml includes these URLs; no restart is needed: {}\n",
             files::word(&directory.admin_file()),
             start_commands(&directory, &members),
             urls.join(","),
+            peer_urls.join(","),
         ))
     }
 }
@@ -154,13 +149,22 @@ pub struct Resize {
     /// Expected number of voters, usually 3 or 5
     #[arg(value_parser = value_parser!(u8).range(1..=i64::from(SIZE_MAX)))]
     size: u8,
+    /// Succeed without a change if no member with quorum responds
+    #[arg(long)]
+    if_available: bool,
 }
 
 impl Resize {
     pub async fn run(self, context: &Context) -> Result<()> {
         let size = u32::from(self.size);
         // The raw connection does not fail over, so first select a member that has a leader.
-        context.client.member_list(true).await?;
+        match context.client.member_list(true).await {
+            Err(error @ baton_client::Error::Unavailable { .. }) if self.if_available => {
+                print_stderr(format_args!("The size is unchanged: {error}"));
+                return Ok(());
+            }
+            listed => listed?,
+        };
         let mut client = v1::baton_client::BatonClient::new(context.client.raw().await?);
         let resize = client.resize_cluster(v1::ResizeClusterRequest { size });
         let voters = match tokio::time::timeout(context.flags.command_timeout, resize).await {
@@ -191,58 +195,12 @@ impl Resize {
                 "Start {count} more: each joins and is promoted automatically. `batonctl cluster add-host` writes their files."
             ),
             Ordering::Less => format!(
-                "Stop {count} of them with SIGTERM: each leaves the cluster before it exits."
+                "Stop {count} of them with SIGTERM: each leaves the cluster before it exits.\n\
+                 Check `batonctl status` first: a voter that is down counts as one of them, so wait until it is removed."
             ),
         };
         output::print(format!(
             "Expected size: {size}. Current voters: {voters}.\n{next}\n"
         ))
-    }
-}
-
-/// Renew the certificates that `cluster init` issued
-#[derive(Debug, Subcommand)]
-pub enum Cert {
-    Renew(Renew),
-}
-
-/// Issue new certificates and keys, which members reload without a restart
-#[derive(Args, Debug)]
-#[command(after_help = "\
-Examples:
-  batonctl cert renew
-  batonctl cert renew n2 --days 90")]
-pub struct Renew {
-    /// Names of the members [default: all]
-    #[arg(value_name = "MEMBER")]
-    names: Vec<String>,
-    #[command(flatten)]
-    issuing: Issuing,
-}
-
-impl Renew {
-    pub fn run(self) -> Result<()> {
-        let directory = Directory::open(&self.issuing.dir)?;
-        let all = directory.members();
-        let known: Vec<_> = all.iter().map(|member| member.name.clone()).collect();
-        if let Some(unknown) = self.names.iter().find(|name| !known.contains(name)) {
-            return Err(Failure::arguments(format!(
-                "member {unknown:?} not found; the members are: {}",
-                known.join(", ")
-            )));
-        }
-        let is_chosen =
-            |member: &&Member| self.names.is_empty() || self.names.contains(&member.name);
-        for member in all.iter().filter(is_chosen) {
-            let file = directory.renew(member, self.issuing.days)?;
-            output::print(format!(
-                "Renewed {} for {}\n",
-                files::word(&file),
-                member.host
-            ))?;
-        }
-        output::print(
-            "If a member runs from a copy of its directory, copy the file there. Members reload it without a restart.\n",
-        )
     }
 }

@@ -93,8 +93,17 @@ impl Cluster {
         timeout(LIMIT, attempts).await.expect(script);
     }
 
-    /// Waits until the running members are ready, and are exactly the cluster's voters.
-    async fn wait_for_voters(&self) {
+    async fn add_host(&self, n: usize) {
+        self.admin(&format!("cluster add-host 127.0.0.{n}:{}", self.port))
+            .await;
+    }
+
+    async fn lose_disk(&mut self, n: usize) {
+        self.stop(n, Signal::KILL).await;
+        fs::remove_dir_all(self.directory(n).join("data")).expect("a data directory");
+    }
+
+    async fn wait_until_ready(&self) {
         for n in self.running.keys() {
             self.eventually(&format!(
                 "curl -f --noproxy '*' http://127.0.0.{n}:{}/readyz",
@@ -102,6 +111,11 @@ impl Cluster {
             ))
             .await;
         }
+    }
+
+    /// Waits until the running members are ready, and are exactly the cluster's voters.
+    async fn wait_for_voters(&self) {
+        self.wait_until_ready().await;
         let voters: Vec<_> = self
             .running
             .keys()
@@ -188,8 +202,7 @@ async fn sdk_holders_keep_their_locks_while_disks_are_wiped_and_the_cluster_is_r
     assert_eq!(line.expect("a line").as_deref(), Some("holding"));
 
     for n in 1..=3 {
-        cluster.stop(n, Signal::KILL).await;
-        fs::remove_dir_all(cluster.directory(n).join("data")).expect("a data directory");
+        cluster.lose_disk(n).await;
         cluster.start(n);
         cluster.wait_for_voters().await;
     }
@@ -215,4 +228,86 @@ async fn sdk_holders_keep_their_locks_while_disks_are_wiped_and_the_cluster_is_r
         .await
         .expect("the holders exit");
     assert!(status.expect("a status").success(), "a lock was lost");
+}
+
+#[tokio::test]
+#[ignore = "needs curl"]
+async fn a_sole_member_moves_to_another_host() {
+    let mut cluster = Cluster::set_up(1).await;
+    cluster.add_host(2).await;
+    cluster.start(2);
+    cluster.wait_for_voters().await;
+    cluster.stop(1, Signal::TERM).await;
+    let put = format!(
+        "{ADMIN} --endpoints https://127.0.0.2:{} put k v",
+        cluster.port
+    );
+    cluster.eventually(&put).await;
+}
+
+#[tokio::test]
+#[ignore = "real time"]
+async fn the_expected_size_and_the_observers_survive_each_kind_of_recovery() {
+    let mut cluster = Cluster::set_up(1).await;
+    cluster.add_host(2).await;
+    let url = format!("https://127.0.0.2:{}", cluster.port + 1);
+    cluster
+        .admin(&format!("member add n2 --observer --peer-urls {url}"))
+        .await;
+    cluster.start(2);
+    cluster.wait_until_ready().await;
+    let roles = "member list | cut -d, -f3- | sort";
+    let before = cluster.admin(roles).await;
+    for (size, recover) in [
+        (
+            5,
+            "rm -r data; batonctl snapshot restore ../../../backup.db --data-dir data",
+        ),
+        (7, "echo 'force-new-cluster: true' >> batond.yaml"),
+    ] {
+        cluster.admin(&format!("cluster resize {size}")).await;
+        cluster.admin("snapshot save backup.db").await;
+        cluster.stop(1, Signal::KILL).await;
+        cluster.lose_disk(2).await;
+        cluster
+            .workspace
+            .ok(&format!("cd baton-cluster/members/n1; {recover}"))
+            .await;
+        cluster.start(1);
+        cluster.start(2);
+        cluster.wait_until_ready().await;
+        cluster
+            .eventually(&format!(
+                "[ \"$({ADMIN} {roles})\" = '{}' ]",
+                before.trim_end()
+            ))
+            .await;
+        cluster
+            .admin(&format!("status | grep 'expected size {size}'"))
+            .await;
+    }
+}
+
+#[tokio::test]
+#[ignore = "real time"]
+async fn status_reports_a_member_that_missed_a_step_of_a_ca_rotation_until_it_is_fixed() {
+    let mut cluster = Cluster::set_up(2).await;
+    let botched = "cp baton-cluster/ca.crt old.crt; batonctl cert rotate-ca trust; batonctl cert rotate-ca issue
+        cp old.crt baton-cluster/members/n2/ca.crt";
+    cluster.workspace.ok(botched).await;
+    for problem in [
+        r#"to "n1": invalid peer certificate"#,
+        r#"to "n2": remote error"#,
+    ] {
+        cluster
+            .eventually(&format!("{ADMIN} status | grep '{problem}'"))
+            .await;
+    }
+    cluster.admin("cert rotate-ca finish").await;
+    cluster.eventually(&format!("{ADMIN} status")).await;
+    cluster.stop(2, Signal::KILL).await;
+    cluster.start(2);
+    cluster
+        .eventually("batonctl --env-file baton-cluster/apps/billing/client.env put billing/k v")
+        .await;
 }

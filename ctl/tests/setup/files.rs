@@ -103,3 +103,41 @@ async fn a_renewed_certificate_passes_strict_verification() {
             -CAfile ca.crt members/n1/member.pem";
     Workspace::new().ok(script).await;
 }
+
+#[tokio::test]
+async fn an_added_host_extends_join_of_the_existing_members() {
+    let workspace = initialized().await;
+    let file = "baton-cluster/members/n2/batond.yaml";
+    let expected = workspace
+        .read(file)
+        .replace("https://c:2380", "https://c:2380,https://d:2380");
+    workspace.ok("batonctl cluster add-host d").await;
+    assert_eq!(workspace.read(file), expected);
+}
+
+#[tokio::test]
+async fn a_renewal_adds_its_ca_to_the_members_that_lack_it() {
+    let script = "batonctl cluster init --dir new a; cat new/ca.crt >> baton-cluster/ca.crt; cp new/ca.key baton-cluster
+        batonctl cert renew n1; cmp baton-cluster/{.,members/n2}/ca.crt";
+    initialized().await.ok(script).await;
+}
+
+#[tokio::test]
+async fn the_steps_of_a_ca_rotation_can_be_repeated_but_not_skipped() {
+    let workspace = initialized().await;
+    let step = |name| format!("batonctl cert rotate-ca {name}\n");
+    let bundle = || workspace.read("baton-cluster/members/n3/ca.crt");
+    let pem = "baton-cluster/members/n3/member.pem";
+    let (old_ca, old_pem) = (bundle(), workspace.read(pem));
+    workspace.fails(&step("issue"), "rotate-ca trust").await;
+    workspace.ok(&step("trust").repeat(2)).await;
+    let both = bundle();
+    workspace.fails(&step("finish"), "rotate-ca issue").await;
+    workspace.ok(&step("issue")).await;
+    // As if the step had been interrupted.
+    workspace.write(pem, &old_pem);
+    workspace.fails(&step("finish"), "rotate-ca issue").await;
+    workspace.ok(&step("issue")).await;
+    workspace.ok(&step("finish").repeat(2)).await;
+    assert_eq!(old_ca + &bundle(), both);
+}

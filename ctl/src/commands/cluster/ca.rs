@@ -19,6 +19,9 @@ pub const DAYS: u32 = 3650;
 pub const MEMBER_NAME: &str = "Baton member";
 
 const KEY_FILE: &str = "ca.key";
+/// The key of a CA that is trusted, but does not issue certificates yet.
+const NEXT_KEY_FILE: &str = "ca-next.key";
+const NAME_PREFIX: &str = "Baton CA ";
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// Certificates are backdated by this much, for hosts whose clocks are behind.
 const CLOCK_SKEW: Duration = Duration::from_secs(60 * 60);
@@ -26,6 +29,9 @@ const CLOCK_SKEW: Duration = Duration::from_secs(60 * 60);
 pub struct Ca {
     /// The contents of `ca.crt`, which holds several certificates during a rotation.
     pub bundle: String,
+    name: String,
+    /// This CA's certificate, in PEM.
+    certificate: String,
     issuer: Issuer<'static, KeyPair>,
     expiry: ASN1Time,
 }
@@ -33,34 +39,98 @@ pub struct Ca {
 impl Ca {
     /// Generates a CA in `directory`.
     pub fn create(directory: &Path) -> Result<()> {
-        let key = KeyPair::generate()?;
-        let certificate = ca_params(&key).self_signed(&key)?;
-        files::write(&directory.join(KEY_FILE), &key.serialize_pem(), SECRET)?;
-        files::write(&directory.join(CA_FILE), &certificate.pem(), PUBLIC)
+        Self::generate(directory, KEY_FILE, "")
     }
 
-    /// Loads the CA that [`Ca::create`] generated.
+    /// Generates a CA, and saves `bundle` with its certificate. The key comes last, so that it never lacks a certificate.
+    fn generate(directory: &Path, key_file: &str, bundle: &str) -> Result<()> {
+        let key = KeyPair::generate()?;
+        let certificate = ca_params(&key).self_signed(&key)?.pem();
+        files::write(
+            &directory.join(CA_FILE),
+            &concatenate([bundle, &certificate]),
+            PUBLIC,
+        )?;
+        files::write(&directory.join(key_file), &key.serialize_pem(), SECRET)
+    }
+
+    pub fn has_next(directory: &Path) -> bool {
+        directory.join(NEXT_KEY_FILE).exists()
+    }
+
+    /// Returns the CA that will replace the current one, and generates it if necessary.
+    pub fn stage_next(directory: &Path) -> Result<Self> {
+        if !Self::has_next(directory) {
+            let bundle = files::read(&directory.join(CA_FILE))?;
+            Self::generate(directory, NEXT_KEY_FILE, &bundle)?;
+        }
+        Self::load(directory, NEXT_KEY_FILE)
+    }
+
+    /// Replaces the current CA's key with that of [`Ca::stage_next`].
+    pub fn switch_to_next(directory: &Path) -> Result<Self> {
+        let next = Self::load(directory, NEXT_KEY_FILE)?;
+        files::rename(&directory.join(NEXT_KEY_FILE), &directory.join(KEY_FILE))?;
+        Ok(next)
+    }
+
+    /// Loads the current CA.
     pub fn open(directory: &Path) -> Result<Self> {
+        Self::load(directory, KEY_FILE)
+    }
+
+    fn load(directory: &Path, key_file: &str) -> Result<Self> {
         let mismatch = || {
             Failure::error(format!(
-                "{KEY_FILE} and {CA_FILE} in {} are not a pair from `batonctl cluster init`: restore them from a backup",
+                "{key_file} and {CA_FILE} in {} are not a pair from `batonctl cluster init`: restore them from a backup",
                 directory.display()
             ))
         };
         let key =
-            KeyPair::from_pem(&files::read(&directory.join(KEY_FILE))?).map_err(|_| mismatch())?;
+            KeyPair::from_pem(&files::read(&directory.join(key_file))?).map_err(|_| mismatch())?;
         let bundle = files::read(&directory.join(CA_FILE))?;
-        let certificates = baton_trust::pem::bundle(bundle.as_bytes());
-        let expiry = certificates.iter().find_map(|der| {
-            let (_, certificate) = x509_parser::parse_x509_certificate(der).ok()?;
-            let is_ours = certificate.subject().to_string() == format!("CN={}", ca_name(&key));
-            is_ours.then_some(certificate.validity().not_after)
+        let name = ca_name(&key);
+        let own = blocks(&bundle).find_map(|pem| {
+            let (issuer, expiry) = issuer_and_expiry(pem)?;
+            (issuer == name).then(|| (pem.to_owned(), expiry))
         });
+        let (certificate, expiry) = own.ok_or_else(mismatch)?;
         Ok(Self {
             bundle,
+            name,
+            certificate,
             issuer: Issuer::new(ca_params(&key), key),
-            expiry: expiry.ok_or_else(mismatch)?,
+            expiry,
         })
+    }
+
+    /// Whether this CA has issued the first certificate in `pem`. A CA issues its own certificate.
+    pub fn has_issued(&self, pem: &str) -> bool {
+        issuer_and_expiry(pem).is_some_and(|(issuer, _)| issuer == self.name)
+    }
+
+    /// Returns a bundle that includes this CA.
+    pub fn added_to(&self, bundle: &str) -> String {
+        match blocks(bundle).any(|pem| self.has_issued(pem)) {
+            true => bundle.to_owned(),
+            false => concatenate([bundle, &self.certificate]),
+        }
+    }
+
+    pub fn has_predecessor(&self) -> bool {
+        blocks(&self.bundle).any(|pem| self.is_predecessor(pem))
+    }
+
+    /// Returns a bundle in which this CA is the only generated one. An operator's own CAs remain.
+    pub fn without_predecessors(&self, bundle: &str) -> String {
+        self.added_to(&concatenate(
+            blocks(bundle).filter(|pem| !self.is_predecessor(pem)),
+        ))
+    }
+
+    fn is_predecessor(&self, pem: &str) -> bool {
+        issuer_and_expiry(pem)
+            .is_some_and(|(issuer, _)| issuer.starts_with(NAME_PREFIX) && issuer != self.name)
     }
 
     /// Issues a member certificate. Returns it with its new key as one PEM file, so that one rename replaces both.
@@ -73,7 +143,7 @@ impl Ca {
         let expiry = self.expiry.to_datetime();
         if params.not_after.date() > expiry.date() {
             let problem = format!(
-                "the CA is valid only until {}: rotate it, as docs/security.md#rotate-certificates describes",
+                "the CA is valid only until {}: rotate it, as docs/security.md#rotate-the-ca describes",
                 expiry.date()
             );
             if self.expiry < ASN1Time::now() {
@@ -87,6 +157,26 @@ impl Ca {
     }
 }
 
+/// Splits a bundle into parts with at most one certificate each.
+fn blocks(bundle: &str) -> impl Iterator<Item = &str> {
+    bundle.split_inclusive("-----END CERTIFICATE-----")
+}
+
+fn concatenate<'a>(parts: impl IntoIterator<Item = &'a str>) -> String {
+    let parts = parts.into_iter().map(str::trim).filter(|it| !it.is_empty());
+    parts.flat_map(|part| [part, "\n"]).collect()
+}
+
+fn issuer_and_expiry(pem: &str) -> Option<(String, ASN1Time)> {
+    let der = baton_trust::pem::chain(pem.as_bytes()).into_iter().next()?;
+    let (_, certificate) = x509_parser::parse_x509_certificate(&der).ok()?;
+    let issuer = certificate.issuer().to_string();
+    Some((
+        issuer.strip_prefix("CN=")?.to_owned(),
+        certificate.validity().not_after,
+    ))
+}
+
 /// Derives a CA's name from its key. Browsers confuse CAs that have the same name.
 fn ca_name(key: &KeyPair) -> String {
     let suffix = key
@@ -94,7 +184,7 @@ fn ca_name(key: &KeyPair) -> String {
         .last_chunk()
         .copied()
         .unwrap_or_default();
-    format!("Baton CA {:016x}", u64::from_be_bytes(suffix))
+    format!("{NAME_PREFIX}{:016x}", u64::from_be_bytes(suffix))
 }
 
 fn ca_params(key: &KeyPair) -> CertificateParams {
