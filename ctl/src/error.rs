@@ -161,11 +161,11 @@ const RETRY_HINT: &str = "The member may be down or partitioned: retry, or choos
 
 const ENDPOINTS_HINT: &str = "Is the server running? Set its endpoints with --endpoints=HOST:PORT,... or BATONCTL_ENDPOINTS.";
 
-const QUORUM_HINT: &str = "A member is reachable but has no quorum: start the other members. If too many are permanently lost, \
-    recover from one member by starting it once with --force-new-cluster. See docs/trouble.md#when-quorum-is-lost.";
+const QUORUM_HINT: &str = "A member is reachable but has no quorum: start the other members. They may also be serving behind a \
+    partition, so do not restore a backup or use --force-new-cluster before you have read docs/recovery.md#when-quorum-is-lost.";
 
 const STALLED_HINT: &str = "A member is reachable, but the cluster may have lost quorum or be overloaded: run `batonctl status`, \
-    and start the members that are down. See docs/trouble.md#when-quorum-is-lost.";
+    and start the members that are down. See docs/recovery.md#when-quorum-is-lost.";
 
 const OUT_OF_SERVICE_HINT: &str =
     "The member may be stopping or out of service: run `batonctl status` against another member.";

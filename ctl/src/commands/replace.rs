@@ -99,7 +99,8 @@ async fn check_stopped(context: &Context, lost: &pb::Member) -> Result<()> {
     let responding = responding_member(context, &lost.client_ur_ls).await;
     if let Some((url, _)) = responding.filter(|(_, id)| *id == lost.id) {
         return Err(Failure::error(format!(
-            "member {name} is responding at {url}, so it has not lost its data. To replace it, stop it first"
+            "member {name} is responding at {url}, so it has not lost its data. To replace it, stop it first, provided that the \
+             other members keep quorum"
         )));
     }
     Ok(())

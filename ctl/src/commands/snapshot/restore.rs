@@ -19,11 +19,14 @@ use crate::progress::Progress;
 #[command(
     override_usage = "batonctl snapshot restore <FILE> --data-dir <DIRECTORY> [options]",
     after_help = "\
+A restore creates a new cluster: stop all members of the old one first. If the others still have quorum, do not restore a
+member that lost its data; replace it. See docs/recovery.md.
+
 Accepts a backup of Baton or of etcd 3.4 to 3.7, or a copy of member/snap/db from a stopped etcd member. Restore every member
 of the new cluster from the same file, with the same --initial-cluster, --initial-cluster-token and safeguards. Then start
 batond on each directory with its usual flags. If FILE is -, the backup is read from standard input.
 
-With autopilot, restore only one member and omit --initial-cluster. The other members start empty and join it.
+With autopilot, restore only one member and omit --initial-cluster. Start the other members with it, without data.
 
 A restore discards all writes made after the backup. Without the safeguards --bump-revision, --bump-counters and
 --revoke-holds, fencing tokens and counter ranges can repeat, and released holds can come back. Omit them only if no write
@@ -143,14 +146,15 @@ impl Restore {
         if is_left_from_import(path) {
             print_stderr(format_args!(
                 "Warning: this file is etcd's database from before Baton imported it, and lacks all later writes. To recover \
-                 those, start batond on that data directory with --force-new-cluster, or restore a backup."
+                 those, see docs/recovery.md#when-quorum-is-lost."
             ));
         }
         for warning in safeguards.restore_warnings() {
             print_stderr(format_args!("Warning: {warning}"));
         }
         output::print(format!(
-            "Restored {} keys at revision {} to {}. Start batond with this --data-dir.\n",
+            "Restored {} keys at revision {} to {}. Start batond with this --data-dir. It starts a new cluster, so first stop \
+             all members of the old one.\n",
             summary.keys,
             summary.revision + self.bump_revision,
             data_dir.display()
