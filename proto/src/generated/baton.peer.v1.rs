@@ -380,12 +380,18 @@ pub struct JoinRequest {
     /// Authorizes a receiver without data to create the cluster.
     #[prost(bool, tag = "4")]
     pub create: bool,
+    /// Peer URLs of a caller that has data. A receiver that is still starting adds them to the peers that it asks.
+    #[prost(string, repeated, tag = "10")]
+    pub from_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The caller is about to restore or force a cluster, and asks the receiver to back no other member that does.
+    #[prost(bool, tag = "11")]
+    pub claims: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinResponse {
     #[prost(enumeration = "join_response::Phase", tag = "1")]
     pub phase: i32,
-    /// Peer URLs of a receiver without data.
+    /// Peer URLs of a receiver that is still starting.
     #[prost(string, repeated, tag = "2")]
     pub peer_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// The receiver's cluster, which the caller searches for the leader.
@@ -397,6 +403,15 @@ pub struct JoinResponse {
     /// Why the caller is not admitted. Empty if the receiver is merely not the leader.
     #[prost(string, tag = "5")]
     pub refusal: ::prost::alloc::string::String,
+    /// The member ID in the receiver's data. 0 if it has none, or runs an earlier release.
+    #[prost(uint64, tag = "6")]
+    pub responder_id: u64,
+    /// Identifies the receiver's process, so that a caller can tell itself from a clone.
+    #[prost(fixed64, tag = "7")]
+    pub process: u64,
+    /// The receiver knows of a cluster, or of a member other than the caller that is about to recover one.
+    #[prost(bool, tag = "8")]
+    pub backs_another: bool,
 }
 /// Nested message and enum types in `JoinResponse`.
 pub mod join_response {
@@ -419,6 +434,10 @@ pub mod join_response {
         Waiting = 1,
         /// The receiver has no data, and is authorized to create the cluster.
         Creating = 2,
+        /// The receiver is about to restore or force a cluster.
+        Recovering = 3,
+        /// The receiver waits for a cluster, and has the data of an ID under which it no longer votes.
+        Retired = 4,
     }
     impl Phase {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -430,6 +449,8 @@ pub mod join_response {
                 Self::Member => "MEMBER",
                 Self::Waiting => "WAITING",
                 Self::Creating => "CREATING",
+                Self::Recovering => "RECOVERING",
+                Self::Retired => "RETIRED",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -438,6 +459,8 @@ pub mod join_response {
                 "MEMBER" => Some(Self::Member),
                 "WAITING" => Some(Self::Waiting),
                 "CREATING" => Some(Self::Creating),
+                "RECOVERING" => Some(Self::Recovering),
+                "RETIRED" => Some(Self::Retired),
                 _ => None,
             }
         }

@@ -16,7 +16,7 @@ pub fn simulate(millis: Arc<AtomicU64>) {
     SIMULATED.replace(Some(millis));
 }
 
-fn simulated() -> Option<Duration> {
+pub(super) fn simulated() -> Option<Duration> {
     SIMULATED.with_borrow(|millis| {
         let millis = millis.as_ref()?.load(Ordering::Relaxed);
         Some(Duration::from_millis(millis))

@@ -1,7 +1,8 @@
 //! Derives this member's [`Lineage`] from its data, and acts on a conflict with a peer's.
 
+use std::io;
 use std::path::Path;
-use std::{fs, io};
+use std::sync::Arc;
 
 use baton_proto::log::Command;
 use baton_proto::log::command::Op;
@@ -9,13 +10,17 @@ use baton_proto::peer::Hello;
 use baton_state_machine::State;
 use prost::Message;
 
+use super::NodeOptions;
 use super::recovery::Recovered;
 use crate::base::chaos::{Mutant, planted};
 use crate::base::incarnation::Incarnation;
 use crate::core::{Core, Identity};
 use crate::peer::{Lineage, LineageConflict};
-use crate::storage::LOST_MEMBER_HELP;
+use crate::storage::REPLACE_MEMBER_HELP;
+use crate::storage::autopilot_files::Marker;
 use crate::storage::wal::{Log, Payload};
+
+pub(super) const TWIN_HELP: &str = "See docs/recovery.md#a-member-has-lost-its-data";
 
 /// Size of one read from the WAL.
 const READ_BYTES: usize = 1 << 20;
@@ -68,11 +73,28 @@ pub(super) fn is_state_foreign(state: &State, log: &Log) -> io::Result<bool> {
     Ok(matches!(marks[..], [first, copy, ..] if first == copy && first != own))
 }
 
-/// Fails if this member was found to belong to a twin. Otherwise each restart would accept writes until the survivor dials it.
-pub(super) fn check_twin_marker(path: Option<&Path>) -> io::Result<()> {
-    match path.map(fs::read_to_string) {
-        Some(Ok(why)) if !why.is_empty() => Err(io::Error::other(why)),
-        _ => Ok(()),
+/// Returns the handler for the finding that this member's data is stale. It records the finding before it stops the member,
+/// because the peer that knows may be gone by the next start.
+pub(super) fn on_stale(
+    options: &NodeOptions,
+    fatal: Arc<dyn Fn(String) + Send + Sync>,
+) -> Arc<dyn Fn(String) + Send + Sync> {
+    let marker = options.data_dir.as_deref().map(Marker::stale);
+    let help = match options.identity.autopilot {
+        Some(_) => "It restarts, and joins under a new ID once the other members have quorum",
+        None => REPLACE_MEMBER_HELP,
+    };
+    Arc::new(move |finding| {
+        if !planted(Mutant::RollbackForgotten) {
+            record(marker.as_ref(), &finding);
+        }
+        fatal(format!("{finding}. {help}"));
+    })
+}
+
+fn record(marker: Option<&Marker>, finding: &str) {
+    if let Some(Err(error)) = marker.map(|it| it.write(finding)) {
+        tracing::error!(%error, "cannot record why this member stops: do not start it with this data directory again");
     }
 }
 
@@ -89,35 +111,32 @@ pub(super) fn update(lineage: &mut Lineage, identity: &Identity, state: &State) 
 }
 
 /// Refuses a stream whose lineage conflicts with this member's. Stops this member if it is the one that has lost its data.
-pub(super) fn check(core: &Core, hello: &Hello, twin_marker: Option<&Path>) -> io::Result<()> {
+pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::Result<()> {
     let conflict = core.shared.peers.lineage().lock().conflict(hello);
     let is_skipped = planted(Mutant::EmptyMemberVotes) || planted(Mutant::AutopilotKeepsId);
     let (from, me) = (hello.from, hello.to);
-    let mut why = match conflict.filter(|_| !is_skipped) {
+    match conflict.filter(|_| !is_skipped) {
         None => return Ok(()),
         Some(LineageConflict::ForeignCaller) => {
             return Err(io::Error::other(format!(
                 "cluster incarnation mismatch: member {from:x} has lost its data, or its data belongs to another incarnation of \
-                 the cluster than that of member {me:x}. See \"A member has lost its data\" in docs/trouble.md"
+                 the cluster than that of member {me:x}. See docs/recovery.md#a-member-has-lost-its-data"
             )));
         }
-        Some(LineageConflict::DataLost) => format!(
+        Some(LineageConflict::DataLost) => core.shared.raft.fail_as_stale(format!(
             "this member started without data, but member {from:x} knows that member {me:x} has already served in this cluster. \
-             It may have lost votes and acknowledged writes, so it must not rejoin under the same member ID. {LOST_MEMBER_HELP}"
-        ),
-        Some(LineageConflict::Twin) => format!(
-            "this member has lost its data and bootstrapped a new cluster, but member {from:x} still has the data of the original \
-             cluster. To recover that data, restart member {from:x} with --force-new-cluster and add the other members to it. To \
-             keep the new cluster instead, stop member {from:x} and move its data directory elsewhere"
-        ),
-    };
-    if let Some(path) = twin_marker.filter(|_| conflict == Some(LineageConflict::Twin)) {
-        why += &format!(", then delete {}", path.display());
-        if let Err(error) = fs::write(path, &why) {
-            tracing::warn!(%error, "cannot mark this data directory as a twin's");
+             It may have lost votes and acknowledged writes, so it must not rejoin under the same member ID"
+        )),
+        Some(LineageConflict::Twin) => {
+            let finding = format!(
+                "this member has lost its data and bootstrapped a new cluster, but member {from:x} still has the data of the \
+                 original cluster. Keep both data directories until you have chosen one cluster"
+            );
+            // Otherwise each restart would accept writes until the survivor dials this member.
+            record(data_dir.map(Marker::twin).as_ref(), &finding);
+            core.shared.raft.fail(format!("{finding}. {TWIN_HELP}"));
         }
     }
-    core.shared.raft.fail(why);
     Err(io::Error::other("this member has lost its data"))
 }
 

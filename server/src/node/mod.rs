@@ -53,6 +53,7 @@ use crate::peer::{PeerNet, Peers};
 use crate::raft::{self, Raft, RaftOptions};
 use crate::storage::compaction_hashes::CompactionHashes;
 use crate::storage::flusher::{self, Flusher};
+use crate::storage::inheritance::Inheritance;
 use crate::storage::state_hash::{self, StateHashes};
 use crate::storage::wal::Log;
 use crate::storage::{FAILED_DISK_HELP, STATE_HASH_KEY, StateStore};
@@ -116,8 +117,12 @@ pub struct NodeOptions {
     pub auth: AuthOptions,
     /// Where the state of a diverged member is saved before it is replaced. `None` in simulation.
     pub salvage_dir: Option<PathBuf>,
-    /// The file that keeps a member of a twin cluster from starting again. `None` in simulation.
-    pub twin_marker: Option<PathBuf>,
+    /// The directory in which the member records that it must not start again.
+    pub data_dir: Option<PathBuf>,
+    /// Tells this process from a clone of its member.
+    pub process_id: u64,
+    /// The expected size and the observers of the cluster that this member was recovered from.
+    pub inheritance: Option<Inheritance>,
 }
 
 /// A member's dependencies, which simulation replaces.
@@ -169,7 +174,7 @@ impl Node {
             apply_thread,
             fatal,
         } = parts;
-        lineage::check_twin_marker(options.twin_marker.as_deref())?;
+        let on_stale = lineage::on_stale(&options, Arc::clone(&fatal));
         let identity = options.identity.clone();
         let (me, seed) = (identity.member_id, options.raft.seed);
         let peers = Peers::new(
@@ -248,6 +253,7 @@ impl Node {
             Arc::clone(&apply_loop),
             peers.clone(),
             Arc::clone(&fatal),
+            on_stale,
         )
         .await?;
         let run_timers = raft.clone().run(peers.clone());
@@ -280,7 +286,8 @@ impl Node {
             core.clone(),
             Arc::clone(&lessor),
             options.tokens,
-            options.twin_marker,
+            options.data_dir,
+            options.process_id,
             background,
             seed ^ 0xacce,
         );
@@ -377,6 +384,9 @@ impl Node {
         core.wait_until_voter(|node| node.is_auto_promoted).await;
         if let Some(founding) = &options.founding {
             Box::pin(founding.complete(core)).await;
+        }
+        if let Some(inheritance) = &options.inheritance {
+            Box::pin(core.inherit(inheritance)).await;
         }
         if !core.clock().is_of_majority() {
             core.probe_voters().await;

@@ -27,7 +27,6 @@ use crate::core::{Core, Shared};
 use crate::maintenance::corruption_check::{kv_hash, monitor};
 use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
 use crate::raft::{self, ChangeMembersError, Proposed, ReadRequester};
-use crate::storage::LOST_MEMBER_HELP;
 
 /// How long a membership query waits for quorum. The caller's own timeout is not much longer.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -50,7 +49,8 @@ pub struct Acceptor {
     core: Core,
     lessor: Arc<Lessor>,
     tokens: Arc<ClusterTokens>,
-    twin_marker: Option<Arc<Path>>,
+    data_dir: Option<Arc<Path>>,
+    process_id: u64,
     runtime: Handle,
     /// Runtime for work that would stall the core.
     background: Handle,
@@ -73,7 +73,8 @@ impl Acceptor {
         core: Core,
         lessor: Arc<Lessor>,
         tokens: ClusterTokens,
-        twin_marker: Option<PathBuf>,
+        data_dir: Option<PathBuf>,
+        process_id: u64,
         background: Handle,
         seed: u64,
     ) -> Self {
@@ -81,7 +82,8 @@ impl Acceptor {
             core,
             lessor,
             tokens: Arc::new(tokens),
-            twin_marker: twin_marker.map(Arc::from),
+            data_dir: data_dir.map(Arc::from),
+            process_id,
             runtime: Handle::current(),
             background,
             seeds: Arc::new(AtomicU64::new(seed)),
@@ -131,7 +133,7 @@ impl Acceptor {
             return refused(format!(
                 "cluster ID mismatch: this member belongs to cluster {:x}, the caller to {:x}. All members must be bootstrapped \
                  with the same --initial-cluster and --initial-cluster-token, or restored from the same snapshot with the same \
-                 tool and options: bootstrap or restore the mismatched member again",
+                 tool and options. Only one of the two clusters may serve: see docs/recovery.md#two-clusters",
                 self.core.identity().cluster_id,
                 hello.cluster_id
             ));
@@ -140,10 +142,10 @@ impl Acceptor {
             let why = format!(
                 "member {:x} belongs to this cluster, but the local member list contains only this member: this member has lost \
                  its data and bootstrapped again, or was started from an older copy of its data. Writes to this member since \
-                 then are not in the cluster, so it must stop. {LOST_MEMBER_HELP}",
+                 then are not in the cluster, so it must stop",
                 hello.from
             );
-            self.core.shared.raft.fail(why);
+            self.core.shared.raft.fail_as_stale(why);
             return refused("this member has lost its data".to_owned());
         }
         // Before the addressee is checked, because all the members that the caller knows may have been replaced.
@@ -174,7 +176,7 @@ impl Acceptor {
             self.runtime.spawn(peers.clone().relay(hello, stream));
             return Ok(());
         }
-        lineage::check(&self.core, &hello, self.twin_marker.as_deref())?;
+        lineage::check(&self.core, &hello, self.data_dir.as_deref())?;
         if hello.passed_on {
             peers.cannot_connect(hello.from);
         }
@@ -313,13 +315,17 @@ impl Acceptor {
     }
 
     async fn join(&self, request: JoinRequest) -> JoinResponse {
-        let mut response = JoinResponse::default();
+        let mut response = JoinResponse {
+            responder_id: self.core.member_id(),
+            process: self.process_id,
+            ..JoinResponse::default()
+        };
         if request.token != self.tokens.configured {
             response.refusal = TOKEN_MISMATCH.to_owned();
             return response;
         }
         if let Some(joiner) = &request.member {
-            match self.core.admit(joiner, request.expected_size).await {
+            match self.core.admit(joiner).await {
                 Ok(id) => response.member_id = id.unwrap_or(0),
                 Err(refusal) => response.refusal = refusal,
             }
@@ -435,7 +441,7 @@ impl Acceptor {
                 candidate = format!("{candidate:x}"),
                 "not voting: this member started without data in a cluster that is already running, so it may have lost \
                  acknowledged writes. Start the other members, which can elect a leader without this one. If they are \
-                 permanently lost, restart one survivor with --force-new-cluster and then add the other members to it"
+                 permanently lost, see docs/recovery.md#when-quorum-is-lost"
             );
         }
         refuse(refused::Reason::Unavailable, "this member has no data yet")

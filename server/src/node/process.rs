@@ -6,6 +6,7 @@ use std::io::{self, Write};
 use std::os::unix::net::UnixDatagram;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::pin::pin;
 use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,12 +20,13 @@ use tower::util::BoxCloneSyncService;
 
 use super::boot::{self, BootError};
 use super::dev::{self, DevProcess};
+use crate::api::gate::{Gate, Phase};
 use crate::api::gateway::Gateway;
-use crate::api::grpc::Services;
-use crate::api::http::{Http, Paths, Probe, RPC_MOUNTS};
+use crate::api::grpc::{Direct, Services};
+use crate::api::http::{Http, Paths, Probe, RPC_MOUNTS, behind};
 use crate::api::transport::{
     ConnectionLimiter, ConnectionLimits, Handlers, Listener, Protocols, Server, Threads, bind,
-    handle_grpc,
+    handle_grpc, reserve,
 };
 use crate::api::ui;
 use crate::api::v2::{self, V2};
@@ -243,7 +245,7 @@ impl Process {
 
 /// Next step of the process once the member has stopped.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Exit {
+pub(super) enum Exit {
     Stop,
     /// The member has diverged, cannot load its keys or was removed. It repairs its state or rejoins when it starts.
     Restart,
@@ -314,13 +316,18 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     let threads = Threads::start(config.rpc_threads)?;
     let mut stop_requested = watch_signals(&threads, process);
     let tls = config.client_tls.as_ref().map(Tls::load).transpose()?;
-    let clients = bind_clients(&config)?;
+    let clients = reserve_clients(&config)?;
     let peers = config.dev.map(|_| bind_for_dev(&mut config, &clients));
     let (peers, config) = (peers.transpose()?, &config);
-    // A restart can take seconds, and autopilot can wait indefinitely. A refused client fails over at once, but one in the accept
-    // queue would time out, and could lose its session.
-    let is_restart = matches!(crate::storage::read_identity(&config.data_dir), Ok(Some(_)));
-    let mut clients = (config.autopilot.is_none() && !is_restart).then_some(clients);
+    let fatal = fatal(config, process, stop_requested.clone());
+    // An orchestrator may start the other founders only once this port is open, as etcd's is.
+    let on_first_start = || {
+        if config.autopilot.is_none()
+            && let Err(error) = clients.iter().try_for_each(|(it, _)| it.listen())
+        {
+            fatal(error.to_string());
+        }
+    };
     let bind_monitors = || bind(&config.addresses.listen_metrics, config.socket_reuse_port);
     let monitors = match config.autopilot {
         Some(_) => Either::Left(boot::start_probes(config, limiter.clone(), tls.clone())?),
@@ -329,7 +336,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
 
     // Startup may wait for peers indefinitely, so a signal must be able to interrupt it.
     let mut member = tokio::select! {
-        started = boot::start(config, peers, threads.runtimes().next(), fatal(process)) => started?,
+        started = boot::start(config, peers, threads.runtimes().next(), Arc::clone(&fatal), on_first_start) => started?,
         _ = stop_requested.wait_for(|requested| *requested) => return Ok(Exit::Stop),
     };
     let core = member.node.core().clone();
@@ -346,15 +353,17 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
         activity: Arc::clone(node.activity()),
         background: background.clone(),
     });
-    let routes = services.routes();
+    let gate = Arc::new(Gate::new(core.clone()));
+    let routes = services.routes().behind(Arc::clone(&gate));
     let slow_call = config.warning_unary_request_duration;
     let mut http = Http::new(
-        Probe::of(&services),
+        Probe::of(&services, Arc::clone(&gate)),
         metrics.clone(),
         config.cors.clone(),
         config.host_whitelist.clone(),
     );
     if config.enable_gateway {
+        let direct = Direct::new(&services, Arc::clone(&gate), calls.clone(), slow_call);
         let (routes, calls) = (routes.clone(), calls.clone());
         let calls = service_fn(move |request| {
             let (routes, calls) = (routes.clone(), calls.clone());
@@ -365,7 +374,8 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
         });
         let calls = BoxCloneSyncService::new(calls);
         let calls_max = config.max_concurrent_streams;
-        let pages = Gateway::new(calls, limits.message_bytes_max(), calls_max).into_handler();
+        let pages =
+            Gateway::new(calls, direct, limits.message_bytes_max(), calls_max).into_handler();
         for prefix in RPC_MOUNTS {
             http.add(prefix, Arc::clone(&pages));
         }
@@ -383,7 +393,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
             Arc::clone(node.auth()),
             Arc::clone(&v2_watchers),
         );
-        http.add(v2::PREFIX, v2.into_handler());
+        http.add(v2::PREFIX, behind(Arc::clone(&gate), v2.into_handler()));
     }
     let http = http.into_handler();
     let peers = member.serve_peers(http.clone(), calls.clone(), limiter.clone())?;
@@ -440,39 +450,46 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
                 .await;
         }
     };
-    // An orchestrator may start the peers that this member waits for only once its port is open, as etcd's is.
-    let listen_without_quorum = async {
-        while clients.is_none() && config.autopilot.is_none() {
-            tokio::time::sleep(2 * config.election_timeout).await;
-            if core.leadership().borrow().leader == 0 {
-                clients = bind_clients(config).ok();
-            }
+    let runtimes = threads.runtimes().and_core(Handle::current());
+    let start = async {
+        // A member that is catching up refuses connections, so that clients fail over at once. One without quorum may wait
+        // indefinitely, so it accepts them and reports the outage.
+        let mut ready = pin!(pausable(ready));
+        let is_ready = tokio::select! {
+            () = &mut ready => true,
+            () = until_leaderless(&core) => false,
+        };
+        for (listener, protocols) in &clients {
+            listener.listen()?;
+            log_listener(listener, *protocols)?;
         }
-        std::future::pending().await
+        if is_ready {
+            gate.enter(Phase::Serving);
+        }
+        let server = Server::start(clients, &handlers, &limits, &runtimes)?;
+        if !is_ready {
+            ready.await;
+            gate.enter(Phase::Serving);
+        }
+        io::Result::Ok(server)
     };
-    tokio::select! {
+    let clients = tokio::select! {
         biased;
         exit = end(config, &core, &mut stop_requested, &mut differs) => {
             member.node.hand_over().await;
             member.stop().await;
             return Ok(exit.unless_stop_requested(&stop_requested));
         }
-        () = pausable(ready) => {}
-        () = listen_without_quorum => {}
-    }
-    let clients = clients.map_or_else(|| bind_clients(config), Ok)?;
+        server = start => server?,
+    };
     tracing::info!("ready to serve client requests");
-    for (listener, protocols) in &clients {
-        log_listener(listener, *protocols)?;
-    }
-    let runtimes = threads.runtimes().and_core(Handle::current());
-    let clients = Server::start(clients, &handlers, &limits, &runtimes)?;
     notify_supervisor("READY=1");
     if config.dev.is_some() {
         dev::announce(&config.addresses.advertise_clients[0]);
     }
 
     let exit = end(config, &core, &mut stop_requested, &mut differs).await;
+    gate.enter(Phase::Stopping);
     if *stop_requested.borrow() {
         core.prepare_to_leave();
     }
@@ -509,7 +526,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
 }
 
 /// Returns once the member is told to stop, was removed from the cluster, or has diverged.
-async fn end(
+pub(super) async fn end(
     config: &Config,
     core: &Core,
     stop_requested: &mut watch::Receiver<bool>,
@@ -536,18 +553,37 @@ async fn end(
 }
 
 /// Makes the next start join under a new identity. Returns whether that is recorded.
-fn mark_removed(config: &Config) -> bool {
+pub(super) fn mark_removed(config: &Config) -> bool {
     let marked = Marker::removed(&config.data_dir).write("");
     marked
         .inspect_err(|error| tracing::warn!(%error, "cannot record this member's removal"))
         .is_ok()
 }
 
-/// Returns the handler for unrecoverable errors, which logs the error and exits.
-fn fatal(process: &Process) -> Arc<dyn Fn(String) + Send + Sync> {
-    let process = process.clone();
+/// Returns once the member has had time for an election, and has no leader.
+async fn until_leaderless(core: &Core) {
+    loop {
+        tokio::time::sleep(2 * core.identity().election_timeout).await;
+        if core.leadership().borrow().leader == 0 {
+            return;
+        }
+    }
+}
+
+/// Returns the handler for unrecoverable errors, which logs the error and exits, or restarts a member that can rejoin.
+fn fatal(
+    config: &Config,
+    process: &Process,
+    stop_requested: watch::Receiver<bool>,
+) -> Arc<dyn Fn(String) + Send + Sync> {
+    let (config, process) = (config.clone(), process.clone());
     Arc::new(move |error| {
         tracing::error!(error, "exiting after an unrecoverable error");
+        if boot::rejoins_after_failure(&config) && !*stop_requested.borrow() {
+            process.logging.flush();
+            let error = restart();
+            tracing::error!(%error, "cannot restart");
+        }
         process.exit_now();
     })
 }
@@ -595,10 +631,10 @@ fn watch_signals(threads: &Threads, process: &Process) -> watch::Receiver<bool> 
     stop_requested
 }
 
-/// Binds the client listeners. If there are dedicated HTTP listeners, the others serve only gRPC.
-fn bind_clients(config: &Config) -> io::Result<Vec<(Listener, Protocols)>> {
-    let clients = bind(&config.addresses.listen_clients, config.socket_reuse_port)?;
-    let pages = bind(&config.addresses.listen_http, config.socket_reuse_port)?;
+/// Reserves the client ports. If there are dedicated HTTP listeners, the others serve only gRPC.
+fn reserve_clients(config: &Config) -> io::Result<Vec<(Listener, Protocols)>> {
+    let clients = reserve(&config.addresses.listen_clients, config.socket_reuse_port)?;
+    let pages = reserve(&config.addresses.listen_http, config.socket_reuse_port)?;
     let of_clients = if pages.is_empty() {
         Protocols::All(Paths::Client)
     } else {

@@ -79,6 +79,11 @@ impl Peers {
         }
     }
 
+    /// Returns the network that carries the streams.
+    pub fn net(&self) -> &dyn PeerNet {
+        &*self.shared.router.net
+    }
+
     /// Returns the lineage that new streams announce and are checked against.
     pub fn lineage(&self) -> &Mutex<Lineage> {
         &self.shared.router.lineage

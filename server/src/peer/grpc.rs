@@ -186,6 +186,11 @@ impl PeerNet for GrpcNet {
         }
         .boxed()
     }
+
+    fn tls_rejection(&self, url: &str) -> BoxFuture<'static, Option<String>> {
+        let dialed = self.proxies.get(url).map_or(url, String::as_str);
+        self.connector.clone().rejection(dialed.to_owned()).boxed()
+    }
 }
 
 /// Callback for an inbound stream and its `Hello`.

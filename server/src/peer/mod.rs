@@ -80,4 +80,9 @@ pub trait PeerNet: Send + Sync + 'static {
     /// No member responds there, or the responder is a different member or in a different cluster. The kind is [`REMOVED`]
     /// if the peer knows that this member was removed.
     fn open(&self, urls: Vec<String>, hello: Hello) -> BoxFuture<'static, io::Result<PeerStream>>;
+
+    /// Dials `url` on a new connection, and returns the reason if either side rejects the other's certificate.
+    fn tls_rejection(&self, _url: &str) -> BoxFuture<'static, Option<String>> {
+        Box::pin(std::future::ready(None))
+    }
 }

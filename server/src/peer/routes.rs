@@ -73,7 +73,7 @@ enum Route {
 
 /// Tracks peers' URLs and reachability, and opens streams to them.
 pub(super) struct Router {
-    net: Arc<dyn PeerNet>,
+    pub(super) net: Arc<dyn PeerNet>,
     cluster_id: u64,
     member_id: u64,
     /// Distinguishes this run of the process from earlier ones.

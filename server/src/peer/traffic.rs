@@ -16,6 +16,13 @@ pub(super) struct Traffic {
 
 impl Traffic {
     pub(super) fn with(member_id: u64) -> Self {
+        // An anonymous query names no member.
+        if member_id == 0 {
+            return Self {
+                sent: Counter::noop(),
+                received: Counter::noop(),
+            };
+        }
         let member = format!("{member_id:x}");
         Self {
             sent: counter!("etcd_network_peer_sent_bytes_total", "To" => member.clone()),

@@ -44,7 +44,7 @@ use crate::apply::apply_loop::ApplyLoop;
 use crate::peer::{CallError, PeerStream, Peers};
 use crate::storage::flusher::Flusher;
 use crate::storage::wal::{Log, WeakLog};
-use crate::storage::{LOST_MEMBER_HELP, Replacement, StateStore, out_of_space};
+use crate::storage::{Replacement, StateStore, out_of_space};
 use log_store::LogStore;
 use network::Network;
 use snapshot::{Received, Snapshot, SnapshotData};
@@ -147,6 +147,7 @@ pub struct Raft {
     purges: watch::Sender<u64>,
     retention: Option<log_limit::Retention>,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
+    on_stale: Arc<dyn Fn(String) + Send + Sync>,
 }
 
 fn config(options: &RaftOptions) -> io::Result<Config> {
@@ -185,7 +186,8 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
 }
 
 impl Raft {
-    /// Starts Raft on `log` and feeds committed entries to `apply_loop`. Calls `fatal` with the reason if the member must stop.
+    /// Starts Raft on `log` and feeds committed entries to `apply_loop`. Calls `fatal` with the reason if the member must stop,
+    /// or `on_stale` if it must also never vote again.
     ///
     /// # Errors
     /// The log and the applied state are inconsistent.
@@ -196,6 +198,7 @@ impl Raft {
         apply_loop: Arc<ApplyLoop>,
         peers: Peers,
         fatal: Arc<dyn Fn(String) + Send + Sync>,
+        on_stale: Arc<dyn Fn(String) + Send + Sync>,
     ) -> io::Result<Self> {
         let config = Arc::new(config(&options)?);
         // The log is purged up to the snapshot, so the store must be durable. A killed process may have left it unsynced.
@@ -248,6 +251,7 @@ impl Raft {
             purges,
             retention,
             fatal,
+            on_stale,
         })
     }
 
@@ -266,6 +270,11 @@ impl Raft {
     /// Reports a fatal error, which stops this member.
     pub fn fail(&self, why: String) {
         (self.fatal)(why);
+    }
+
+    /// Reports that this member has lost entries or votes, which stops it and bars its ID.
+    pub fn fail_as_stale(&self, finding: String) {
+        (self.on_stale)(finding);
     }
 
     /// Returns the seed for all randomness.
@@ -605,10 +614,9 @@ impl Raft {
             None => Ok(prev),
             Some(openraft::raft::AppendEntriesResponse::Conflict) => {
                 let index = prev?.index;
-                (self.fatal)(format!(
+                self.fail_as_stale(format!(
                     "the Raft log has lost entry {index}, which this member had acknowledged: the disk lost fsynced data, or \
-                     the data directory was replaced with an older copy. This member must not rejoin under its current ID. \
-                     {LOST_MEMBER_HELP}"
+                     the data directory was replaced with an older copy. This member must not rejoin under its current ID"
                 ));
                 return None;
             }

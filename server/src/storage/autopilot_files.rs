@@ -6,7 +6,7 @@ use std::{fs, io};
 use super::fs_util::{ownership_hint, sync_dir, write_durably};
 use super::{DataDir, Disk};
 
-/// Directory for the data of the last removed identity.
+/// Directory for the data of the previous identity. Earlier ones get a numeric suffix.
 const RETIRED: &str = "removed-member";
 
 /// A small file that records one fact durably.
@@ -25,6 +25,14 @@ impl Marker {
         }
     }
 
+    /// Lets a restored, forced or copied member start once, whatever its peers say.
+    pub fn ignore_peers(data_dir: &Path) -> Self {
+        Self {
+            dir: data_dir.to_owned(),
+            name: "ignore-peers",
+        }
+    }
+
     /// Exists from the creation of a cluster until its founder is ready for the first time.
     pub fn founding(data_dir: &Path) -> Self {
         Self::of_member(data_dir, "founding")
@@ -33,6 +41,31 @@ impl Marker {
     /// Exists once the member is known to have been removed.
     pub fn removed(data_dir: &Path) -> Self {
         Self::of_member(data_dir, "removed")
+    }
+
+    /// Holds the finding that the member has lost entries or votes.
+    pub fn stale(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "stale")
+    }
+
+    /// Holds the finding that the member belongs to a second cluster, which emptied members created.
+    pub fn twin(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "twin")
+    }
+
+    /// Exists from a backup's import until the member has asked its peers and may start.
+    pub fn restored(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "restored")
+    }
+
+    /// Holds the name, the peer URLs and the identity file's ID at the last start.
+    pub fn placement(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "placement")
+    }
+
+    /// Holds the expected size and the observers of the cluster that this member's data was recovered from.
+    pub fn inheritance(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "inheritance")
     }
 
     /// Holds the `--expected-size` that the member last ran with.
@@ -84,15 +117,21 @@ impl Marker {
     }
 }
 
-/// Moves a removed member's data aside, in place of any earlier such data, and returns its new path. The data is kept because it
+/// Moves a member's data aside, next to any earlier such data, and returns its new path. The data is kept because it
 /// may have writes that a cluster from `--force-new-cluster` lacks. Can be repeated after an interruption.
 pub fn retire(data_dir: DataDir) -> io::Result<PathBuf> {
     let (member, retired) = (
         data_dir.path().join("member"),
         data_dir.path().join(RETIRED),
     );
+    // After an interruption, the remaining files must not serve.
+    Marker::removed(data_dir.path()).write("")?;
     if retired.exists() {
-        fs::remove_dir_all(&retired)?;
+        let mut names = (1..u64::MAX).map(|n| retired.with_extension(n.to_string()));
+        fs::rename(
+            &retired,
+            names.find(|it| !it.exists()).expect("a free name"),
+        )?;
     }
     // A separate --wal-dir must be empty for the new identity.
     let (log, copy) = (member.join("log"), member.join("log-copy"));

@@ -348,14 +348,23 @@ impl DataDir {
             identity: configured,
             origin,
         };
-        let dir = self.path.join("member");
-        serde_json::to_vec_pretty(&meta)
-            .map_err(io::Error::from)
-            .and_then(|json| write_durably(&dir, "meta.json", &json))
-            .map_err(|source| DataDirError::Io {
-                path: dir.join("meta.json"),
-                source,
-            })?;
+        self.save_meta(meta).map_err(|source| DataDirError::Io {
+            path: identity_file(&self.path),
+            source,
+        })
+    }
+
+    /// Durably gives a claimed directory to another member of its cluster.
+    pub(crate) fn change_member_id(&mut self, member_id: u64) -> io::Result<()> {
+        self.meta.clone().map_or(Ok(()), |mut meta| {
+            meta.identity.member_id = member_id;
+            self.save_meta(meta)
+        })
+    }
+
+    fn save_meta(&mut self, meta: Meta) -> io::Result<()> {
+        let json = serde_json::to_vec_pretty(&meta)?;
+        write_durably(&self.path.join("member"), "meta.json", &json)?;
         self.meta = Some(meta);
         Ok(())
     }
@@ -519,6 +528,11 @@ pub fn open_state(data_dir: &Path) -> Result<FjallStore, StateError> {
 pub fn read_identity(data_dir: &Path) -> Result<Option<Identity>, DataDirError> {
     reject_etcd_data(data_dir)?;
     Ok(read_meta(data_dir)?.map(|meta| meta.identity))
+}
+
+/// Returns the path of the file that names the owner of a data directory.
+pub fn identity_file(data_dir: &Path) -> PathBuf {
+    data_dir.join(META)
 }
 
 fn read_meta(data_dir: &Path) -> Result<Option<Meta>, DataDirError> {

@@ -16,6 +16,7 @@ mod fjall_store;
 pub mod flusher;
 mod fs_util;
 mod identity;
+pub mod inheritance;
 mod inspect;
 pub(crate) mod load;
 #[cfg(feature = "sim")]
@@ -34,7 +35,7 @@ pub mod wal;
 use std::io;
 
 pub use checkpoint::Checkpoint;
-pub use data_dir::{DataDir, DataDirError, Origin, open_state, read_identity};
+pub use data_dir::{DataDir, DataDirError, Origin, identity_file, open_state, read_identity};
 pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
 pub use identity::Identity;
@@ -50,11 +51,15 @@ pub use state_store::{
     StateStore, one_page,
 };
 
-/// Recovery advice for a member that must not continue under its ID.
+/// Recovery advice for a member that must not continue under its ID, and is known to have peers.
+pub const REPLACE_MEMBER_HELP: &str = "If the other members have quorum, run `batonctl member replace NAME` against one of them, \
+    and restart this member with an empty data directory. Otherwise keep its data, and see docs/recovery.md#when-quorum-is-lost";
+
+/// Recovery advice for a member that must not continue under its ID, and may be the only one.
 pub const LOST_MEMBER_HELP: &str = "The other members keep serving as long as they have quorum. To replace this member, run \
     `batonctl member replace NAME` against one of them, and restart it with an empty data directory. If it is the only \
     member, restore any copy of its data directory, or a backup with `batonctl snapshot restore FILE --data-dir NEW`, and \
-    start it with that directory. Both roll writes back: see docs/backups.md for the safeguards that keep fencing tokens and \
+    start it with that directory. Both roll writes back: see docs/recovery.md for the safeguards that keep fencing tokens and \
     counters from repeating";
 
 /// Recovery advice for a member that lost its applied state and cannot rebuild it from the WAL.

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use baton_proto::log::command::Op;
 use baton_proto::log::{
@@ -21,7 +22,9 @@ use bytes::Bytes;
 use prost::Message;
 use tokio::sync::oneshot;
 
-use super::wal::{self as wal, Driver, Log, LogEntry, LogOptions, OpenError, Payload};
+use super::autopilot_files::Marker;
+use super::inheritance;
+use super::wal::{self as wal, Log, LogEntry, OpenError, Payload};
 use crate::base::feature_level;
 use crate::config::Bootstrap;
 use crate::storage::{
@@ -67,7 +70,12 @@ pub enum RestoreError {
 ///
 /// # Errors
 /// See [`RestoreError`].
-pub async fn import(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreError> {
+pub async fn import(
+    path: &Path,
+    wal_dir: Option<&Path>,
+    open_log: impl FnOnce(&DataDir) -> Result<Log, OpenError>,
+    open_state: impl FnOnce() -> Result<Arc<dyn StateStore>, StateError>,
+) -> Result<(), RestoreError> {
     let Some((restored, safeguards)) = Restored::find_with_safeguards(path)? else {
         return Ok(Restored::forget(path)?);
     };
@@ -79,7 +87,7 @@ pub async fn import(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreEr
     if let Some(wal_dir) = wal_dir {
         data_dir.set_log_dir(wal_dir)?;
     }
-    let log = Log::open(data_dir.log_disk(), LogOptions::default(), Driver::Thread)?;
+    let log = open_log(&data_dir)?;
     if log.state().has_served() {
         return Err(RestoreError::EarlierLog(path.to_owned()));
     }
@@ -91,7 +99,7 @@ pub async fn import(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreEr
     let extensions = Extensions::read(&database)?;
     let cluster = cluster(restored.clone(), safeguards, &extensions)?;
     let import = Import::read(&database, membership(&cluster), restored.bump_revision)?;
-    import.write(&data_dir.open_state()?, cluster.cluster_id)?;
+    import.write(&*open_state()?, cluster.cluster_id)?;
     begin_log(&log, safeguards).await?;
     let identity = Identity {
         cluster_id: cluster.cluster_id,
@@ -101,6 +109,15 @@ pub async fn import(path: &Path, wal_dir: Option<&Path>) -> Result<(), RestoreEr
         token: Some(restored.initial_cluster_token),
         ..Origin::default()
     };
+    // Without a saved list, the flags would supply one. A sole member is omitted, because its URLs may be the restore's defaults.
+    let mut members =
+        BTreeMap::from_iter(cluster.members.into_iter().map(|it| (it.id, it.peer_urls)));
+    if members.len() == 1 {
+        members.clear();
+    }
+    data_dir.save_members(&members)?;
+    inheritance::save_from_backup(path, &database)?;
+    Marker::restored(path).write("")?;
     data_dir.claim_with(identity, origin)?;
     Ok(Restored::forget(path)?)
 }

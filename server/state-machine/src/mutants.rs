@@ -195,6 +195,14 @@ mutants! {
     StaleAddressKept = "stale-address-kept",
     /// A member uses its own wall clock although the majority disagrees. Delayed jobs run early, and rate limits are exceeded.
     OutlierClockUsed = "outlier-clock-used",
+    /// A restored member starts although its peers still run the old cluster. Two clusters serve the same clients.
+    RestoreIgnoresPeers = "restore-ignores-peers",
+    /// A copy of a data directory on another host acts as the original member. It forms a second quorum.
+    CloneKeepsId = "clone-keeps-id",
+    /// A member does not record that its data was rolled back. After a restart, its vote elects a stale peer.
+    RollbackForgotten = "rollback-forgotten",
+    /// Emptied founders do not learn of a cluster that was recovered on another host. `batond init` creates a second one.
+    FoundersStranded = "founders-stranded",
 }
 
 #[cfg(feature = "planted")]

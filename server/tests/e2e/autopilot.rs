@@ -1,5 +1,7 @@
 //! Autopilot: the creation of a cluster, joins, resizing and leader priority.
 
+mod recovery;
+
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, free_port};
 use serde_json::json;
@@ -195,16 +197,16 @@ async fn a_member_that_left_rejoins_with_its_old_wal_directory() {
     let mut cluster = create(1, &[]).await;
     cluster.another();
     let wal = format!("--wal-dir={}", cluster.directory().join("wal").display());
-    for _ in 0..2 {
+    for _ in 0..3 {
         start(&mut cluster, 1, 1, &[&wal]);
         until_all_serve(&mut cluster).await;
         cluster.members[1].terminate().await.unwrap();
         until_size(&cluster, 1).await;
     }
-    let kept = cluster.members[1]
-        .data_directory()
-        .join("removed-member/member/log");
-    assert!(std::fs::read_dir(kept).unwrap().count() > 0);
+    for name in ["removed-member", "removed-member.1"] {
+        let kept = cluster.members[1].data_directory().join(name);
+        assert!(std::fs::read_dir(kept.join("member/log")).unwrap().count() > 0);
+    }
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::process::Command;
 
 use baton_proto::etcdserverpb as pb;
-use baton_test_cluster::process::{Cluster, Member};
+use baton_test_cluster::process::{Cluster, Member, free_port};
 use batond::base::feature_level::LEVEL;
 use http_body_util::BodyExt;
 
@@ -15,7 +15,7 @@ use tonic_health::pb::health_client::HealthClient;
 use tower::ServiceExt;
 
 use crate::baton;
-use crate::support::http::{Page, http1, metrics, until_metric, value};
+use crate::support::http::{Page, http1, metrics, send_to, until_metric, value};
 use crate::support::{requests, start_cluster, start_member, start_single, until};
 
 /// Makes one GET over HTTP/2 with prior knowledge.
@@ -332,4 +332,21 @@ async fn members_report_the_same_state_hashes_after_a_restart() {
     }
     let last = writer.keys().next_back().expect("hashes");
     assert!(restarted.contains_key(last) && other.contains_key(last));
+}
+
+#[tokio::test]
+#[ignore = "needs IPv6"]
+async fn the_ipv4_wildcard_accepts_both_families_and_leaves_room_for_an_ipv6_url() {
+    for hosts in [&["0.0.0.0"][..], &["0.0.0.0", "[::1]"]] {
+        let port = free_port();
+        let urls = Vec::from_iter(hosts.iter().map(|host| format!("http://{host}:{port}")));
+        let mut cluster = Cluster::new(&baton(), 1).expect("a directory");
+        let flag = format!("--listen-metrics-urls={}", urls.join(","));
+        cluster.members[0].start_with(&[flag]).expect("start");
+        cluster.ready().await.expect("wait until ready");
+        for host in ["127.0.0.1", "[::1]"] {
+            let page = send_to(&format!("{host}:{port}"), "GET", "/readyz", "", "").await;
+            assert_eq!(page.status, 200, "{host} of {hosts:?}");
+        }
+    }
 }

@@ -10,6 +10,7 @@ use baton_test_cluster::process::{Cluster, Member};
 use baton_test_cluster::watcher::{Stream, create_request};
 
 use crate::baton;
+use crate::support::http::{http1, post};
 use crate::support::requests::{delete, range};
 use crate::support::{next_response, start_cluster, start_member, until, until_logged};
 
@@ -130,4 +131,56 @@ async fn a_restarted_member_refuses_clients_before_it_is_ready() {
 async fn a_restarted_member_that_finds_no_leader_opens_its_client_port() {
     let cluster = restarted_without_quorum(&[]).await;
     until_listening(&cluster.members[0].address()).await;
+}
+
+#[tokio::test]
+async fn a_member_that_restarts_without_quorum_reports_the_outage_until_it_serves() {
+    let mut cluster = restarted_without_quorum(&["--enable-v2".to_owned()]).await;
+    let member = &cluster.members[0];
+    until_listening(&member.address()).await;
+    let client = member.client();
+    let refusal = client.put("k", "v").await.unwrap_err();
+    assert_eq!(refusal.message(), "etcdserver: no leader");
+    for page in [
+        post(
+            member,
+            "/v3/kv/range",
+            "",
+            r#"{"key":"aw==","serializable":true}"#,
+        )
+        .await,
+        http1(member, "GET", "/v2/keys").await,
+        http1(member, "OPTIONS", "/readyz").await,
+    ] {
+        assert!(
+            page.status == 503 && page.body.contains("no leader"),
+            "{page:?}"
+        );
+    }
+    let batch = r#"{"calls":[{"request":{"counter":"c"}}]}"#;
+    let page = post(member, "/v1/counter/batch", "", batch).await;
+    assert!(page.body.contains("no leader"), "{page:?}");
+    for path in ["/v1/quorum", "/v1/overview"] {
+        let page = post(member, path, "", "{}").await;
+        assert!(page.body.contains("reaches 1 of 3"), "{page:?}");
+    }
+
+    start_member(&mut cluster, 1).await;
+    client.put("k", "v").await.unwrap();
+    assert_eq!(
+        http1(&cluster.members[0], "OPTIONS", "/readyz")
+            .await
+            .status,
+        200
+    );
+}
+
+#[tokio::test]
+async fn a_founder_opens_its_client_port_before_the_others_start() {
+    let mut cluster = Cluster::new(&baton(), 3).unwrap();
+    let founder = &mut cluster.members[0];
+    founder
+        .start_with(&["--election-timeout=50000".to_owned()])
+        .unwrap();
+    until_listening(&founder.address()).await;
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use http::{StatusCode, request};
 
 use super::{HttpResponse, Probe, error, query, set_nosniff, text};
+use crate::api::gate::Phase;
 
 /// Matches etcd's default request timeout.
 const READ_TIMEOUT: Duration = Duration::from_secs(7);
@@ -67,6 +68,18 @@ async fn linearizable_read(probe: &Probe) -> Result<(), String> {
     }
 }
 
+/// Returns the reason why the member takes no new clients, if any.
+fn not_serving(probe: &Probe) -> Option<&'static str> {
+    match (probe.phase)() {
+        Phase::Starting if (probe.facts)().leader == 0 => {
+            Some("this member is starting, and has no leader")
+        }
+        Phase::Starting => Some("this member is starting"),
+        Phase::Serving => None,
+        Phase::Stopping => Some("this member is stopping"),
+    }
+}
+
 /// Serves `/health`.
 pub(super) async fn health(probe: &Probe, request: &request::Parts) -> HttpResponse {
     let response = match unhealthy(probe, request).await {
@@ -102,6 +115,8 @@ async fn unhealthy(probe: &Probe, request: &request::Parts) -> Option<String> {
     }
     let read = if is_serializable {
         (probe.local_read)()
+    } else if let Some(why) = not_serving(probe) {
+        Err(why.to_owned())
     } else {
         linearizable_read(probe).await
     };
@@ -114,6 +129,12 @@ pub(super) async fn checks(
     checks: &[Check],
     request: &request::Parts,
 ) -> HttpResponse {
+    if kind(request) == "readyz"
+        && let Some(why) = not_serving(probe)
+    {
+        let line = format!("[-]serving failed: {why}\n");
+        return error(StatusCode::SERVICE_UNAVAILABLE, line);
+    }
     let is_verbose = query(request, "verbose").next().is_some();
     let mut lines = String::new();
     let mut has_failed = false;

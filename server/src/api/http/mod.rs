@@ -19,14 +19,15 @@ use http::{Method, Request, Response, StatusCode, request};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 
+use crate::api::gate::{Gate, Phase};
 use crate::config::ETCD_VERSION;
 use crate::storage::state_hash::StateHash;
 use crate::telemetry::metrics::{self, Metrics};
 use access::Access;
 pub use body::{BodyError, BodyRead, RequestBody};
 pub(crate) use call_error::CallError;
-use routes::Page;
 pub use routes::{MOUNTS, RPC_MOUNTS, is_rpc_path, page_paths};
+use routes::{Page, is_health_check};
 
 /// An HTTP response with a complete or streaming body.
 ///
@@ -42,8 +43,23 @@ pub type Handler =
 pub type MountedHandler =
     Arc<dyn Fn(Request<RequestBody>) -> BoxFuture<'static, HttpResponse> + Send + Sync>;
 
+/// Makes the requests for `pages` pass `gate`.
+pub(crate) fn behind(gate: Arc<Gate>, pages: MountedHandler) -> MountedHandler {
+    Arc::new(move |request| {
+        let (gate, pages) = (Arc::clone(&gate), Arc::clone(&pages));
+        Box::pin(async move {
+            match gate.pass().await {
+                Ok(()) => pages(request).await,
+                Err(refusal) => error(StatusCode::SERVICE_UNAVAILABLE, refusal.wire().1),
+            }
+        })
+    })
+}
+
 /// Callbacks through which the endpoints query the member.
 pub struct Probe {
+    /// Returns the phase of the member's process.
+    pub phase: Box<dyn Fn() -> Phase + Send + Sync>,
     /// Returns the member's current status.
     pub facts: Box<dyn Fn() -> metrics::ScrapeValues + Send + Sync>,
     /// Returns the metrics of locks, queues and schedules in the Prometheus text format.
@@ -149,7 +165,9 @@ impl Http {
         let mut mounts = self.mounts.iter();
         let mounts = mounts.find(|(prefix, _)| path.starts_with(prefix));
         let mut response = match mounts {
-            _ if request.method == Method::OPTIONS => text(StatusCode::OK, ""),
+            _ if request.method == Method::OPTIONS && !is_health_check(path) => {
+                text(StatusCode::OK, "")
+            }
             Some((_, pages)) => pages(Request::from_parts(request, body)).await,
             None => self.route(paths, &request).await,
         };
@@ -284,14 +302,15 @@ fn chaos_points(request: &request::Parts) -> HttpResponse {
     json(crate::base::chaos::points().to_string() + "\n")
 }
 
-/// Runs `pending` for a GET, and rejects other methods.
+/// Runs `pending` for a GET, and rejects other methods. A health check also runs for OPTIONS, which HAProxy sends by default.
 async fn get(
     request: &request::Parts,
     pending: impl Future<Output = HttpResponse>,
 ) -> HttpResponse {
+    let is_probe = request.method == Method::OPTIONS && is_health_check(request.uri.path());
     match method_not_allowed(request, "GET") {
-        Some(refusal) => refusal,
-        None => pending.await,
+        Some(refusal) if !is_probe => refusal,
+        _ => pending.await,
     }
 }
 

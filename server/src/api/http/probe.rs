@@ -1,21 +1,25 @@
 //! Connects the HTTP endpoints to a running member.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 
 use super::{Probe, error};
+use crate::api::gate::Gate;
 use crate::api::grpc::Services;
 use crate::coordination::inspect::monitoring::scrape_values;
 use crate::rpc::error::RpcError;
 
 impl Probe {
     /// Creates a probe for the member that runs `services`.
-    pub fn of(services: &Services) -> Self {
+    pub fn of(services: &Services, gate: Arc<Gate>) -> Self {
         let (coordinator, authenticator) =
             (services.coordinator().clone(), services.authenticator());
         let core = coordinator.core().clone();
         let (local, linearizable, members) = (core.clone(), core.clone(), core.clone());
         let hashes = core.clone();
         Self {
+            phase: Box::new(move || gate.phase()),
             facts: Box::new(move || scrape_values(&core)),
             recipe_metrics: Box::new(move || {
                 let coordinator = coordinator.clone();

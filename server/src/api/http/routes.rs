@@ -13,6 +13,13 @@ pub fn is_rpc_path(path: &str) -> bool {
     RPC_MOUNTS.iter().any(|prefix| path.starts_with(prefix))
 }
 
+pub(super) fn is_health_check(path: &str) -> bool {
+    matches!(
+        Page::find(Client, path),
+        Some(Page::Health | Page::Checks(_))
+    )
+}
+
 /// A page that this module serves itself.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Page {

@@ -8,6 +8,7 @@ use crate::telemetry::metrics::ScrapeValues;
 
 /// A fake member. Tests start from a healthy one and inject faults.
 struct FakeMember {
+    phase: Phase,
     facts: ScrapeValues,
     local_read: Result<(), String>,
     linearizable_read: Result<(), String>,
@@ -18,6 +19,7 @@ struct FakeMember {
 impl FakeMember {
     fn healthy() -> Self {
         Self {
+            phase: Phase::Serving,
             facts: ScrapeValues {
                 member_id: 1,
                 leader: 1,
@@ -52,7 +54,9 @@ impl FakeMember {
             self.local_read.clone(),
             self.linearizable_read.clone(),
         );
+        let phase = self.phase;
         let probe = Probe {
+            phase: Box::new(move || phase),
             refusal: Box::new(|_| Box::pin(async { None })),
             facts: Box::new(move || facts.clone()),
             recipe_metrics: Box::new(|| Box::pin(async { String::new() })),
@@ -140,6 +144,25 @@ async fn a_full_store_is_alive_and_ready() {
     let member = FakeMember::with_alarm("NOSPACE");
     assert_eq!(member.get("/livez").await, (200, "ok\n".to_owned()));
     assert_eq!(member.get("/readyz").await, (200, "ok\n".to_owned()));
+}
+
+#[tokio::test]
+async fn readiness_passes_only_while_the_member_serves_whatever_the_method() {
+    for phase in [Phase::Starting, Phase::Serving, Phase::Stopping] {
+        let mut member = FakeMember::healthy();
+        member.phase = phase;
+        assert_eq!(member.get("/livez").await.0, 200);
+        let verdict = if phase == Phase::Serving { 200 } else { 503 };
+        for (method, status) in [("GET", verdict), ("OPTIONS", verdict), ("HEAD", 405)] {
+            for path in ["/health", "/readyz", "/readyz/non_learner"] {
+                for port in [Paths::Client, Paths::Monitoring] {
+                    let request = Request::builder().method(method).uri(path);
+                    let (parts, _) = member.send_to(port, request).await;
+                    assert_eq!(parts.status, status, "{phase:?} {port:?} {method} {path}");
+                }
+            }
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! TCP and Unix listeners, and sockets that can migrate between runtimes.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
 use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::TcpSocket;
+use tokio::net::{TcpSocket, UnixSocket};
 use tokio_util::either::Either;
 
 use super::thread_placement::Placement;
@@ -25,7 +25,7 @@ const BACKLOG: i32 = 65_535;
 /// Idle time before the first TCP keepalive probe, and the interval between probes.
 const TCP_KEEPALIVE: Duration = Duration::from_secs(15);
 
-/// A listening socket. The kernel queues connections until the server accepts them.
+/// A bound socket. Once it [listens](Self::listen), the kernel queues connections until the server accepts them.
 #[derive(Debug)]
 pub struct Listener {
     socket: Bound,
@@ -37,15 +37,26 @@ pub struct Listener {
 
 #[derive(Debug)]
 enum Bound {
-    Tcp(TcpListener),
+    /// The socket and its address, which is 0.0.0.0 even if the socket also accepts IPv6.
+    Tcp(TcpListener, IpAddr),
     Unix(UnixListener, PathBuf),
 }
 
-/// Binds to `urls`. URLs that differ only in their use of TLS share a socket.
+/// Binds to `urls`, and listens.
+///
+/// # Errors
+/// See [`reserve`].
+pub fn bind(urls: &[Url], is_port_shared: bool) -> io::Result<Vec<Listener>> {
+    let listeners = reserve(urls, is_port_shared)?;
+    listeners.iter().try_for_each(Listener::listen)?;
+    Ok(listeners)
+}
+
+/// Binds to `urls`, but refuses connections until [`Listener::listen`]. URLs that differ only in their use of TLS share a socket.
 ///
 /// # Errors
 /// An address is in use, is not local, or cannot be resolved or bound.
-pub fn bind(urls: &[Url], is_port_shared: bool) -> io::Result<Vec<Listener>> {
+pub fn reserve(urls: &[Url], is_port_shared: bool) -> io::Result<Vec<Listener>> {
     let is_same = |a: &Url, b: &Url| {
         a.address() == b.address() && a.host_port().is_some() == b.host_port().is_some()
     };
@@ -56,7 +67,7 @@ pub fn bind(urls: &[Url], is_port_shared: bool) -> io::Result<Vec<Listener>> {
     let listeners = firsts.map(|(_, url)| {
         let mut same = urls.iter().filter(|other| is_same(other, url));
         Ok(Listener {
-            socket: bind_one(url, is_port_shared)?,
+            socket: bind_one(url, urls, is_port_shared)?,
             is_plain: same.clone().any(|url| !url.is_encrypted()),
             is_encrypted: same.any(Url::is_encrypted),
         })
@@ -64,13 +75,20 @@ pub fn bind(urls: &[Url], is_port_shared: bool) -> io::Result<Vec<Listener>> {
     listeners.collect()
 }
 
-fn bind_one(url: &Url, is_port_shared: bool) -> io::Result<Bound> {
+fn bind_one(url: &Url, urls: &[Url], is_port_shared: bool) -> io::Result<Bound> {
     match url.host_port() {
         Some((host, port)) => {
             let address = resolve(host, port)?;
-            bind_tcp(address, is_port_shared)
-                .map(Bound::Tcp)
-                .map_err(|error| explain(&error, "tcp", &address.to_string()))
+            // As in Go, 0.0.0.0 includes IPv6, unless the host lacks IPv6 or the port has an IPv6 listener of its own.
+            let mut others = urls.iter().filter_map(Url::host_port);
+            let is_dual_stack = address.ip() == Ipv4Addr::UNSPECIFIED
+                && !others.any(|(host, other)| other == port && host.contains(':'));
+            let listener = match is_dual_stack.then(|| bind_dual_stack(port, is_port_shared)) {
+                Some(Ok(listener)) => listener,
+                Some(Err(_)) | None => bind_tcp(address, is_port_shared)
+                    .map_err(|error| explain(&error, "tcp", &address.to_string()))?,
+            };
+            Ok(Bound::Tcp(listener, address.ip()))
         }
         None => {
             let path = PathBuf::from(url.address());
@@ -117,13 +135,29 @@ fn bind_tcp(address: SocketAddr, is_port_shared: bool) -> io::Result<TcpListener
         SocketAddr::V4(_) => TcpSocket::new_v4()?,
         SocketAddr::V6(_) => TcpSocket::new_v6()?,
     };
+    bind_socket(&socket, address, is_port_shared)
+}
+
+fn bind_dual_stack(port: u16, is_port_shared: bool) -> io::Result<TcpListener> {
+    let socket = TcpSocket::new_v6()?;
+    sockopt::set_ipv6_v6only(&socket, false)?;
+    bind_socket(
+        &socket,
+        (Ipv6Addr::UNSPECIFIED, port).into(),
+        is_port_shared,
+    )
+}
+
+fn bind_socket(
+    socket: &TcpSocket,
+    address: SocketAddr,
+    is_port_shared: bool,
+) -> io::Result<TcpListener> {
     socket.set_reuseaddr(true)?;
     if is_port_shared {
         socket.set_reuseport(true)?;
     }
     socket.bind(address)?;
-    // `TcpSocket::listen` would register the listener with the current runtime.
-    rustix::net::listen(&socket, BACKLOG)?;
     Ok(socket.as_fd().try_clone_to_owned()?.into())
 }
 
@@ -133,19 +167,35 @@ fn bind_unix(path: &PathBuf) -> io::Result<UnixListener> {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    let listener = UnixListener::bind(path)?;
-    listener.set_nonblocking(true)?;
-    Ok(listener)
+    let socket = UnixSocket::new_stream()?;
+    socket.bind(path)?;
+    Ok(socket.as_fd().try_clone_to_owned()?.into())
 }
 
 impl Listener {
+    /// Starts to queue connections. Idempotent.
+    ///
+    /// # Errors
+    /// Another socket has begun to listen at the address since this one was bound.
+    pub fn listen(&self) -> io::Result<()> {
+        let (socket, network) = match &self.socket {
+            Bound::Tcp(listener, _) => (listener.as_fd(), "tcp"),
+            Bound::Unix(listener, _) => (listener.as_fd(), "unix"),
+        };
+        let address = self.address()?;
+        rustix::net::listen(socket, BACKLOG)
+            .map_err(|error| explain(&error.into(), network, &address))
+    }
+
     /// Returns the local address, including the assigned port if port 0 was requested.
     ///
     /// # Errors
     /// `getsockname` fails.
     pub fn address(&self) -> io::Result<String> {
         match &self.socket {
-            Bound::Tcp(listener) => Ok(listener.local_addr()?.to_string()),
+            Bound::Tcp(listener, ip) => {
+                Ok(SocketAddr::new(*ip, listener.local_addr()?.port()).to_string())
+            }
             Bound::Unix(_, path) => Ok(path.display().to_string()),
         }
     }
@@ -156,8 +206,8 @@ impl Listener {
     /// `getsockname` fails.
     pub fn url(&self) -> io::Result<Url> {
         let scheme = match (&self.socket, self.is_plain) {
-            (Bound::Tcp(_), true) => "http",
-            (Bound::Tcp(_), false) => "https",
+            (Bound::Tcp(..), true) => "http",
+            (Bound::Tcp(..), false) => "https",
             (Bound::Unix(..), true) => "unix",
             (Bound::Unix(..), false) => "unixs",
         };
@@ -167,7 +217,7 @@ impl Listener {
     /// Registers the listener with the current runtime.
     pub(super) fn register(self) -> io::Result<Registered> {
         match self.socket {
-            Bound::Tcp(listener) => {
+            Bound::Tcp(listener, _) => {
                 tokio::net::TcpListener::from_std(listener).map(Registered::Tcp)
             }
             Bound::Unix(listener, path) => tokio::net::UnixListener::from_std(listener)
@@ -207,7 +257,11 @@ impl Socket {
     /// Returns the remote address, or `None` for a Unix socket.
     pub(super) fn peer(&self) -> Option<SocketAddr> {
         match self {
-            Self::Tcp(stream) => stream.peer_addr().ok(),
+            Self::Tcp(stream) => {
+                let address = stream.peer_addr().ok()?;
+                // A dual-stack socket maps IPv4 addresses to IPv6.
+                Some(SocketAddr::new(address.ip().to_canonical(), address.port()))
+            }
             Self::Unix(_) => None,
         }
     }

@@ -66,7 +66,7 @@ use budgeted_body::BudgetedBody;
 use connection_limit::{CallInProgress, Slot};
 pub use connection_limit::{ConnectionLimiter, TooFewFiles};
 use listen::Socket;
-pub use listen::{Listener, bind};
+pub use listen::{Listener, bind, reserve};
 use read_ahead::ReadAhead;
 use thread_placement::Placement;
 pub use thread_placement::Runtimes;

@@ -1,20 +1,19 @@
-//! First start of a member without data: decides between bootstrapping a new cluster and joining a running one.
+//! Gathers the evidence for the [decision](super::decision) of a member that has neither data nor autopilot.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::peer::{Hello, MembersResponse, TookPartRequest, call, reply};
 use futures_util::future::join_all;
 
+use super::decision::{Action, Cluster, Disk, Evidence, Listing, Mode, Peers, Reason, decide};
 use super::join_listener::JoinListener;
 use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, members_at, query_peer};
-use super::{BootError, autopilot, discovery};
+use super::{BootError, Host, discovery};
 use crate::config::{Bootstrap, BootstrapMember, Config, InitialClusterState, member_id};
-use crate::peer::{GrpcNet, PeerNet};
+use crate::peer::PeerNet;
 use crate::storage::{Identity, Origin};
-use crate::tls::Tls;
 
 /// Pause before all members of a running cluster are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,6 +28,14 @@ pub(super) struct Membership {
     /// Peer URLs by member ID.
     pub members: BTreeMap<u64, Vec<String>>,
     pub origin: Origin,
+}
+
+pub(super) fn mode(config: &Config) -> Mode {
+    match (&config.autopilot, config.first_start.cluster_state) {
+        (Some(_), _) => Mode::Autopilot,
+        (None, InitialClusterState::New) => Mode::New,
+        (None, InitialClusterState::Existing) => Mode::Existing,
+    }
 }
 
 /// Returns the membership of the new cluster that the flags describe.
@@ -49,17 +56,10 @@ pub(super) fn of_new_cluster(bootstrap: &Bootstrap) -> Membership {
 /// A member that lost its disk restarts with its original flags, and may meanwhile have been replaced by a new member with the
 /// same URLs. So peers are queried even if the flags describe a new cluster. If the flags list no peers, any peer that dials in
 /// is queried.
-pub(super) async fn resolve(
-    config: &Config,
-    net: &GrpcNet,
-    tls: Option<&Arc<Tls>>,
-) -> Result<Membership, BootError> {
-    if let Some(settings) = &config.autopilot {
-        return autopilot::resolve(config, settings, net, tls).await;
-    }
+pub(super) async fn resolve(config: &Config, host: &dyn Host) -> Result<Membership, BootError> {
     let bootstrap = discovery::bootstrap(config).await?;
     let mut listener = None;
-    let membership = find_membership(config, net, tls, &bootstrap, &mut listener).await;
+    let membership = find_membership(config, host, &bootstrap, &mut listener).await;
     if let Some(listener) = listener {
         listener.leave().await;
     }
@@ -68,12 +68,12 @@ pub(super) async fn resolve(
 
 async fn find_membership(
     config: &Config,
-    net: &GrpcNet,
-    tls: Option<&Arc<Tls>>,
+    host: &dyn Host,
     bootstrap: &Bootstrap,
     listener: &mut Option<JoinListener>,
 ) -> Result<Membership, BootError> {
-    let joins = config.first_start.cluster_state == InitialClusterState::Existing;
+    let net = &*host.net();
+    let joins = mode(config) == Mode::Existing;
     let is_alone = other_members(bootstrap).next().is_none() && !config.force_new_cluster;
     let own = config.advertised_peer_urls();
     // If all URLs changed since bootstrap, no ID can be derived from the flags.
@@ -87,7 +87,7 @@ async fn find_membership(
             && !matches_bootstrap(running, bootstrap)
             && replaces(token, &own, running, responses)
     };
-    let mut last_logged = "";
+    let mut last_logged = None;
     let mut known = 0;
     loop {
         let responses = query_peers(net, bootstrap).await;
@@ -98,7 +98,7 @@ async fn find_membership(
         if running.is_none() && (joins || is_alone) {
             let listener = match listener {
                 Some(listener) => listener,
-                None => listener.insert(JoinListener::listen(config, tls)?),
+                None => listener.insert(JoinListener::listen(config, host)?),
             };
             let is_meant = |running: &MembersResponse| {
                 is_its_own(running) && !is_replaced(std::slice::from_ref(running), running)
@@ -108,39 +108,61 @@ async fn find_membership(
         let is_known = listener
             .as_ref()
             .is_some_and(JoinListener::is_known_to_peers);
-        let waits_for = match running {
-            // If this member joined, the migrating members would take its response as proof of an identical import.
-            Some(running) if running.migration.is_some() && is_its_own(&running) => {
-                "the other members are migrating from etcd, but this member's data directory has no etcd data; waiting. Restart \
-                 this member with etcd's --data-dir and --migrate-from-etcd. If its data is lost, go back to etcd and remove \
-                 the member there first"
-            }
-            Some(running) if !running.members.is_empty() && (joins || is_its_own(&running)) => {
-                // A stale member cannot tell a founder that starts late from one that has served since and lost its data.
-                if !running.may_be_old {
-                    return join(config, &running).await;
-                }
-                "the members that respond have no quorum, so their member list may be stale; retrying until quorum is restored. \
-                 If quorum is permanently lost, restart one member with --force-new-cluster and then add the other members to \
-                 it"
-            }
-            _ if joins => {
-                "--initial-cluster-state=existing, but no other member of --initial-cluster responds; retrying until one does"
-            }
-            Some(_) => return Ok(of_new_cluster(bootstrap)),
-            None if !is_known && !is_known_to_peers(net, bootstrap).await => {
-                return Ok(of_new_cluster(bootstrap));
-            }
-            None if known == KNOWN_PEER_RETRIES_MAX => {
-                return Err(data_lost(config, bootstrap.member_id));
-            }
-            None => {
-                known += 1;
-                "a peer recognizes this member but did not return the member list; retrying"
-            }
+        let is_known =
+            running.is_none() && !joins && (is_known || is_known_to_peers(net, bootstrap).await);
+        let cluster = match &running {
+            Some(it) if it.migration.is_some() && is_its_own(it) => Cluster::Migrating,
+            Some(it) if it.members.is_empty() || !(joins || is_its_own(it)) => Cluster::None,
+            Some(it) if it.may_be_old => Cluster::NoQuorum,
+            Some(_) => Cluster::Live,
+            None => Cluster::None,
         };
-        if std::mem::replace(&mut last_logged, waits_for) != waits_for {
-            tracing::warn!("{waits_for}");
+        let running = running
+            .filter(|_| cluster == Cluster::Live)
+            .unwrap_or_default();
+        let me = find(config, &own, &running.members).await;
+        let peers = Peers {
+            cluster,
+            listing: match me {
+                Some(me) if me.name.is_empty() => Listing::Reserved,
+                None if !is_known => Listing::Absent,
+                _ => Listing::Served,
+            },
+            is_complete: !is_known || known == KNOWN_PEER_RETRIES_MAX,
+            ..Peers::default()
+        };
+        let evidence = Evidence {
+            disk: Disk::Empty,
+            is_alone,
+            mode: mode(config),
+            forces: config.force_new_cluster,
+            ignores_peers: false,
+            peers: Some(peers),
+        };
+        let member = me.map_or(bootstrap.member_id, |it| it.id);
+        match decide(&evidence) {
+            Action::Create => return Ok(of_new_cluster(bootstrap)),
+            Action::Join => return Ok(of_joined_cluster(&running, member)),
+            Action::Refuse(Reason::NotAdded) => {
+                return Err(BootError::NotAdded {
+                    cluster: running.cluster_id,
+                    name: config.name.clone(),
+                    urls: own.join(","),
+                });
+            }
+            Action::Refuse(_) => {
+                let path = config.data_dir.display().to_string();
+                return Err(BootError::DataLost { path, member });
+            }
+            Action::Wait(reason) => {
+                if last_logged.replace(reason) != Some(reason) {
+                    tracing::warn!("{}", reason.advice());
+                }
+            }
+            Action::Ask => known += 1,
+            Action::Serve | Action::Force | Action::RequestId => {
+                unreachable!("the member has neither data nor autopilot")
+            }
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
@@ -208,21 +230,6 @@ pub(super) fn of_joined_cluster(running: &MembersResponse, member_id: u64) -> Me
     }
 }
 
-async fn join(config: &Config, running: &MembersResponse) -> Result<Membership, BootError> {
-    let own = config.advertised_peer_urls();
-    let Some(me) = find(config, &own, &running.members).await else {
-        return Err(BootError::NotAdded {
-            cluster: running.cluster_id,
-            name: config.name.clone(),
-            urls: own.join(","),
-        });
-    };
-    if !me.name.is_empty() {
-        return Err(data_lost(config, me.id));
-    }
-    Ok(of_joined_cluster(running, me.id))
-}
-
 /// Finds the member with this member's peer URLs. Resolves host names only if no URLs match literally.
 async fn find<'a>(
     config: &Config,
@@ -240,26 +247,19 @@ async fn find<'a>(
     None
 }
 
-fn data_lost(config: &Config, member: u64) -> BootError {
-    BootError::DataLost {
-        path: config.data_dir.display().to_string(),
-        member,
-    }
-}
-
 fn other_members(bootstrap: &Bootstrap) -> impl Iterator<Item = &BootstrapMember> {
     let members = bootstrap.members.iter();
     members.filter(|member| member.id != bootstrap.member_id)
 }
 
 /// Queries the peers for the membership, which is empty while the cluster is forming. Returns the responses that arrive.
-async fn query_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> Vec<MembersResponse> {
+async fn query_peers(net: &dyn PeerNet, bootstrap: &Bootstrap) -> Vec<MembersResponse> {
     let queries = other_members(bootstrap).map(|member| members_at(net, &member.peer_urls));
     join_all(queries).await.into_iter().flatten().collect()
 }
 
 /// Whether a peer remembers this member taking part in the cluster.
-async fn is_known_to_peers(net: &GrpcNet, bootstrap: &Bootstrap) -> bool {
+async fn is_known_to_peers(net: &dyn PeerNet, bootstrap: &Bootstrap) -> bool {
     let queries = other_members(bootstrap).map(|member| async {
         let hello = Hello {
             cluster_id: bootstrap.cluster_id,

@@ -6,69 +6,95 @@ use std::io;
 use baton_proto::log::command::Op;
 use baton_proto::log::{BumpRevision, Membership, Node, membership::Voters};
 use baton_snapshot::Safeguards;
+use baton_state_machine::Table;
 use prost::Message;
 
 use crate::base::clock::unix_time;
 use crate::config::Config;
-use crate::storage::DataDir;
+use crate::storage::autopilot_files::Marker;
 use crate::storage::restore::{append, command};
 use crate::storage::wal::{Log, Payload};
+use crate::storage::{DataDir, StateStore, inheritance, read_position};
 
 /// The member that is starting.
 pub(super) struct StartingMember<'a> {
     pub id: u64,
+    /// The ID to take if the member was removed, because a removed ID never returns.
+    pub spare_id: u64,
     /// Peer URLs by member ID, as far as they are known before the log is applied.
     pub members: &'a BTreeMap<u64, Vec<String>>,
     /// Whether the member was added to a running cluster.
     pub has_joined: bool,
 }
 
-/// Applies `--force-new-cluster` and its safeguards, unless the previous start already did.
-///
-/// Repeating them would remove the members that were added since, bump the counters again and revoke valid holds. Returns
-/// whether this start removed the other members.
-pub(super) async fn apply_once(
-    config: &Config,
-    data_dir: &DataDir,
-    log: &Log,
-    member: StartingMember<'_>,
-) -> io::Result<bool> {
-    let safeguards = Safeguards {
+fn safeguards(config: &Config) -> Safeguards {
+    Safeguards {
         bump_revision: i64::try_from(config.force_new_cluster_bump).unwrap_or(i64::MAX),
         bump_counters: config.force_new_cluster_bump_counters,
         revoke_holds: config.force_new_cluster_revoke_holds,
-    };
+    }
+}
+
+/// Whether `--force-new-cluster` is set, and no earlier start has applied it.
+pub(super) fn is_pending(config: &Config, data_dir: &DataDir) -> io::Result<bool> {
+    // A member that lost `meta.json` may have a new ID, and has to be forced again.
+    let applied = data_dir
+        .forced_start()?
+        .filter(|_| data_dir.identity().is_some());
+    let is_applied =
+        applied.is_some_and(|it| [it, Safeguards::default()].contains(&safeguards(config)));
+    Ok(config.force_new_cluster && !is_applied)
+}
+
+/// Applies `--force-new-cluster` and its safeguards, unless the previous start already did.
+///
+/// Repeating them would remove the members that were added since, bump the counters again and revoke valid holds. Returns
+/// the member's ID if this start removed the other members.
+pub(super) async fn apply_once(
+    config: &Config,
+    data_dir: &mut DataDir,
+    store: &dyn StateStore,
+    log: &Log,
+    member: StartingMember<'_>,
+) -> io::Result<Option<u64>> {
+    let safeguards = safeguards(config);
     let has_safeguards = safeguards != Safeguards::default();
     if !config.force_new_cluster {
         if has_safeguards {
             tracing::warn!("ignoring the --force-new-cluster-* flags without --force-new-cluster");
         }
         data_dir.clear_forced_start()?;
-        return Ok(false);
+        return Ok(None);
     }
-    // A member that lost `meta.json` may have a new ID, and has to be forced again.
-    let applied = data_dir
-        .forced_start()?
-        .filter(|_| data_dir.identity().is_some());
-    if applied.is_some_and(|applied| applied == safeguards || !has_safeguards) {
+    if !is_pending(config, data_dir)? {
         tracing::warn!(
             "ignoring --force-new-cluster, which an earlier start already applied: remove the flag. To force a new cluster \
              again, delete {} and restart",
             data_dir.forced_start_file().display()
         );
-        return Ok(false);
+        return Ok(None);
     }
     // An empty log normally bootstraps or joins as usual. A lone member may use it to continue a lost cluster's tokens.
     let starts_alone = !member.has_joined && member.members.len() == 1;
     let is_forced = log.state().last.is_some() || (has_safeguards && starts_alone);
+    let mut id = member.id;
     if is_forced {
-        let peer_urls = member.members.get(&member.id).cloned();
+        let removed = Marker::removed(&config.data_dir);
+        let (_, stored) = read_position(|key| store.get(Table::Meta, key))?;
+        if removed.exists() || stored.removed.contains(&id) {
+            id = member.spare_id;
+            data_dir.change_member_id(id)?;
+        }
+        inheritance::save_from_log(&config.data_dir, store, log)?;
+        let peer_urls = member.members.get(&id).cloned();
         let peer_urls = peer_urls.unwrap_or_else(|| config.advertised_peer_urls());
-        append(log, entries(member.id, peer_urls, safeguards)).await?;
+        append(log, entries(id, peer_urls, safeguards)).await?;
+        removed.clear()?;
+        Marker::stale(&config.data_dir).clear()?;
         report(safeguards);
     }
     data_dir.save_forced_start(safeguards)?;
-    Ok(is_forced)
+    Ok(is_forced.then_some(id))
 }
 
 /// Returns entries that no quorum agreed to. As the only voter, the member commits them, along with its whole log.

@@ -9,15 +9,14 @@ use std::time::Duration;
 
 use baton_proto::peer::{Frame, Hello, MembersResponse, Purpose, frame};
 use futures_util::StreamExt;
+use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, query_members};
-use super::{BootError, peer_server};
-use crate::api::transport::Server;
+use super::{BootError, Host};
 use crate::config::{Bootstrap, Config};
 use crate::peer::{self, Accept, PeerStream};
-use crate::tls::Tls;
 
 /// Maximum number of queued peer streams. Peers retry rejected ones.
 const WAITING_MAX: usize = 64;
@@ -25,7 +24,7 @@ const WAITING_MAX: usize = 64;
 /// Occupies the peer port until the member has found its cluster.
 pub(super) struct JoinListener {
     calls: mpsc::Receiver<(Hello, PeerStream)>,
-    server: Server,
+    stop: BoxFuture<'static, ()>,
     /// How long to wait for a peer to dial in.
     wait_time: Duration,
     /// A peer addressed this member by its ID.
@@ -34,7 +33,7 @@ pub(super) struct JoinListener {
 
 impl JoinListener {
     /// Binds the peer URLs.
-    pub(super) fn listen(config: &Config, tls: Option<&Arc<Tls>>) -> Result<Self, BootError> {
+    pub(super) fn listen(config: &Config, host: &dyn Host) -> Result<Self, BootError> {
         let (called, calls) = mpsc::channel(WAITING_MAX);
         let accept: Accept = Arc::new(move |hello, stream| {
             // Only an offered stream can carry a query. A peer that addresses no member ID has no data either.
@@ -46,7 +45,7 @@ impl JoinListener {
         });
         Ok(Self {
             calls,
-            server: peer_server::start_temporary(config, tls, accept)?,
+            stop: host.listen(accept)?,
             wait_time: peer::dialed_within(&config.advertised_peer_urls(), config.election_timeout),
             is_known_to_peers: false,
         })
@@ -85,7 +84,7 @@ impl JoinListener {
     /// Releases the peer port for the member's own server.
     pub(super) async fn leave(self) {
         drop(self.calls);
-        self.server.stop().await;
+        self.stop.await;
     }
 }
 

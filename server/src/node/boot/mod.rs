@@ -1,14 +1,22 @@
-//! Member startup: checks the data directory's identity, opens the WAL and the state store, and binds the peer port.
+//! Member startup: [decides](decision) under which identity to start, opens the WAL and the state store, and binds the peer port.
 
+mod advice;
 mod autopilot;
+mod decision;
 mod discovery;
+mod disk;
 mod etcd_import;
 mod first_start;
 mod force_new_cluster;
+mod host;
+mod inquiry;
 mod join_listener;
+mod patrol;
 mod peer_query;
 mod peer_server;
 mod registry;
+mod responder;
+mod survey;
 mod upkeep;
 
 use std::collections::BTreeMap;
@@ -21,27 +29,28 @@ use baton_state_machine::{State, Table, ValueCacheLimits};
 use tokio::runtime::Handle;
 
 use crate::api::http::Handler;
-use crate::api::transport::{ConnectionLimiter, Listener, Server, bind};
+use crate::api::transport::{ConnectionLimiter, Listener, Server};
 use crate::apply::apply_thread::ApplyThread;
 use crate::base::core_thread::pausable;
-use crate::base::feature_level;
+use crate::base::{blocking, feature_level};
 use crate::config::{self, Config};
 use crate::core::Identity;
 use crate::node::{ClusterTokens, Node, NodeOptions, Parts, recovery};
-use crate::peer::GrpcNet;
 use crate::raft::RaftOptions;
-use crate::storage::autopilot_files::Marker;
+use crate::storage::autopilot_files::{Marker, retire};
 use crate::storage::restore::{self, RestoreError};
-use crate::storage::wal::{Driver, Log, LogOptions, OpenError};
+use crate::storage::wal::{LogOptions, OpenError};
 use crate::storage::{
-    self, DataDir, DataDirError, FAILED_DISK_HELP, FjallStore, LOST_MEMBER_HELP, LOST_STATE_HELP,
-    StateError, StateStore,
+    self, DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, REPLACE_MEMBER_HELP,
+    StateError, StateStore, inheritance,
 };
 use crate::telemetry::metrics::Calls;
 use crate::tls::Tls;
-pub(super) use autopilot::init;
+pub(super) use autopilot::init_on;
 use etcd_import::ImportError;
 use first_start::Membership;
+pub(super) use host::Host;
+use host::RealHost;
 pub(super) use peer_server::start_probes;
 
 /// Base request timeout, to which the time for an election is added.
@@ -115,7 +124,7 @@ pub enum BootError {
     #[error(
         "data directory {path} is empty, but member {member:x} has already served in this cluster. It may have lost votes and \
          acknowledged writes, so it must not rejoin under the same member ID. {help}",
-        help = LOST_MEMBER_HELP
+        help = REPLACE_MEMBER_HELP
     )]
     DataLost {
         /// The data directory.
@@ -123,6 +132,9 @@ pub enum BootError {
         /// This member.
         member: u64,
     },
+    /// A start would endanger the cluster.
+    #[error("{0}")]
+    Refused(String),
     /// The peer port cannot be bound.
     #[error(transparent)]
     Listen(io::Error),
@@ -185,7 +197,8 @@ impl Member {
 /// Starts the member that `config` describes, on the core runtime.
 ///
 /// Peer TLS handshakes and other work that would stall the core run on `background`. `fatal` is called on an unrecoverable
-/// error and must terminate the process. The peer URLs are bound here, unless `peer_listeners` are given.
+/// error and must terminate the process. The peer URLs are bound here, unless `peer_listeners` are given. If the data
+/// directory has no identity, `on_first_start` is called before anything waits for peers.
 ///
 /// # Errors
 /// See [`BootError`].
@@ -194,32 +207,114 @@ pub async fn start(
     peer_listeners: Option<Vec<Listener>>,
     background: &Handle,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
+    on_first_start: impl FnOnce(),
 ) -> Result<Member, BootError> {
-    autopilot::prepare(config)?;
-    let (net, peer_tls) = peer_network(config, background)?;
-    let wal_dir = config.wal_dir.as_deref();
-    restore::import(&config.data_dir, wal_dir).await?;
-    etcd_import::run(config, &net, peer_tls.as_ref()).await?;
-    // Resolve before writing anything, so that a rejected start leaves no files behind.
-    let first = match storage::read_identity(&config.data_dir)? {
-        None => Some(first_start::resolve(config, &net, peer_tls.as_ref()).await?),
-        Some(_) => None,
-    };
-    if config.first_start.migrates && first.as_ref().is_some_and(|it| !it.origin.has_joined) {
-        return Err(ImportError::NothingToMigrate(config.data_dir.clone()).into());
+    autopilot::check_peers(config)?;
+    let host = Arc::new(RealHost::new(config, peer_listeners, background)?);
+    if !matches!(storage::read_identity(&config.data_dir), Ok(Some(_))) {
+        on_first_start();
     }
-    let mut data_dir = DataDir::open(&config.data_dir)?;
-    etcd_import::check_original(config, &data_dir)?;
-    let found = data_dir.identity();
-    match wal_dir {
-        Some(wal_dir) if found.is_none() && config.force_new_cluster => {
-            data_dir.adopt_log_dir(wal_dir)?;
+    let peer_tls = host.tls.clone();
+    let member = start_on(config, host, background, fatal).await?;
+    Ok(Member { peer_tls, ..member })
+}
+
+/// Runs `batond init`.
+///
+/// # Errors
+/// The peer certificates are unusable.
+pub(super) async fn init(config: &Config, settings: &config::Autopilot) -> Result<(), BootError> {
+    init_on(
+        config,
+        settings,
+        &RealHost::new(config, None, &Handle::current())?,
+    )
+    .await;
+    Ok(())
+}
+
+/// Whether a member that has just failed joins under a new ID if it restarts.
+pub(super) fn rejoins_after_failure(config: &Config) -> bool {
+    config.autopilot.is_some() && Marker::stale(&config.data_dir).exists()
+}
+
+/// Locks the data directory, and waits until the member may start. Also returns the new identity, if the member needs one.
+async fn open_data_dir(
+    config: &Config,
+    host: &dyn Host,
+) -> Result<(DataDir, Option<Membership>), BootError> {
+    let path = &config.data_dir;
+    let bootstraps = storage::read_identity(path)?.is_none() && config.autopilot.is_none();
+    let open = || -> Result<DataDir, BootError> {
+        let data_dir = DataDir::open(path)?;
+        etcd_import::check_original(config, &data_dir)?;
+        match &config.wal_dir {
+            Some(dir) if bootstraps && config.force_new_cluster => data_dir.adopt_log_dir(dir)?,
+            Some(dir) => data_dir.set_log_dir(dir)?,
+            None => {}
         }
-        Some(wal_dir) => data_dir.set_log_dir(wal_dir)?,
-        None => {}
+        Ok(data_dir)
+    };
+    let check_migration =
+        |new: &Membership| match config.first_start.migrates && !new.origin.has_joined {
+            true => Err(ImportError::NothingToMigrate(path.clone())),
+            false => Ok(()),
+        };
+    if bootstraps {
+        // Resolve before writing anything, so that a rejected start leaves no files behind.
+        let new = first_start::resolve(config, host).await?;
+        check_migration(&new)?;
+        return Ok((open()?, Some(new)));
     }
+    // An unusable directory must fail before a join, or every restart would change the membership.
+    let mut data_dir = open()?;
+    let found = data_dir.identity();
+    if found.is_none() && Marker::expected_size(path).exists() {
+        return Err(DataDirError::IdentityMissing(path.clone()).into());
+    }
+    let members = found
+        .map(|it| known_members(config, &data_dir, it))
+        .unwrap_or_default();
+    let forces = force_new_cluster::is_pending(config, &data_dir).map_err(BootError::Start)?;
+    let Some(new) = inquiry::resolve(config, host, found, members, forces).await? else {
+        return Ok((data_dir, None));
+    };
+    check_migration(&new)?;
+    if found.is_some() {
+        let kept = retire(data_dir).map_err(BootError::Start)?;
+        tracing::warn!(
+            old_data = %kept.display(),
+            "this member joins the running cluster under a new ID, and has set aside its removed, stale, copied or restored data. \
+             That data takes disk space until you delete it, which is safe once the member is ready and no write is missing"
+        );
+        data_dir = open()?;
+    }
+    // If this member crashes and is removed before it gets the log, only these peers can tell it.
+    data_dir
+        .save_members(&new.members)
+        .map_err(BootError::Start)?;
+    Ok((data_dir, Some(new)))
+}
+
+/// Like [`start`], on any host.
+pub(super) async fn start_on(
+    config: &Config,
+    host: Arc<dyn Host>,
+    background: &Handle,
+    fatal: Arc<dyn Fn(String) + Send + Sync>,
+) -> Result<Member, BootError> {
+    restore::import(
+        &config.data_dir,
+        config.wal_dir.as_deref(),
+        |dir| host.open_log(dir, LogOptions::default()),
+        || host.open_state(&config.data_dir),
+    )
+    .await?;
+    etcd_import::run(config, &*host).await?;
+    let (mut data_dir, first) = open_data_dir(config, &*host).await?;
+    let found = data_dir.identity();
     let Membership {
-        identity,
+        mut identity,
         mut members,
         mut origin,
     } = match (found, first) {
@@ -236,16 +331,8 @@ pub async fn start(
     if origin.token.is_none() {
         origin.token = config.first_start.proven_token(&members);
     }
-    if let Some(tls) = &peer_tls {
-        tls.make_certificate().map_err(BootError::Tls)?;
-        tokio::spawn(Arc::clone(tls).watch());
-    }
     // Bind only now, so that members that bootstrap together do not wait for each other's responses above.
-    let listen = &config.addresses.listen_peers;
-    let peer_listeners = match peer_listeners {
-        Some(bound) => bound,
-        None => bind(listen, false).map_err(BootError::Listen)?,
-    };
+    let peer_listeners = host.bind_peers()?;
 
     let on_fatal = Arc::clone(&fatal);
     let options = LogOptions {
@@ -260,6 +347,7 @@ pub async fn start(
     let may_defer_keys = members.len() > 1 && !config.force_new_cluster && !load_failed.exists();
     let read = |_| {
         read_state(
+            Arc::clone(&host),
             data_dir.path().to_owned(),
             config.values,
             may_defer_keys,
@@ -267,7 +355,7 @@ pub async fn start(
         )
     };
     let state = found.map(read);
-    let log = Log::open(data_dir.log_disk(), options, Driver::Thread);
+    let log = host.open_log(&data_dir, options);
     let state = match state {
         Some(state) => Some(
             state
@@ -287,9 +375,8 @@ pub async fn start(
         members = membership.members;
     }
     let can_rebuild = members.len() > 1 || log.state().purged.is_none();
-    let state = state.unwrap_or_else(|| Ok((data_dir.open_state()?, None)));
-    let (store, loaded) = quarantine_if_damaged(state, &data_dir, can_rebuild)?;
-    let store = Arc::new(store);
+    let state = state.unwrap_or_else(|| Ok((host.open_state(data_dir.path())?, None)));
+    let (store, loaded) = quarantine_if_damaged(state, &*host, &data_dir, can_rebuild)?;
     if found.is_none() && log.state().purged.is_some() {
         let (applied, _) =
             storage::read_position(|key| store.get(Table::Meta, key)).map_err(BootError::Start)?;
@@ -297,24 +384,27 @@ pub async fn start(
     }
     let starting = force_new_cluster::StartingMember {
         id: identity.member_id,
+        spare_id: host.random().max(1),
         members: &members,
         has_joined,
     };
-    let forced = force_new_cluster::apply_once(config, &data_dir, &log, starting).await;
-    if forced.map_err(BootError::Start)? {
+    let forced =
+        force_new_cluster::apply_once(config, &mut data_dir, &*store, &log, starting).await;
+    if let Some(id) = forced.map_err(BootError::Start)? {
+        identity.member_id = id;
         // Otherwise a member that has diverged would wait for the lost members' state.
         members.retain(|id, _| *id == identity.member_id);
+    } else if Marker::stale(&config.data_dir).exists() {
+        // The log is empty, so there was nothing to force.
+        return Err(inquiry::refusal(config, decision::Reason::Stale));
     }
     if found.is_none() && !config.force_new_cluster {
         check_stored_membership(&*store, identity.member_id).map_err(BootError::Start)?;
     }
     // Claim the directory only after the WAL exists, so that a claimed directory without a WAL implies data loss.
     data_dir.claim_with(identity, origin.clone())?;
-    Marker::create_cluster(&config.data_dir)
-        .clear()
-        .map_err(BootError::Start)?;
+    disk::settle(config, &*host).map_err(BootError::Start)?;
 
-    #[allow(clippy::disallowed_methods)] // Draws the seed for all other randomness.
     let options = NodeOptions {
         has_joined,
         may_defer_keys,
@@ -324,20 +414,27 @@ pub async fn start(
             configured: config.first_start.token.clone(),
         },
         salvage_dir: Some(config.data_dir.join(SALVAGE_DIR)),
-        twin_marker: Some(config.data_dir.join("member/twin")),
-        ..self::options(config, identity, members, rand::random())
+        data_dir: Some(config.data_dir.clone()),
+        process_id: host.random(),
+        inheritance: inheritance::load(&config.data_dir, &config.advertised_peer_urls()),
+        ..self::options(config, identity, members, host.random())
     };
+    let apply_thread = host
+        .has_threads()
+        .then(|| ApplyThread::spawn(config.rpc_threads));
     let parts = Parts {
         log,
         store,
         loaded,
-        net: Arc::new(net),
-        drive: {
+        net: host.net(),
+        drive: if host.has_threads() {
             let fatal = Arc::clone(&fatal);
             Box::new(move |work| drive_flusher(work, &*fatal))
+        } else {
+            Box::new(|work| drop(tokio::spawn(work.run())))
         },
         background: background.clone(),
-        apply_thread: Some(ApplyThread::spawn(config.rpc_threads).map_err(BootError::Start)?),
+        apply_thread: apply_thread.transpose().map_err(BootError::Start)?,
         fatal,
     };
     let node = Node::start(options.clone(), parts)
@@ -363,6 +460,12 @@ pub async fn start(
         config.data_dir.join("member/cluster-time"),
         node.core().clone(),
     ));
+    tokio::spawn(patrol::run(
+        config.clone(),
+        host.net(),
+        node.core().clone(),
+        options.process_id,
+    ));
     if let Some(settings) = &config.autopilot {
         let (size, core) = (settings.expected_size, node.core().clone());
         tokio::spawn(pausable(autopilot::finish_start(
@@ -375,22 +478,9 @@ pub async fn start(
         node,
         options,
         peer_listeners,
-        peer_tls,
+        peer_tls: None,
         _data_dir: data_dir,
     })
-}
-
-/// Loads the peer certificates, and returns them with the network that uses them.
-fn peer_network(
-    config: &Config,
-    background: &Handle,
-) -> Result<(GrpcNet, Option<Arc<Tls>>), BootError> {
-    let load = |settings| Tls::load_for_peers(settings, background.clone());
-    let tls = config.peer_tls.as_ref().map(load).transpose();
-    let tls = tls.map_err(BootError::Tls)?;
-    let net = GrpcNet::new(config.election_timeout, tls.clone())
-        .with_proxies(config.addresses.peer_proxies.clone());
-    Ok((net, tls))
 }
 
 /// Fails if the data directory lost its identity and the flags yield an ID that is not in the stored membership. Such a
@@ -455,7 +545,9 @@ pub fn options(
         metric_names: config.metric_names.clone(),
         auth: config.auth.clone(),
         salvage_dir: None,
-        twin_marker: None,
+        data_dir: None,
+        process_id: 0,
+        inheritance: None,
     }
 }
 
@@ -479,25 +571,25 @@ fn known_members(
 }
 
 /// The state store, and the state if it was already loaded.
-type Opened = (FjallStore, Option<io::Result<State>>);
+type Opened = (Arc<dyn StateStore>, Option<io::Result<State>>);
 
 /// Opens the state store of a member that has run before, and loads it unless that is deferred.
-#[allow(clippy::disallowed_methods, reason = "reading blocks")]
 fn read_state(
+    host: Arc<dyn Host>,
     data_dir: PathBuf,
     values: ValueCacheLimits,
     may_defer_keys: bool,
     background: &Handle,
 ) -> tokio::task::JoinHandle<Result<Opened, StateError>> {
     let runtime = background.clone();
-    background.spawn_blocking(move || {
-        let store = storage::open_state(&data_dir)?;
-        if recovery::defers_keys(may_defer_keys, &store) {
+    blocking::spawn(background, move || {
+        let store = host.open_state(&data_dir)?;
+        if !host.has_threads() || recovery::defers_keys(may_defer_keys, &*store) {
             return Ok((store, None));
         }
         let loaded = match storage::load::from_checkpoint(&*store.snapshot(), values) {
             Some(state) => Ok(state),
-            None => runtime.block_on(recovery::load(&store, values)),
+            None => runtime.block_on(recovery::load(&*store, values)),
         };
         Ok((store, Some(loaded)))
     })
@@ -507,6 +599,7 @@ fn read_state(
 /// may be the last copy.
 fn quarantine_if_damaged(
     opened: Result<Opened, StateError>,
+    host: &dyn Host,
     data_dir: &DataDir,
     can_rebuild: bool,
 ) -> Result<Opened, BootError> {
@@ -518,7 +611,7 @@ fn quarantine_if_damaged(
         Err(error @ StateError::Damaged { .. }) => {
             tracing::warn!(%error, "the state store is damaged; rebuilding it");
             data_dir.quarantine_state().map_err(BootError::Start)?;
-            let store = data_dir.open_state().map_err(BootError::State)?;
+            let store = host.open_state(data_dir.path()).map_err(BootError::State)?;
             Ok((store, None))
         }
         Err(error) => Err(BootError::State(error)),

@@ -7,7 +7,7 @@ use baton_proto::peer::{
 };
 use futures_util::StreamExt;
 
-use crate::peer::{self, GrpcNet, PeerNet, PeerStream};
+use crate::peer::{self, PeerNet, PeerStream};
 
 /// Timeout of one query.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ pub(super) async fn query_members(stream: PeerStream) -> Option<MembersResponse>
 }
 
 /// Dials `urls` and [queries the membership](query_members).
-pub(super) async fn members_at(net: &GrpcNet, urls: &[String]) -> Option<MembersResponse> {
+pub(super) async fn members_at(net: &dyn PeerNet, urls: &[String]) -> Option<MembersResponse> {
     let response = async {
         let opened = net.open(urls.to_vec(), anonymous_hello()).await;
         query_members(opened.ok()?).await

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::runtime::Handle;
+
+use crate::base::blocking;
 use crate::core::Core;
 use crate::storage::{self, DataDir};
 
@@ -12,13 +15,13 @@ const SALVAGE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TIME_SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Saves the member list whenever it changes.
-#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
 pub(super) async fn save_members(data_dir: Arc<DataDir>, core: Core) {
     let mut members = core.peer_urls();
     loop {
         let now = members.borrow_and_update().clone();
         let data_dir = Arc::clone(&data_dir);
-        let written = tokio::task::spawn_blocking(move || data_dir.save_members(&now)).await;
+        let written =
+            blocking::spawn(&Handle::current(), move || data_dir.save_members(&now)).await;
         if let Ok(Err(error)) = written {
             tracing::warn!(%error, "cannot save the list of members");
         }
@@ -29,12 +32,11 @@ pub(super) async fn save_members(data_dir: Arc<DataDir>, core: Core) {
 }
 
 /// Reports the saved diverged states until an operator removes them.
-#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
 pub(super) async fn count_saved_states(dir: PathBuf, core: Core) {
     loop {
         let dir = dir.clone();
         let count = move || storage::salvage::saved_states(&dir).map_or(0, Iterator::count);
-        if let Ok(count) = tokio::task::spawn_blocking(count).await {
+        if let Ok(count) = blocking::spawn(&Handle::current(), count).await {
             core.set_saved_states(count);
         }
         tokio::time::sleep(SALVAGE_POLL_INTERVAL).await;
@@ -43,7 +45,6 @@ pub(super) async fn count_saved_states(dir: PathBuf, core: Core) {
 
 /// Loads the last cluster time that a majority supported, and returns the task that keeps saving it. The file is only a hint, so
 /// it is not synced, and errors are ignored.
-#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
 pub(super) fn persist_cluster_time(path: PathBuf, core: Core) -> impl Future<Output = ()> {
     let saved = fs::read_to_string(&path)
         .ok()
@@ -54,7 +55,7 @@ pub(super) fn persist_cluster_time(path: PathBuf, core: Core) -> impl Future<Out
         loop {
             if core.clock().is_of_majority() {
                 let (path, time) = (path.clone(), core.clock().now_ms().to_string());
-                let _ = tokio::task::spawn_blocking(move || fs::write(path, time)).await;
+                let _ = blocking::spawn(&Handle::current(), move || fs::write(path, time)).await;
             }
             tokio::time::sleep(TIME_SAVE_INTERVAL).await;
         }

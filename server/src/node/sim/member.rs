@@ -25,9 +25,9 @@ use crate::storage::{Identity, MemStore, SimDisk};
 /// Cluster ID of all simulated members.
 pub const CLUSTER_ID: u64 = 0xba70;
 /// WAL segment size. Small, so that runs of a few seconds rotate segments.
-const SEGMENT_BYTES: u64 = 64 << 10;
+pub(super) const SEGMENT_BYTES: u64 = 64 << 10;
 /// How long a sync takes, in microseconds.
-const SYNC_US: Range<u64> = 50..4000;
+pub(super) const SYNC_US: Range<u64> = 50..4000;
 
 /// Whether a seed reproduces a run. tokio can be seeded only under `--cfg tokio_unstable`, which `RUSTFLAGS` may lack.
 pub const IS_DETERMINISTIC: bool = cfg!(tokio_unstable);

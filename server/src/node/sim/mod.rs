@@ -7,7 +7,10 @@
 //!
 //! The network runs on the runtime that created it. Members may run on others.
 
+mod host;
 mod member;
+mod server_log;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -30,7 +33,9 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::peer::{self, Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 
+pub use host::SimHost;
 pub use member::{CLUSTER_ID, Disks, IS_DETERMINISTIC, options, runtime, start};
+pub use volumes::{CopyKind, Volumes};
 
 /// A stream breaks after its link has been cut for this long.
 const STALL_MAX: Duration = Duration::from_secs(3);
@@ -414,12 +419,6 @@ impl SimNet {
         Delivery::Arrives
     }
 
-    /// The machines between which a stream runs.
-    fn machines_of(&self, hello: &Hello) -> (u64, u64) {
-        let (from, to) = peer::ends(hello);
-        (self.machine(from), self.machine(to))
-    }
-
     fn start_of(&self, member_id: u64) -> Option<u64> {
         self.inner.lock().members.get(&member_id).map(|m| m.start)
     }
@@ -495,6 +494,7 @@ impl SimNet {
         &self,
         from: Incarnation,
         to: Incarnation,
+        acceptor: u64,
         hello: Hello,
         input: mpsc::Receiver<Frame>,
     ) -> BoxStream<'static, Frame> {
@@ -504,7 +504,7 @@ impl SimNet {
             tokio::select! {
                 biased;
                 () = net.broken(from, to) => {}
-                () = net.forward_frames(from, to, hello, input, &tx) => {}
+                () = net.forward_frames(from, to, acceptor, hello, input, &tx) => {}
             }
             if net.is_silent(from, to) {
                 tokio::time::sleep(STALL_MAX).await;
@@ -518,12 +518,12 @@ impl SimNet {
         &self,
         from: Incarnation,
         to: Incarnation,
+        acceptor: u64,
         hello: Hello,
         mut input: mpsc::Receiver<Frame>,
         output: &mpsc::Sender<Frame>,
     ) {
         let (from, to) = (from.member, to.member);
-        let (_, acceptor) = self.machines_of(&hello);
         // Frames are pipelined: each has its own latency, but none overtakes its predecessor.
         let mut in_flight = VecDeque::<(Instant, Frame)>::new();
         let mut last = Instant::now();
@@ -641,9 +641,14 @@ impl SimNet {
         }
     }
 
-    async fn connect(self, hello: Hello) -> io::Result<PeerStream> {
+    /// Opens a stream between two machines.
+    fn dial(&self, ends: (u64, u64), hello: Hello) -> BoxFuture<'static, io::Result<PeerStream>> {
+        let opening = self.runtime.spawn(self.clone().connect(ends, hello));
+        async move { opening.await.unwrap_or_else(|e| Err(io::Error::other(e))) }.boxed()
+    }
+
+    async fn connect(self, (from, to): (u64, u64), hello: Hello) -> io::Result<PeerStream> {
         let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-        let (from, to) = self.machines_of(&hello);
         let start = self.start_of(from).ok_or_else(refused)?;
         tokio::time::sleep(self.delay()).await;
         if self.is_cut(from, to, to) || self.is_cut(to, from, to) {
@@ -668,12 +673,12 @@ impl SimNet {
         self.delivered(from, to, &Frame { kind });
         let far_stream = PeerStream {
             tx: far_tx,
-            rx: self.pipe(near, far, hello, near_sent),
+            rx: self.pipe(near, far, to, hello, near_sent),
         };
         accept(hello, far_stream)?;
         Ok(PeerStream {
             tx: near_tx,
-            rx: self.pipe(far, near, hello, far_sent),
+            rx: self.pipe(far, near, to, hello, far_sent),
         })
     }
 }
@@ -711,7 +716,7 @@ struct Incarnation {
 
 impl PeerNet for SimNet {
     fn open(&self, _urls: Vec<String>, hello: Hello) -> BoxFuture<'static, io::Result<PeerStream>> {
-        let opening = self.runtime.spawn(self.clone().connect(hello));
-        async move { opening.await.unwrap_or_else(|e| Err(io::Error::other(e))) }.boxed()
+        let (from, to) = peer::ends(&hello);
+        self.dial((self.machine(from), self.machine(to)), hello)
     }
 }

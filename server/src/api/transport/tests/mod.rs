@@ -33,6 +33,7 @@ struct Running {
 
 fn probe() -> Probe {
     Probe {
+        phase: Box::new(|| crate::api::gate::Phase::Serving),
         refusal: Box::new(|_| Box::pin(async { None })),
         facts: Box::new(|| ScrapeValues {
             leader: 1,

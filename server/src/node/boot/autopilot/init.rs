@@ -3,18 +3,17 @@
 use std::collections::BTreeSet;
 
 use baton_proto::peer::JoinRequest;
-use tokio::runtime::Handle;
+use baton_proto::peer::join_response::Phase;
 
-use super::survey::{INTERVAL, Survey, WaitLog};
 use crate::config::{Autopilot, Config, Url};
-use crate::node::boot::{BootError, peer_network};
+use crate::node::boot::Host;
+use crate::node::boot::advice::WaitLog;
+use crate::node::boot::decision::{Cluster, Reason};
+use crate::node::boot::survey::{INTERVAL, Survey};
 
 /// Returns once a cluster exists at the join addresses. If all of them are empty, the first one creates it.
-///
-/// # Errors
-/// The peer certificates are unusable.
-pub async fn init(config: &Config, settings: &Autopilot) -> Result<(), BootError> {
-    let (net, _) = peer_network(config, &Handle::current())?;
+pub(in crate::node) async fn init_on(config: &Config, settings: &Autopilot, host: &dyn Host) {
+    let net = host.net();
     let urls: BTreeSet<String> = settings.join.iter().map(Url::to_string).collect();
     let first = urls.iter().take(1).cloned().collect();
     let request = |create| JoinRequest {
@@ -24,19 +23,23 @@ pub async fn init(config: &Config, settings: &Autopilot) -> Result<(), BootError
     };
     let (mut log, mut outcome) = (WaitLog::default(), "the cluster already exists");
     loop {
-        let mut survey = Survey::take(&net, &urls, &request(false)).await;
-        if let Some(cluster) = survey.clusters().next() {
+        let mut survey = Survey::take(&*net, &urls, &request(false)).await;
+        if let Some(cluster) = survey
+            .clusters()
+            .find(|it| it.configured_token == config.first_start.token)
+        {
             tracing::info!(cluster = format!("{:x}", cluster.cluster_id), "{outcome}");
-            return Ok(());
+            return;
         }
-        if survey.is_all_empty() && survey.creators().next().is_none() {
-            survey = Survey::take(&net, &first, &request(true)).await;
+        if survey.is_all_empty() && survey.in_phase(Phase::Creating).next().is_none() {
+            survey = Survey::take(&*net, &first, &request(true)).await;
             outcome = "created the cluster";
         }
-        log.note(
-            "waiting until all members run, reach each other, and are listed in --join",
-            &survey,
-        );
+        let reason = match survey.cluster() {
+            Cluster::Dormant => Reason::Dormant,
+            _ => Reason::NoFounders,
+        };
+        log.note(reason, &survey.failures());
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -1,31 +1,29 @@
-//! Autopilot at startup: a member without data joins a running cluster, or creates one if it was authorized to.
+//! Autopilot at startup: authorizes and completes a cluster's creation, and applies changed flags.
 //!
 //! Flags never authorize a creation, because an orchestrator restarts an emptied member with the same flags. All IDs are random, so
 //! an emptied member cannot be mistaken for its predecessor, nor a new cluster for an earlier one.
 
 mod init;
-mod join;
-mod survey;
 
 use std::io;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::member_change::Kind;
+use tokio::runtime::Handle;
 
 use super::BootError;
+use crate::base::blocking;
 use crate::config::Config;
 use crate::core::Core;
 use crate::node::founding::Founding;
-use crate::storage::DataDir;
-use crate::storage::autopilot_files::{Marker, retire};
-pub use init::init;
-pub(super) use join::resolve;
+use crate::storage::autopilot_files::Marker;
+pub(in crate::node) use init::init_on;
 
 const RESIZE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Checks the peers' authentication, and moves the data of a removed identity aside.
-pub(super) fn prepare(config: &Config) -> Result<(), BootError> {
+/// Checks the peers' authentication.
+pub(super) fn check_peers(config: &Config) -> Result<(), BootError> {
     let Some(settings) = &config.autopilot else {
         return Ok(());
     };
@@ -34,13 +32,6 @@ pub(super) fn prepare(config: &Config) -> Result<(), BootError> {
         .as_ref()
         .is_some_and(|it| it.authorities.is_some());
     settings.check_peers(&config.addresses, has_peer_ca)?;
-    if Marker::removed(&config.data_dir).exists() {
-        let path = retire(DataDir::open(&config.data_dir)?).map_err(BootError::Start)?;
-        tracing::warn!(
-            old_data = %path.display(),
-            "this member was removed from the cluster, and joins again under a new ID"
-        );
-    }
     Ok(())
 }
 
@@ -58,11 +49,11 @@ pub(super) fn founding(config: &Config) -> Result<Option<Founding>, BootError> {
 
 /// Once the member is ready, ends the creation of its cluster, and applies a changed `--expected-size`. An unchanged one has no
 /// effect, so a restart does not undo `batonctl cluster resize`.
-#[allow(clippy::disallowed_methods, reason = "disk I/O may block")]
 pub(super) async fn finish_start(config: Config, size: u32, core: Core) {
     let data_dir = config.data_dir.clone();
     let last_size = Marker::expected_size(&data_dir);
-    let has_changed = last_size.read().is_some_and(|it| it != size.to_string());
+    let is_given = config.autopilot.as_ref().is_some_and(|it| it.is_size_given);
+    let has_changed = is_given && last_size.read().is_some_and(|it| it != size.to_string());
     let _ = core.ready().wait_for(|is_ready| *is_ready).await;
     correct_peer_urls(&core, config.advertised_peer_urls()).await;
     while has_changed && let Err(error) = core.change_members(Kind::Resize(size)).await {
@@ -76,7 +67,7 @@ pub(super) async fn finish_start(config: Config, size: u32, core: Core) {
         Marker::founding(&data_dir).clear()?;
         last_size.write(&size.to_string())
     };
-    if let Ok(Err(error)) = tokio::task::spawn_blocking(save).await {
+    if let Ok(Err(error)) = blocking::spawn(&Handle::current(), save).await {
         tracing::warn!(%error, "cannot save autopilot's state");
     }
 }

@@ -18,12 +18,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::ImportError;
-use crate::config::Config;
 use crate::node::boot::peer_query::{members_at, respond_with_members};
-use crate::node::boot::{BootError, peer_server};
-use crate::peer::{Accept, GrpcNet};
+use crate::node::boot::{BootError, Host};
+use crate::peer::{Accept, PeerNet};
 use crate::storage::Identity;
-use crate::tls::Tls;
 
 /// Pause before the members that have not confirmed are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
@@ -39,21 +37,16 @@ pub(super) struct Imported<'a> {
 }
 
 /// Waits until all other members confirm the same import, and returns the password hashes to use.
-pub(super) async fn reach(
-    config: &Config,
-    net: &GrpcNet,
-    tls: Option<&Arc<Tls>>,
-    own: &Imported<'_>,
-) -> Result<Vec<Bytes>, BootError> {
+pub(super) async fn reach(host: &dyn Host, own: &Imported<'_>) -> Result<Vec<Bytes>, BootError> {
     if own.membership.nodes.len() == 1 {
-        return confirm(net, own).await;
+        return confirm(&*host.net(), own).await;
     }
-    let server = peer_server::start_temporary(config, tls, accept(own))?;
-    let confirmed = confirm(net, own).await;
+    let stop = host.listen(accept(own))?;
+    let confirmed = confirm(&*host.net(), own).await;
     if confirmed.is_err() {
         tokio::time::sleep(REFUSAL_DELAY).await;
     }
-    server.stop().await;
+    stop.await;
     confirmed
 }
 
@@ -81,7 +74,7 @@ fn accept(own: &Imported<'_>) -> Accept {
     })
 }
 
-async fn confirm(net: &GrpcNet, own: &Imported<'_>) -> Result<Vec<Bytes>, BootError> {
+async fn confirm(net: &dyn PeerNet, own: &Imported<'_>) -> Result<Vec<Bytes>, BootError> {
     let me = own.identity.member_id;
     let nodes = &own.membership.nodes;
     let donor = nodes.keys().next().copied().unwrap_or(me);

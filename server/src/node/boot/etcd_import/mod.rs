@@ -17,14 +17,13 @@ use baton_proto::peer::Migration;
 use baton_snapshot::Safeguards;
 use bytes::Bytes;
 
-use super::BootError;
+use super::{BootError, Host};
 use crate::config::{Bootstrap, Config};
-use crate::peer::GrpcNet;
+use crate::storage::autopilot_files::Marker;
 use crate::storage::etcd::{self, EtcdDir, EtcdError, Fingerprint};
 use crate::storage::restore::{self, Import};
 use crate::storage::wal::{Driver, Log, LogOptions};
 use crate::storage::{self, DataDir, DataDirError, Identity, Origin, StateStore, state_digest};
-use crate::tls::Tls;
 use agreement::Imported;
 use replay::Missing;
 
@@ -117,11 +116,7 @@ fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> ImportErro
 }
 
 /// Imports etcd's data and claims the data directory, unless the directory is already claimed or has no such data.
-pub(super) async fn run(
-    config: &Config,
-    net: &GrpcNet,
-    tls: Option<&Arc<Tls>>,
-) -> Result<(), BootError> {
+pub(super) async fn run(config: &Config, host: &dyn Host) -> Result<(), BootError> {
     let path = &config.data_dir;
     let refusal = match storage::read_identity(path) {
         Err(refusal @ DataDirError::Etcd { .. }) if etcd::has_database(path) => refusal,
@@ -158,7 +153,7 @@ pub(super) async fn run(
         "importing etcd's data directory"
     );
     data_dir.discard_state().map_err(ImportError::from)?;
-    let identity = match import_state(config, net, tls, &source, &data_dir).await {
+    let identity = match import_state(config, host, &source, &data_dir).await {
         Ok(identity) => identity,
         Err(error) => {
             // Only frees the space. The next import discards what is left.
@@ -172,6 +167,9 @@ pub(super) async fn run(
     let members: BTreeMap<_, _> = nodes.map(|(id, it)| (*id, it.peer_urls.clone())).collect();
     data_dir.save_members(&members).map_err(ImportError::from)?;
     if source.is_restored {
+        Marker::restored(path)
+            .write("")
+            .map_err(ImportError::from)?;
         etcd::mark_imported(path).map_err(ImportError::from)?;
     }
     let origin = Origin {
@@ -199,8 +197,7 @@ fn check_source(config: &Config, source: &EtcdDir) -> Result<(), ImportError> {
 /// Writes the state store, and returns this member's identity in the new cluster.
 async fn import_state(
     config: &Config,
-    net: &GrpcNet,
-    tls: Option<&Arc<Tls>>,
+    host: &dyn Host,
     source: &EtcdDir,
     data_dir: &DataDir,
 ) -> Result<Identity, BootError> {
@@ -237,7 +234,7 @@ async fn import_state(
         };
         // A survivor continues without the other members, and accepts the loss of what only they have.
         if !config.force_new_cluster || source.membership.nodes.len() == 1 {
-            password_hashes = agreement::reach(config, net, tls, &own).await?;
+            password_hashes = agreement::reach(host, &own).await?;
         }
     }
     import.set_password_hashes(password_hashes);

@@ -1,0 +1,102 @@
+//! The messages of a member that waits or refuses to start.
+//!
+//! A member cannot know that a silent peer is lost, so no message recommends a restore or `--force-new-cluster`.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::decision::Reason;
+
+/// A reason to wait is logged after this time, because members that start together always wait briefly.
+const FIRST_LOG: Duration = Duration::from_secs(2);
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+impl Reason {
+    /// Returns the reason and its remedy.
+    pub(super) fn advice(self) -> &'static str {
+        match self {
+            Self::NoCluster => {
+                "this member has no data, and finds no cluster at --join. If the cluster existed before, start the members that \
+                 have data, including any that --join omits, or see docs/recovery.md. If it is new, run `batond init` once with \
+                 this member's flags or config file"
+            }
+            Self::NoFounders => {
+                "waiting for all members to start before the cluster is created. --join must list each of them"
+            }
+            Self::NoResponse => {
+                "this member has no data, and finds no cluster, but not all members respond. Start them, and check that --join \
+                 or --initial-cluster lists them. If they are lost, see docs/recovery.md"
+            }
+            Self::NoQuorum => {
+                "the members that respond have no quorum, so this member cannot join yet. Start the members that have data. If \
+                 they are lost, see docs/recovery.md#when-quorum-is-lost"
+            }
+            Self::NotAdmitted => {
+                "the cluster is running; waiting for its leader to admit this member under a new ID"
+            }
+            Self::NotAdded => crate::node::REMOVED_MEMBER_HELP,
+            Self::Migrating => {
+                "the other members are migrating from etcd, but this member's data directory has no etcd data; waiting. Restart \
+                 this member with etcd's --data-dir and --migrate-from-etcd. If its data is lost, go back to etcd and remove \
+                 the member there first"
+            }
+            Self::Dormant => {
+                "no cluster responds, but this member or a peer has removed, stale or restored data, which may be the last copy. \
+                 Start the other members. If they are lost, see docs/recovery.md#when-quorum-is-lost"
+            }
+            Self::LiveCluster => {
+                "this member was restored or forced, but enough members of the cluster run for a quorum, so it would start a second \
+                 one. To return to that cluster, remove any force flags; a restored member must be replaced. To replace the \
+                 whole cluster, stop all its members first. See docs/recovery.md"
+            }
+            Self::Survivor => {
+                "not recovering from this member's data, because a running peer has the cluster's data, which is probably newer. \
+                 Start the other members. If they are lost, see docs/recovery.md#when-quorum-is-lost"
+            }
+            Self::Rival => {
+                "another member is recovering the cluster too, and only one may. Let that member finish, and see docs/recovery.md \
+                 for how the others join it"
+            }
+            Self::NoMajority => {
+                "this member was restored, and waits until a majority of the hosts in --join confirms that the old cluster is \
+                 gone. Start the other members. If their hosts are lost, see docs/recovery.md#override-the-peers"
+            }
+            Self::Clone => {
+                "this data directory is a copy: another process runs under its member ID, at that member's peer URLs. Give this \
+                 host its own name, its own peer URLs and an empty data directory, and add it as a new member"
+            }
+            Self::Unregistered => {
+                "this data directory was copied or moved, and the peer URLs that are registered for its member do not lead to \
+                 this process. If the member has moved here for good, run `batonctl member update NAME --peer-urls=URLS`. \
+                 Otherwise see docs/recovery.md#copies-of-a-data-directory"
+            }
+            Self::UnverifiedCopy => {
+                "this data directory is a copy, which may lack acknowledged writes, so this member waits until the other members \
+                 have a leader or all respond. Start them. If they are lost, see docs/recovery.md#copies-of-a-data-directory"
+            }
+            Self::DataLost | Self::Stale => crate::storage::REPLACE_MEMBER_HELP,
+            Self::Twin => crate::node::lineage::TWIN_HELP,
+        }
+    }
+}
+
+/// Logs the reason for a long wait when it changes, and periodically.
+#[derive(Default)]
+pub(super) struct WaitLog {
+    /// The current reason, and when to log it next.
+    due: Option<(Reason, Instant)>,
+}
+
+impl WaitLog {
+    /// `failures` describes the peers that did not respond.
+    pub fn note(&mut self, reason: Reason, failures: &str) {
+        let now = Instant::now();
+        self.due.take_if(|(last, _)| *last != reason);
+        let (_, due) = self.due.get_or_insert((reason, now + FIRST_LOG));
+        if *due <= now {
+            *due = now + LOG_INTERVAL;
+            tracing::warn!(failures, "{}", reason.advice());
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! The one decision at start-up: a pure function from the disk, the flags and the peers' responses to an action.
+//!
+//! docs/recovery.md shows it as a table.
+
+use crate::base::chaos::{Mutant, planted};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Evidence {
+    pub disk: Disk,
+    /// The data lists no other member.
+    pub is_alone: bool,
+    pub mode: Mode,
+    /// `--force-new-cluster` is set, and no earlier start has applied it.
+    pub forces: bool,
+    /// The operator has overridden the peers.
+    pub ignores_peers: bool,
+    /// `None` until the peers have been asked.
+    pub peers: Option<Peers>,
+}
+
+/// The contents of the data directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Disk {
+    Empty,
+    /// Empty, with the authorization to create a cluster.
+    Authorized,
+    /// The files and the peer URLs are those of the last start.
+    Own,
+    /// The same files and name with other peer URLs, as in a pod with a new IP address.
+    Readdressed,
+    /// A copy of the files, with the same peer URLs.
+    Copied,
+    /// Other peer URLs, and either a copy of the files or another name.
+    Relocated,
+    /// A restored backup that has not served yet.
+    Restored,
+    Removed,
+    /// A peer has shown that the data lacks entries or votes of this member.
+    Stale,
+    /// Emptied members created this cluster, and have since met a survivor of the original one.
+    Twin,
+}
+
+/// `--autopilot`, or else `--initial-cluster-state`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Mode {
+    Autopilot,
+    New,
+    Existing,
+}
+
+/// The summary of one round of responses.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Peers {
+    pub cluster: Cluster,
+    pub listing: Listing,
+    pub address: Address,
+    pub rival: Rival,
+    pub consent: Consent,
+    /// This member's vote cannot outweigh an absent member's log: the others have a leader, or all of them respond and need it.
+    pub is_vote_safe: bool,
+    /// The peers have had time to respond or dial in, so their silence is evidence too.
+    pub is_complete: bool,
+}
+
+/// The strongest sign of a cluster at any peer.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Cluster {
+    #[default]
+    None,
+    /// A peer has data under which it does not vote: removed, stale, or about to be recovered.
+    Dormant,
+    Migrating,
+    NoQuorum,
+    Live,
+}
+
+/// The cluster's record of a member that needs an ID.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Listing {
+    #[default]
+    Absent,
+    /// A quorum has reserved an ID that has never voted.
+    Reserved,
+    Served,
+}
+
+/// The process at the peer URLs that are registered for the ID in the data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Address {
+    #[default]
+    Silent,
+    ThisProcess,
+    /// Another process with the same ID.
+    Original,
+}
+
+/// Another member that is about to create or recover a cluster. The lowest peer URL goes ahead.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Rival {
+    #[default]
+    None,
+    /// The rival has yet to give way.
+    Behind,
+    Ahead,
+}
+
+/// The share of the known hosts, including this one, that confirm that they are in no cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Consent {
+    #[default]
+    Minority,
+    Majority,
+    /// All of them, and they are enough to found a cluster.
+    All,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    /// Ask the peers, and decide again.
+    Ask,
+    /// Start under the ID in the data.
+    Serve,
+    /// Start as the only member.
+    Force,
+    Create,
+    /// Ask the leader for a new ID, and decide again.
+    RequestId,
+    /// Set any data aside, and start under the reserved ID.
+    Join,
+    /// Log the reason, and decide again.
+    Wait(Reason),
+    /// Exit, and leave the data as it is.
+    Refuse(Reason),
+}
+
+/// Why a member does not start. [`super::advice`] has the texts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Reason {
+    NoCluster,
+    NoFounders,
+    NoResponse,
+    NoQuorum,
+    NotAdmitted,
+    NotAdded,
+    Migrating,
+    Dormant,
+    LiveCluster,
+    Survivor,
+    Rival,
+    NoMajority,
+    Clone,
+    Unregistered,
+    UnverifiedCopy,
+    DataLost,
+    Stale,
+    Twin,
+}
+
+impl Evidence {
+    /// Whether the member can start only under a new ID.
+    pub fn needs_id(&self) -> bool {
+        match self.disk {
+            Disk::Empty | Disk::Authorized => true,
+            Disk::Removed | Disk::Stale => !self.forces,
+            _ => false,
+        }
+    }
+
+    /// Whether the member would turn its data into a cluster that needs no other member's vote.
+    pub fn recovers(&self) -> bool {
+        !self.needs_id() && (self.forces || self.disk == Disk::Restored && self.is_alone)
+    }
+}
+
+pub(super) fn decide(evidence: &Evidence) -> Action {
+    if let Some(action) = without_peers(evidence) {
+        return action;
+    }
+    let Some(peers) = evidence.peers else {
+        return Action::Ask;
+    };
+    let has_autopilot = evidence.mode == Mode::Autopilot;
+    match evidence.disk {
+        _ if evidence.needs_id() && has_autopilot => join_or_create(evidence.disk, peers),
+        _ if evidence.needs_id() => bootstrap(evidence.mode, peers),
+        _ if evidence.recovers() => recover(evidence, peers),
+        Disk::Restored if peers.cluster == Cluster::Live => Action::Wait(Reason::LiveCluster),
+        // It needs the votes of a majority that was restored from the same backup.
+        Disk::Restored => Action::Serve,
+        _ => move_or_clone(evidence, peers),
+    }
+}
+
+/// Decides the cases that no response could change, which include every ordinary restart.
+fn without_peers(evidence: &Evidence) -> Option<Action> {
+    let is_static = evidence.mode != Mode::Autopilot;
+    Some(match evidence.disk {
+        Disk::Twin => Action::Refuse(Reason::Twin),
+        Disk::Empty | Disk::Authorized => return None,
+        _ if evidence.forces => return evidence.ignores_peers.then_some(Action::Force),
+        Disk::Stale if is_static => Action::Refuse(Reason::Stale),
+        Disk::Removed if is_static => Action::Refuse(Reason::NotAdded),
+        Disk::Stale | Disk::Removed => return None,
+        Disk::Own => Action::Serve,
+        // IDs derive from the flags, so an unrelated server at the old address can have the same ones.
+        Disk::Readdressed if is_static && evidence.is_alone => Action::Serve,
+        _ if evidence.ignores_peers => Action::Serve,
+        Disk::Restored => return planted(Mutant::RestoreIgnoresPeers).then_some(Action::Serve),
+        _ => return planted(Mutant::CloneKeepsId).then_some(Action::Serve),
+    })
+}
+
+/// A member without an ID, under autopilot.
+fn join_or_create(disk: Disk, peers: Peers) -> Action {
+    match (peers.cluster, disk) {
+        (Cluster::Live, _) => join(peers),
+        (Cluster::NoQuorum | Cluster::Migrating, _) => Action::Wait(Reason::NoQuorum),
+        (Cluster::Dormant, _) | (_, Disk::Removed | Disk::Stale) => Action::Wait(Reason::Dormant),
+        _ if peers.rival != Rival::None => Action::Wait(Reason::NoFounders),
+        (_, Disk::Authorized) if peers.consent != Consent::All => Action::Wait(Reason::NoFounders),
+        _ if peers.consent != Consent::All => Action::Wait(Reason::NoResponse),
+        _ if !peers.is_complete => Action::Ask,
+        (_, Disk::Authorized) => Action::Create,
+        _ => Action::Wait(Reason::NoCluster),
+    }
+}
+
+fn join(peers: Peers) -> Action {
+    match peers.listing {
+        Listing::Reserved => Action::Join,
+        Listing::Absent | Listing::Served => Action::RequestId,
+    }
+}
+
+/// A member without data, with etcd's flags.
+fn bootstrap(mode: Mode, peers: Peers) -> Action {
+    match (peers.cluster, peers.listing) {
+        // If this member joined, the migrating members would take its response as proof of an identical import.
+        (Cluster::Migrating, _) => Action::Wait(Reason::Migrating),
+        // A stale member cannot tell a founder that starts late from one that has served since and lost its data.
+        (Cluster::NoQuorum | Cluster::Dormant, _) => Action::Wait(Reason::NoQuorum),
+        (Cluster::Live, Listing::Reserved) => Action::Join,
+        (Cluster::Live, Listing::Absent) => Action::Refuse(Reason::NotAdded),
+        (Cluster::None, _) if mode == Mode::Existing => Action::Wait(Reason::NoResponse),
+        (Cluster::None, _) if !peers.is_complete => Action::Ask,
+        (_, Listing::Served) => Action::Refuse(Reason::DataLost),
+        (Cluster::None, _) => Action::Create,
+    }
+}
+
+/// A member that is forced, or was restored alone. `--force-new-cluster` declares silent peers lost, and so does a restore in etcd.
+fn recover(evidence: &Evidence, peers: Peers) -> Action {
+    let is_automatic = evidence.mode == Mode::Autopilot && !evidence.forces;
+    let is_outdated = matches!(evidence.disk, Disk::Restored | Disk::Removed | Disk::Stale);
+    match (peers.cluster, peers.rival) {
+        (Cluster::Live, _) if is_automatic => join(peers),
+        (Cluster::Live, _) => Action::Refuse(Reason::LiveCluster),
+        _ if peers.address == Address::Original => Action::Refuse(Reason::Clone),
+        (Cluster::NoQuorum | Cluster::Migrating, _) if is_outdated => {
+            Action::Wait(Reason::Survivor)
+        }
+        (_, Rival::Ahead) if !is_automatic => Action::Refuse(Reason::Rival),
+        (_, Rival::Ahead | Rival::Behind) => Action::Wait(Reason::Rival),
+        _ if is_automatic && peers.consent == Consent::Minority => Action::Wait(Reason::NoMajority),
+        _ if !peers.is_complete => Action::Ask,
+        _ if evidence.forces => Action::Force,
+        _ => Action::Serve,
+    }
+}
+
+/// A member whose files or peer URLs have changed. An ID belongs to the process that its registered peer URLs lead to.
+fn move_or_clone(evidence: &Evidence, peers: Peers) -> Action {
+    // A joiner replaces the member that has its peer URLs, which for a plain copy is the original.
+    let can_join = evidence.mode == Mode::Autopilot
+        && evidence.disk != Disk::Copied
+        && peers.cluster == Cluster::Live;
+    match peers.address {
+        _ if can_join && peers.listing == Listing::Reserved => Action::Join,
+        Address::ThisProcess | Address::Silent if evidence.disk == Disk::Readdressed => {
+            Action::Serve
+        }
+        Address::ThisProcess if evidence.is_alone || peers.is_vote_safe => Action::Serve,
+        // The copy may be an old one.
+        Address::ThisProcess => Action::Wait(Reason::UnverifiedCopy),
+        _ if can_join => Action::RequestId,
+        Address::Original => Action::Refuse(Reason::Clone),
+        Address::Silent if evidence.is_alone && peers.cluster <= Cluster::Dormant => Action::Serve,
+        Address::Silent => Action::Wait(Reason::Unregistered),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,96 @@
+//! The queries that a member sends in the background once it runs, so that they delay no restart.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_proto::peer::JoinRequest;
+use futures_util::future::join_all;
+use tokio::time::sleep;
+
+use super::decision::Reason;
+use super::disk;
+use super::survey::send;
+use crate::base::chaos::{Mutant, planted};
+use crate::config::Config;
+use crate::core::Core;
+use crate::peer::PeerNet;
+
+/// Pause between two introductions to one host.
+pub(super) const INTRODUCTION_INTERVAL: Duration = Duration::from_millis(500);
+/// Pause before a member that has not reached itself tries again.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(2);
+
+pub(super) async fn run(config: Config, net: Arc<dyn PeerNet>, core: Core, process_id: u64) {
+    let request = JoinRequest {
+        token: config.first_start.token.clone(),
+        from_urls: config.advertised_peer_urls(),
+        ..JoinRequest::default()
+    };
+    let join = config.autopilot.as_ref().map_or(&[][..], |it| &it.join);
+    let introductions = join_all(
+        join.iter()
+            .map(|url| introduce(&*net, &core, url.to_string(), &request)),
+    );
+    let check = async {
+        // A forced copy no longer votes in its original's cluster.
+        let has_left = || config.force_new_cluster && core.shared.raft.is_alone();
+        if !planted(Mutant::CloneKeepsId)
+            && finds_original(&*net, &core, &request, process_id).await
+            && !has_left()
+        {
+            disk::mark_copied(&config);
+            core.shared.raft.fail(Reason::Clone.advice().to_owned());
+        }
+    };
+    tokio::join!(introductions, check);
+}
+
+/// Tells the host at `url` of this member whenever that host is not in the cluster. Its own `--join` may predate this member.
+async fn introduce(net: &dyn PeerNet, core: &Core, url: String, request: &JoinRequest) {
+    let mut members = core.peer_urls();
+    while members
+        .wait_for(|all| !all.values().any(|it| it.contains(&url)))
+        .await
+        .is_ok()
+    {
+        let _ = send(net, &url, request).await;
+        sleep(INTRODUCTION_INTERVAL).await;
+    }
+}
+
+/// Returns true once this member's registered peer URLs lead to another process with its ID. Nothing on the disk reveals a
+/// block-level clone with an identical configuration.
+async fn finds_original(
+    net: &dyn PeerNet,
+    core: &Core,
+    request: &JoinRequest,
+    process_id: u64,
+) -> bool {
+    let (mut members, me) = (core.peer_urls(), core.identity());
+    let mut confirmed = None;
+    loop {
+        // Unrelated single servers with default flags share their IDs and their advertised URL.
+        let unconfirmed = members.wait_for(|all| {
+            (all.len() > 1 || me.autopilot.is_some())
+                && all.get(&me.member_id) != confirmed.as_ref()
+        });
+        let Ok(urls) = unconfirmed.await.map(|all| all.get(&me.member_id).cloned()) else {
+            return false;
+        };
+        for url in urls.clone().unwrap_or_default() {
+            let Ok(response) = send(net, &url, request).await else {
+                continue;
+            };
+            if response.process == process_id {
+                confirmed.clone_from(&urls);
+            } else if response.responder_id == me.member_id
+                && response
+                    .cluster
+                    .is_some_and(|it| it.cluster_id == me.cluster_id)
+            {
+                return true;
+            }
+        }
+        sleep(ADDRESS_INTERVAL).await;
+    }
+}

@@ -1,0 +1,223 @@
+//! An operator's mistakes in a recovery. The procedures themselves run as the shell blocks of docs/recovery.md.
+
+use std::path::{Path, PathBuf};
+
+use baton_snapshot::{Database, Restored};
+
+use super::*;
+use crate::support::start_member;
+
+const FORCE: &str = "--force-new-cluster";
+
+fn copy(from: &Path, to: &Path) {
+    let copied = std::process::Command::new("cp")
+        .arg("-a")
+        .args([from, to])
+        .status();
+    assert!(copied.unwrap().success());
+}
+
+async fn save(cluster: &Cluster) -> PathBuf {
+    let mut client = cluster.members[0].client().maintenance();
+    let response = client.snapshot(pb::SnapshotRequest {}).await;
+    let (mut chunks, mut bytes) = (response.unwrap().into_inner(), Vec::new());
+    while let Some(chunk) = chunks.message().await.unwrap() {
+        bytes.extend(chunk.blob);
+    }
+    let file = cluster.directory().join("backup.db");
+    std::fs::write(&file, bytes).unwrap();
+    file
+}
+
+fn restore_alone(cluster: &mut Cluster, at: usize, backup: &Path) {
+    wipe(cluster, at);
+    let member = &cluster.members[at];
+    let restored = Restored {
+        name: member.name().to_owned(),
+        initial_cluster: format!("{}={}", member.name(), member.peer_url()),
+        initial_cluster_token: "restored".to_owned(),
+        bump_revision: 0,
+        digest: String::new(),
+    };
+    let backup = Database::open(backup).unwrap();
+    restored
+        .put(&backup, true, &member.data_directory(), None, &mut |_| {})
+        .unwrap();
+}
+
+/// Asserts that all running members serve, and see a write to one of them.
+async fn assert_one_cluster(cluster: &mut Cluster, revision_before: i64) {
+    until_all_serve(cluster).await;
+    let running = || cluster.members.iter().filter(|it| it.pid().is_some());
+    running()
+        .next()
+        .unwrap()
+        .client()
+        .put("k", "last")
+        .await
+        .unwrap();
+    for member in running() {
+        assert_eq!(
+            member.client().revision().await.unwrap(),
+            revision_before + 1
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_member_that_is_restored_while_the_others_are_down_joins_them_when_they_return() {
+    let mut cluster = create(3, &[]).await;
+    let backup = save(&cluster).await;
+    let revision = cluster.members[0].client().put("k", "v").await.unwrap();
+    cluster.members.iter_mut().for_each(|it| it.kill());
+    restore_alone(&mut cluster, 0, &backup);
+    start(&mut cluster, 0, 3, &[]);
+    until_logged(&cluster.members[0], "waits until a majority").await;
+    (1..3).for_each(|at| start(&mut cluster, at, 3, &[]));
+    assert_one_cluster(&mut cluster, revision).await;
+}
+
+#[tokio::test]
+async fn a_restore_on_every_host_makes_one_cluster() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    let revision = cluster.members[0].client().put("k", "v").await.unwrap();
+    let backup = save(&cluster).await;
+    (0..3).for_each(|at| restore_alone(&mut cluster, at, &backup));
+    (0..3).for_each(|at| start(&mut cluster, at, 3, &[]));
+    assert_one_cluster(&mut cluster, revision).await;
+}
+
+#[tokio::test]
+async fn a_static_member_is_neither_forced_nor_restored_beside_its_cluster() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    let backup = save(&cluster).await;
+    cluster.members[0].kill();
+    let forced = startup_error(cluster.members[0].command_with(&[FORCE.to_owned()])).await;
+    restore_alone(&mut cluster, 0, &backup);
+    for error in [forced, startup_error(cluster.members[0].command()).await] {
+        assert!(error.contains("would start a second one"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_static_copy_serves_only_once_the_member_has_moved_to_its_address() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    let id = id_of(&cluster.members[2].client()).await;
+    cluster.members[2].terminate().await.unwrap();
+    copy(
+        &cluster.members[2].data_directory(),
+        &cluster.another().data_directory(),
+    );
+    cluster.members[3].start().unwrap();
+    until_logged(&cluster.members[3], "do not lead to this process").await;
+    let peer_ur_ls = vec![cluster.members[3].peer_url()];
+    let mut client = cluster.members[0].client().cluster();
+    client
+        .member_update(pb::MemberUpdateRequest { id, peer_ur_ls })
+        .await
+        .unwrap();
+    assert_one_cluster(&mut cluster, 1).await;
+    assert_eq!(id_of(&cluster.members[3].client()).await, id);
+}
+
+#[tokio::test]
+async fn a_clone_with_the_same_name_and_peer_url_exits() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    let (data, clone) = (
+        cluster.members[2].data_directory(),
+        cluster.another().data_directory(),
+    );
+    cluster.members[2].terminate().await.unwrap();
+    // The clone keeps the inodes, as a block-level copy does.
+    std::fs::rename(&data, &clone).unwrap();
+    copy(&clone, &data);
+    start_member(&mut cluster, 2).await;
+    let same = [
+        format!("--name={}", cluster.members[2].name()),
+        format!(
+            "--initial-advertise-peer-urls={}",
+            cluster.members[2].peer_url()
+        ),
+    ];
+    for exit in ["unrecoverable error", "cannot start"] {
+        let error = startup_error(cluster.members[3].command_with(&same)).await;
+        assert!(
+            error.contains(exit) && error.contains("is a copy"),
+            "{error}"
+        );
+    }
+    assert_one_cluster(&mut cluster, 1).await;
+}
+
+#[tokio::test]
+async fn a_clone_on_an_added_host_joins_under_a_new_id() {
+    let mut cluster = create(1, &[]).await;
+    cluster.members[0].terminate().await.unwrap();
+    copy(
+        &cluster.members[0].data_directory(),
+        &cluster.another().data_directory(),
+    );
+    for at in 0..2 {
+        start(&mut cluster, at, 1, &[]);
+        until_all_serve(&mut cluster).await;
+    }
+    until_size(&cluster, 2).await;
+}
+
+#[tokio::test]
+#[ignore = "real time"]
+async fn a_rolled_back_member_rejoins_under_a_new_id() {
+    let timing = ["--election-timeout=2000"];
+    let mut cluster = create(3, &timing).await;
+    let (data, old) = (
+        cluster.members[2].data_directory(),
+        cluster.directory().join("old"),
+    );
+    cluster.members[2].terminate().await.unwrap();
+    copy(&data, &old);
+    start(&mut cluster, 2, 3, &timing);
+    until_all_serve(&mut cluster).await;
+    let client = cluster.members[2].client();
+    let id = id_of(&client).await;
+    for _ in 0..30 {
+        client.put("k", "v").await.unwrap();
+    }
+    wipe(&mut cluster, 2);
+    std::fs::rename(old, &data).unwrap();
+    start(&mut cluster, 2, 3, &timing);
+    assert_one_cluster(&mut cluster, 31).await;
+    assert_ne!(id_of(&cluster.members[2].client()).await, id);
+    assert!(data.join("removed-member/member/stale").exists());
+}
+
+#[tokio::test]
+async fn an_emptied_founder_joins_a_forced_host_that_was_added_later_and_has_left() {
+    let mut cluster = create(1, &[]).await;
+    cluster.another();
+    start(&mut cluster, 1, 1, &[]);
+    assert_one_cluster(&mut cluster, 1).await;
+    cluster.members[1].terminate().await.unwrap();
+    until_size(&cluster, 1).await;
+    wipe(&mut cluster, 0);
+    start(&mut cluster, 1, 1, &[FORCE]);
+    until_all_serve(&mut cluster).await;
+    start(&mut cluster, 0, 1, &[]);
+    assert_one_cluster(&mut cluster, 2).await;
+}
+
+#[tokio::test]
+async fn a_member_does_not_outvote_an_absent_one_by_force_or_from_a_copy() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    cluster.members[1..].iter_mut().for_each(|it| it.kill());
+    let error = startup_error(cluster.members[2].command_with(&[FORCE.to_owned()])).await;
+    assert!(error.contains("would start a second one"), "{error}");
+    let (data, old) = (
+        cluster.members[2].data_directory(),
+        cluster.directory().join("old"),
+    );
+    std::fs::rename(&data, &old).unwrap();
+    copy(&old, &data);
+    cluster.members[2].start().unwrap();
+    until_logged(&cluster.members[2], "may lack acknowledged writes").await;
+    start_member(&mut cluster, 1).await;
+}
