@@ -2,6 +2,7 @@
 
 pub mod autopilot;
 pub mod operational;
+pub mod operator;
 
 use rand::Rng;
 use rand::rngs::SmallRng;

@@ -91,6 +91,42 @@ pub enum Removal {
     Timeout,
 }
 
+/// An operator's intervention or mistake.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Incident {
+    /// A member restarts without its data.
+    Wipe,
+    /// A backup is restored on one member while the others run.
+    Restore,
+    /// One member restarts with `--force-new-cluster` while the others run.
+    Force,
+    /// Another host starts with a copy of a member's data directory.
+    Clone,
+    /// A member restarts with an older copy of its data directory.
+    RollBack,
+    /// The cluster grows from three voters to five, or shrinks to three.
+    Resize,
+    /// A host that was retired starts with its old data.
+    BootRetired,
+    /// A majority of the disks is lost, and the cluster is recovered from a survivor or a backup.
+    Disaster,
+}
+
+impl Incident {
+    /// All incidents.
+    pub const ALL: [Self; 8] = [
+        Self::Wipe,
+        Self::Restore,
+        Self::Force,
+        Self::Clone,
+        Self::RollBack,
+        Self::Resize,
+        Self::BootRetired,
+        Self::Disaster,
+    ];
+}
+
 /// The action at a failpoint.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -672,6 +708,11 @@ faults! {
     } in Upkeep {
         not_simulated("only real processes join by autopilot")
     }
+    /// An operator causes an incident, and then follows the advice in the server logs. Only in simulation, and without other faults.
+    Operator {
+        /// The incident.
+        incident: Incident,
+    } in Upkeep {}
 }
 
 impl Fault {
@@ -699,6 +740,7 @@ impl Fault {
                 | Self::WipeIsolated { .. }
                 | Self::WipeMajority { .. }
                 | Self::RemoveMember { .. }
+                | Self::Operator { .. }
         )
     }
 

@@ -7,7 +7,8 @@ mod conduct;
 
 pub use conduct::TrialResult;
 
-use crate::campaign::{self, autopilot, operational};
+use crate::campaign::{self, autopilot, operational, operator};
+use crate::fault::Incident;
 use crate::plan::{
     self, DiskKind, Fault, Load, Plan, PlannedFault, PointAction, Server, Target, Workload,
 };
@@ -81,7 +82,7 @@ fn sequential_during(all_the_time: Vec<Fault>, faults: Vec<(u64, Fault)>) -> Vec
 /// Defines [`TRIALS`] from one row per mutant.
 macro_rules! trials {
     ($(
-        $mutant:literal: $mode:ident, $($members:literal members, $workloads:expr,)? $(as in $plan:path,)? caught by $checkers:tt in $runs:literal runs
+        $mutant:literal: $mode:ident, $($members:literal members, $workloads:expr,)? $(as in $plan:expr,)? caught by $checkers:tt in $runs:literal runs
         $(starting with $first_run:literal)?
         $(under $faults:expr)?;
     )*) => {
@@ -97,7 +98,7 @@ macro_rules! trials {
     };
     (@first_run) => { None };
     (@first_run $run:literal) => { Some($run) };
-    (@scenario as in $plan:path) => { $plan };
+    (@scenario as in $plan:expr) => { $plan };
     (@scenario $members:literal, $workloads:expr) => { trials!(@scenario $members, $workloads, Vec::new()) };
     (@scenario $members:literal, $workloads:expr, $faults:expr) => { |seed| scenario(seed, $members, &$workloads, $faults) };
 }
@@ -228,6 +229,14 @@ trials! {
     "outlier-clock-used": Real, as in operational::clock_skew, caught by ["pace"] in 2 runs;
     "autopilot-creates": Real, as in autopilot::survivor_down, caught by ["autopilot"] in 2 runs;
     "autopilot-keeps-id": Real, as in autopilot::survivor_stale, caught by ["real time"] in 2 runs;
+    "restore-ignores-peers": Simulation, as in |seed| operator::with(seed, [Incident::Restore]),
+        caught by ["one cluster"] in 20 runs starting with 1;
+    "clone-keeps-id": Simulation, as in |seed| operator::with(seed, [Incident::Clone; 2]),
+        caught by ["one cluster"] in 20 runs starting with 1;
+    "rollback-forgotten": Simulation, as in |seed| operator::with(seed, [Incident::RollBack; 3]),
+        caught by ["durability"] in 20 runs starting with 1;
+    "founders-stranded": Simulation, as in |seed| operator::with(seed, [Incident::Resize, Incident::Disaster]),
+        caught by ["one cluster"] in 20 runs starting with 1;
 }
 
 /// Returns an unnamed plan with a heavy load.

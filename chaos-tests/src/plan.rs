@@ -43,6 +43,12 @@ impl Plan {
         self.workloads.iter().any(|load| load.workload == workload)
     }
 
+    /// Returns whether an operator runs the cluster. `members` is then the number of hosts.
+    pub fn has_operator(&self) -> bool {
+        let mut faults = self.faults.iter();
+        faults.any(|planned| matches!(planned.fault, Fault::Operator { .. }))
+    }
+
     /// Returns whether the plan lowers the storage quota, so that members may compact under pressure.
     pub fn has_small_quota(&self) -> bool {
         let mut flags = self.server.flags.iter();
@@ -92,7 +98,8 @@ pub struct Server {
     /// Whether the last member is an observer, which joins before the load starts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observer: bool,
-    /// Whether the members run with `--autopilot`: the first creates the cluster, and the others join. Simulation ignores this.
+    /// Whether the members run with `--autopilot`: the first creates the cluster, and the others join. A simulation uses
+    /// autopilot only with an [operator](Plan::has_operator).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub autopilot: bool,
     /// File descriptor limit of each member. Defaults to the host's.

@@ -15,9 +15,7 @@ use chaos_tests::report::campaign::Campaign;
 use chaos_tests::verdict::Outcome;
 use serde::{Deserialize, Serialize};
 
-use crate::coverage;
 use crate::episode::{self, Episode};
-use crate::generate;
 
 /// The result of one seed.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -148,15 +146,16 @@ pub struct Seeds {
 }
 
 impl Seeds {
-    /// Runs the seeds in order and passes each result to `report`.
+    /// Runs the `plan` of each seed in order and passes each result to `report`.
     pub fn work(
         &self,
+        plan: impl Fn(u64) -> Plan,
         options: &RunOptions,
         mut report: impl FnMut(&SeedResult) -> Result<()>,
     ) -> Result<()> {
         for number in 0..self.count {
             let seed = self.from + number * self.stride;
-            let line = options.run(&generate::plan(seed), &name(seed));
+            let line = options.run(&plan(seed), &name(seed));
             report(&line.unwrap_or_else(|error| SeedResult::failed(seed, format!("{error:#}"))))?;
         }
         Ok(())
@@ -230,7 +229,6 @@ impl WorkerPool {
             }
             Ok::<_, anyhow::Error>(())
         })?;
-        total.campaign.missed = coverage::missing(&total.campaign, &total.messages);
         Ok(total)
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use baton_proto::etcdserverpb as pb;
 use batond::config::{self, Action, Config};
-use batond::node::sim::{SimNet, runtime};
+use batond::node::sim::{SimHost, SimNet, Volumes, runtime};
 use chaos_tests::history::{Member, MemberEvent, MemberStep, Record, Recorder};
 use chaos_tests::plan::Plan;
 use chaos_tests::seed;
@@ -38,6 +38,9 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Maximum interval between two status records of a member.
 const STATUS_EVERY: Millis = 500;
+
+/// Length of a step on [hosts](Cluster::use_hosts), whose runs are long and mostly idle.
+const HOST_STEP: Millis = 10;
 
 /// Mutant name of the control whose disks ignore fsync.
 pub const LYING_DISK: &str = "lying_disk";
@@ -202,6 +205,7 @@ pub struct Cluster {
     world: World,
     clients: Runtime,
     began: Instant,
+    step: Millis,
     recorder: Recorder,
     machines: Vec<Machine>,
     control: Control,
@@ -262,6 +266,7 @@ impl Cluster {
             world,
             clients,
             began,
+            step: 1,
             recorder,
             machines,
             control,
@@ -269,6 +274,17 @@ impl Cluster {
             rng: seed::stream(plan.seed, "machines"),
             _alone: alone,
         })
+    }
+
+    /// Puts each machine on a host with a data directory in `volumes`, and returns the hosts. Raft's invariants are then not
+    /// checked, because a recovery or a rollback breaks them.
+    pub fn use_hosts(&mut self, volumes: &Arc<Volumes>) -> BTreeMap<Member, SimHost> {
+        self.step = HOST_STEP;
+        let hosts = self.machines.iter_mut().map(|machine| {
+            let host = SimHost::new(machine.member, self.world.net.clone(), Arc::clone(volumes));
+            (machine.member, machine.host.insert(host).clone())
+        });
+        hosts.collect()
     }
 
     /// The environment that all members share.
@@ -326,7 +342,7 @@ impl Cluster {
 
     fn step(&mut self) {
         self.obey();
-        let now = self.now() + 1;
+        let now = self.now() + self.step;
         let until = self.began + Duration::from_millis(now);
         self.clients
             .block_on(async { tokio::time::sleep_until(until).await });
@@ -351,6 +367,7 @@ impl Cluster {
             seen.runs = true;
             seen.paused = process.paused;
             if !process.paused {
+                let _log = machine.host.as_ref().map(SimHost::capture_log);
                 self.world.points.run(Some(member));
                 process.run(now);
                 self.world.points.run(None);
@@ -528,8 +545,8 @@ fn catch_panics() {
     PANICS.with_borrow_mut(Vec::clear);
 }
 
-/// Parses the plan's flags with the server's own parser.
-fn config_of(plan: &Plan) -> Result<Config> {
+/// Returns the flags that all members of a plan share.
+pub(crate) fn flags_of(plan: &Plan) -> Vec<String> {
     let server = &plan.server;
     let mut flags = vec![
         format!("--heartbeat-interval={}", server.heartbeat_ms),
@@ -538,7 +555,12 @@ fn config_of(plan: &Plan) -> Result<Config> {
         format!("--snapshot-catchup-entries={CATCHUP_ENTRIES}"),
     ];
     flags.extend(server.flags.iter().cloned());
-    match config::load(&flags, &[])? {
+    flags
+}
+
+/// Parses the plan's flags with the server's own parser.
+fn config_of(plan: &Plan) -> Result<Config> {
+    match config::load(&flags_of(plan), &[])? {
         Action::Serve(config) => Ok(*config),
         _ => bail!("the plan's server flags do not start a member"),
     }

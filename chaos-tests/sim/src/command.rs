@@ -6,6 +6,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use chaos_tests::campaign::operator;
+use chaos_tests::plan::Plan;
 use chaos_tests::real::interrupt;
 use chaos_tests::report::campaign::text;
 use chaos_tests::report::describe;
@@ -14,7 +16,7 @@ use chaos_tests::verdict::Outcome;
 use clap::Args;
 
 use crate::campaign::{self, RunOptions, SeedResult, Seeds, Total, WorkerPool};
-use crate::generate;
+use crate::{coverage, generate};
 
 /// Interval between progress lines if standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
@@ -34,6 +36,9 @@ pub struct Sim {
     /// Runs this plan file instead of a seed, such as the `plan.json` of an earlier run.
     #[arg(long, conflicts_with = "seed")]
     plan: Option<PathBuf>,
+    /// Lets an operator restore, clone, roll back, wipe, force and resize members, instead of the usual workloads and faults.
+    #[arg(long, conflicts_with = "plan")]
+    operator: bool,
     /// Number of worker processes.
     #[arg(long, default_value_t = 2)]
     jobs: u64,
@@ -62,30 +67,36 @@ impl Sim {
             "this build cannot reproduce a seed: add `--cfg tokio_unstable` to RUSTFLAGS, or unset RUSTFLAGS, and rebuild"
         );
         if self.worker {
-            self.seeds()
-                .work(&self.options(), |line| campaign::print(line, &mut stdout()))?;
+            self.seeds().work(
+                |seed| self.plan_of(seed),
+                &self.options(),
+                |line| campaign::print(line, &mut stdout()),
+            )?;
             return Ok(Outcome::Valid);
         }
         if let Some(plan) = &self.plan {
             let line = self.options().run(&read_json(plan)?, "sim-replay")?;
-            return print_run(&line);
+            return print_run(&line, self.operator);
         }
         if let Some(seed) = self.seed {
-            let plan = generate::plan(seed);
+            let plan = self.plan_of(seed);
             let line = self.options().run(&plan, &campaign::name(seed))?;
-            return print_run(&line);
+            return print_run(&line, self.operator);
         }
         let pool = WorkerPool {
             jobs: self.jobs,
             limit: Duration::from_secs(self.limit),
             tick: PROGRESS_INTERVAL,
         };
-        let mut progress = Progress::begin(self.seeds, &self.out);
-        let total = pool.share(
+        let mut progress = Progress::begin(self.seeds, self.operator, &self.out);
+        let mut total = pool.share(
             self.seeds(),
             |share| self.command(share),
             |total, line| progress.report(total, line),
         )?;
+        if !self.operator {
+            total.campaign.missed = coverage::missing(&total.campaign, &total.messages);
+        }
         progress.end(&total)?;
         let mut out = stdout().lock();
         write!(out, "{}", text(&total.campaign))?;
@@ -96,6 +107,13 @@ impl Sim {
         let outcome = total.campaign.outcome();
         writeln!(out, "{outcome} in {:.0} s", total.elapsed().as_secs_f64())?;
         Ok(outcome)
+    }
+
+    fn plan_of(&self, seed: u64) -> Plan {
+        match self.operator {
+            true => operator::random(seed),
+            false => generate::plan(seed),
+        }
     }
 
     fn seeds(&self) -> Seeds {
@@ -125,14 +143,15 @@ impl Sim {
         if self.twice {
             command.arg("--twice");
         }
+        command.args(self.operator.then_some("--operator"));
         Ok(command)
     }
 }
 
 /// Prints the result of a single run, with all of its counters.
-fn print_run(line: &SeedResult) -> Result<Outcome> {
+fn print_run(line: &SeedResult, has_operator: bool) -> Result<Outcome> {
     let mut out = stdout().lock();
-    print_result(line, &mut out)?;
+    print_result(line, has_operator, &mut out)?;
     for judgement in &line.summary.verdict.judgements {
         for (fact, count) in &judgement.facts {
             writeln!(out, "  {}/{fact}: {count}", judgement.checker)?;
@@ -144,13 +163,18 @@ fn print_run(line: &SeedResult) -> Result<Outcome> {
     Ok(line.outcome())
 }
 
-fn print_result(line: &SeedResult, out: &mut impl Write) -> std::io::Result<()> {
+fn print_result(
+    line: &SeedResult,
+    has_operator: bool,
+    out: &mut impl Write,
+) -> std::io::Result<()> {
     writeln!(out, "seed {}: {}", line.seed, line.outcome())?;
     for what in line.wrong() {
         writeln!(out, "  {what}")?;
     }
     if line.outcome() != Outcome::Valid {
-        writeln!(out, "  replay: chaos sim --seed {}", line.seed)?;
+        let flag = if has_operator { " --operator" } else { "" };
+        writeln!(out, "  replay: chaos sim{flag} --seed {}", line.seed)?;
     }
     Ok(())
 }
@@ -158,6 +182,7 @@ fn print_result(line: &SeedResult, out: &mut impl Write) -> std::io::Result<()> 
 /// Prints periodic progress, and each seed that is not valid as soon as it finishes.
 struct Progress {
     seeds: u64,
+    has_operator: bool,
     /// Periodic checkpoint of the results, in case the campaign is interrupted.
     file: PathBuf,
     is_terminal: bool,
@@ -167,9 +192,10 @@ struct Progress {
 
 impl Progress {
     #[allow(clippy::disallowed_methods, reason = "outside of any simulation")]
-    fn begin(seeds: u64, out: &Path) -> Self {
+    fn begin(seeds: u64, has_operator: bool, out: &Path) -> Self {
         Self {
             seeds,
+            has_operator,
             file: out.join("sim-campaign.json"),
             written: Instant::now(),
             is_terminal: stderr().is_terminal(),
@@ -185,7 +211,7 @@ impl Progress {
             if self.is_terminal {
                 let _ = writeln!(err);
             }
-            let _ = print_result(line, &mut err);
+            let _ = print_result(line, self.has_operator, &mut err);
         }
         if self.written.elapsed() >= PROGRESS_INTERVAL {
             self.written = Instant::now();

@@ -26,6 +26,7 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Control, ProcessCommand};
 use crate::nemesis::Nemesis;
+use crate::operator;
 
 /// Workload name of the reads that test whether a member serves.
 const NURSE: &str = "nurse";
@@ -132,20 +133,29 @@ pub fn run(plan: &Plan) -> Result<Episode> {
         witnessed: Witnessed::default(),
         machines: cluster.control().machines(),
     };
-    let driver = Driver {
-        plan: plan.clone(),
-        nemesis: Nemesis::of(&cluster, plan, context.witnessed.clone()),
-        control: cluster.control().clone(),
-        context,
-        stop,
-        judgement: Judgement::new(
-            "simulation",
-            "Each term has at most one leader. Committed entries never change and are the same on every member. After the \
+    let limit = plan.duration_ms + REST_MS;
+    let mut judgement = if plan.has_operator() {
+        let operator = operator::drive(&mut cluster, plan, context)?;
+        cluster.run(limit, operator)?
+    } else {
+        let driver = Driver {
+            plan: plan.clone(),
+            nemesis: Nemesis::of(&cluster, plan, context.witnessed.clone()),
+            control: cluster.control().clone(),
+            context,
+            stop,
+            judgement: Judgement::new(
+                "simulation",
+                "Each term has at most one leader. Committed entries never change and are the same on every member. After the \
              faults are healed, every member serves requests again.",
-        ),
+            ),
+        };
+        let mut judgement = cluster.run(limit, driver.drive())?;
+        judge(&cluster, &mut judgement);
+        judgement
     };
-    let mut judgement = cluster.run(plan.duration_ms + REST_MS, driver.drive())?;
-    judge(&cluster, &mut judgement);
+    let panics = cluster.harness_panics().iter().cloned();
+    judgement.harness_errors.extend(panics);
     let recorder = cluster.recorder().clone();
     recorder.add(Record::Judged(judgement));
     Ok(Episode {
@@ -172,8 +182,6 @@ fn judge(cluster: &Cluster, judgement: &mut Judgement) {
     for sentence in &invariants.broken {
         judgement.violated(Violation::new(sentence.clone()));
     }
-    let panics = cluster.harness_panics().iter().cloned();
-    judgement.harness_errors.extend(panics);
 }
 
 /// The clients' side of a run, from the first start to the final reads.

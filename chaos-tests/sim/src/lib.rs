@@ -17,3 +17,4 @@ pub mod generate;
 pub mod invariants;
 pub mod machine;
 pub mod nemesis;
+mod operator;

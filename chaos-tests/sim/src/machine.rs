@@ -13,15 +13,17 @@ use baton_proto::etcdserverpb as pb;
 use batond::api::grpc::Services;
 use batond::config::Config;
 use batond::core::Core;
-use batond::node::NodeOptions;
-use batond::node::sim::{self, Disks, SimNet, runtime};
+use batond::node::sim::{self, Disks, SimHost, SimNet, runtime};
+use batond::node::{Node, NodeOptions};
 use batond::rpc::Limits;
 use batond::storage::wal::Log;
 use chaos_tests::history::Member;
 use chaos_tests::seed;
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use tokio::runtime::Runtime;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use crate::client_net::{ClientNet, Listener};
@@ -64,6 +66,8 @@ pub struct Machine {
     pub member: Member,
     /// The simulated disks.
     pub disks: Disks,
+    /// If set, the member starts from this host's flags and data directory, instead of `disks` and a given identity.
+    pub host: Option<SimHost>,
     /// ID of the member on this machine.
     pub id: u64,
     /// The last known membership, if the member joined an existing cluster.
@@ -77,6 +81,8 @@ pub struct Machine {
 /// A process.
 pub struct Process {
     runtime: Runtime,
+    /// The body of a process on a host. It cannot be a task, because the server's start-up is not `Send`.
+    main: Option<LocalBoxFuture<'static, ()>>,
     /// Start time, by the process's clock and by the simulation's.
     began: (Instant, Millis),
     /// Current time of the process's clock.
@@ -130,6 +136,7 @@ impl Machine {
         Self {
             member,
             disks,
+            host: None,
             id: member,
             joined: None,
             starts: 0,
@@ -156,16 +163,19 @@ impl Machine {
             options.members.clone_from(members);
             options.has_joined = true;
         }
-        runtime.spawn(live(
-            world.clone(),
-            self.member,
-            options,
-            self.disks.clone(),
-            Arc::clone(&vitals),
-            Arc::clone(&stop),
-        ));
+        let main = {
+            let (world, member, disks) = (world.clone(), self.member, self.disks.clone());
+            let (vitals, stop) = (Arc::clone(&vitals), Arc::clone(&stop));
+            if let Some(host) = self.host.clone() {
+                Some(boot(world, member, host, vitals, stop).boxed_local())
+            } else {
+                runtime.spawn(live(world, member, options, disks, vitals, stop));
+                None
+            }
+        };
         self.process = Some(Process {
             runtime,
+            main,
             began: (began, now),
             clock: now,
             paused: false,
@@ -185,6 +195,9 @@ impl Machine {
 
     /// Reaps a process that has stopped or crashed.
     pub fn bury(&mut self) {
+        if let Some(host) = &self.host {
+            host.reap();
+        }
         if let Some(process) = self.process.take() {
             // The real server persists the membership on every change.
             if let (Some(members), Some(core)) = (&mut self.joined, process.vitals().core) {
@@ -215,6 +228,13 @@ impl Machine {
     }
 }
 
+impl Drop for Process {
+    fn drop(&mut self) {
+        let _entered = self.runtime.enter();
+        self.main = None;
+    }
+}
+
 impl Process {
     /// Runs the process until `now`.
     pub fn run(&mut self, now: Millis) {
@@ -222,11 +242,18 @@ impl Process {
         let until = began + Duration::from_millis(now - at);
         let missed = (now - self.clock).saturating_sub(1);
         self.clock = now;
+        let main = self.main.as_mut();
         self.runtime.block_on(async move {
             if missed > 0 {
                 tokio::time::advance(Duration::from_millis(missed)).await;
             }
-            tokio::time::sleep_until(until).await;
+            match main {
+                // The cluster reaps a process whose body has ended.
+                Some(main) => tokio::time::timeout_at(until, main)
+                    .await
+                    .unwrap_or_default(),
+                None => tokio::time::sleep_until(until).await,
+            }
         });
     }
 
@@ -245,6 +272,39 @@ impl Process {
         let _entered = self.runtime.enter();
         look(&self.vitals.lock())
     }
+}
+
+fn start_services(world: &World, node: &Node) -> Listener {
+    let services = Services::new(
+        node.core().clone(),
+        Arc::clone(node.lessor()),
+        Arc::clone(node.auth()),
+        Limits::of(&world.config),
+    );
+    let (runtime, routes) = (tokio::runtime::Handle::current(), services.routes());
+    tokio::spawn(async move { services.run().await });
+    Listener { runtime, routes }
+}
+
+/// The body of a process on a host, whose server log says why it exits.
+async fn boot(
+    world: World,
+    machine: Member,
+    host: SimHost,
+    vitals: Arc<Mutex<MemberVitals>>,
+    stop: Arc<Notify>,
+) {
+    let (request_stop, stop_requested) = watch::channel(false);
+    tokio::spawn(async move {
+        stop.notified().await;
+        request_stop.send_replace(true);
+    });
+    let serve = |node: &Node| {
+        world.wire.open(machine, start_services(&world, node));
+        vitals.lock().ready = true;
+    };
+    Box::pin(host.run(stop_requested, serve)).await;
+    vitals.lock().stopped = true;
 }
 
 /// The body of a process, equivalent to the server's `main`.
@@ -272,15 +332,7 @@ async fn live(
         vitals.core = Some(node.core().clone());
         vitals.log = Some(log);
     }
-    let limits = Limits::of(&world.config);
-    let services = Services::new(
-        node.core().clone(),
-        Arc::clone(node.lessor()),
-        Arc::clone(node.auth()),
-        limits,
-    );
-    let routes = services.routes();
-    tokio::spawn(async move { services.run().await });
+    let listener = start_services(&world, &node);
     let mut removed = node.core().removed();
     let was_removed = tokio::select! {
         biased;
@@ -288,8 +340,7 @@ async fn live(
         Ok(_) = removed.wait_for(|removed| *removed) => true,
         () = async {
             node.serve_ready(&options).await;
-            let runtime = tokio::runtime::Handle::current();
-            world.wire.open(machine, Listener { runtime, routes });
+            world.wire.open(machine, listener);
             vitals.lock().ready = true;
             stop.notified().await;
         } => false,

@@ -67,3 +67,46 @@ fn every_other_mutant_has_a_test_in_the_server() {
         );
     }
 }
+
+#[test]
+#[ignore = "scratch"]
+fn scratch() {
+    use chaos_tests::campaign::operator;
+    use chaos_tests::fault::Incident;
+    let var = |name| std::env::var(name).unwrap_or_default();
+    let options = baton_chaos_sim::campaign::RunOptions {
+        twice: var("TWICE") == "1",
+        keep: var("KEEP") == "1",
+        out: var("OUT").into(),
+    };
+    for seed in var("SEEDS").split_whitespace() {
+        let seed: u64 = seed.parse().unwrap();
+        let mut plan = match (
+            TRIALS.iter().find(|it| it.mutant == var("TRIAL")),
+            serde_json::from_str::<Vec<Incident>>(&var("INC")),
+        ) {
+            (Some(trial), _) => trial.plan(1, seed),
+            (_, Ok(list)) => operator::with(seed, list),
+            _ => operator::random(seed),
+        };
+        plan.server.mutant = Some(var("MUTANT")).filter(|it| !it.is_empty());
+        match options.run(&plan, &format!("sim-{}{seed}", var("MUTANT"))) {
+            Ok(it) => {
+                let by: Vec<_> = it
+                    .summary
+                    .verdict
+                    .judgements
+                    .iter()
+                    .filter(|j| !j.violations.is_empty())
+                    .map(|j| &j.checker)
+                    .collect();
+                eprintln!(
+                    "seed {seed} {} {by:?} {:?}",
+                    it.outcome(),
+                    it.summary.verdict.first()
+                );
+            }
+            Err(error) => eprintln!("seed {seed} ERROR {error:#}"),
+        }
+    }
+}

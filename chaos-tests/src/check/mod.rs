@@ -34,6 +34,7 @@ pub mod processes;
 pub mod quotas;
 pub mod real_time;
 pub mod recipes;
+pub mod recovery;
 pub mod renewals;
 pub mod response_match;
 pub mod revisions;
@@ -66,6 +67,14 @@ pub fn verdict(history: &History, plan: &Plan) -> Verdict {
 
 /// Runs all checkers.
 pub fn judge_all(history: &History, plan: &Plan) -> Vec<Judgement> {
+    if plan.has_operator() {
+        // The other checkers assume that no disaster recovery rewinds the history.
+        let general = [faults::judge(history, plan), processes::judge(history)];
+        return recovery::judge(history)
+            .into_iter()
+            .chain(general)
+            .collect();
+    }
     let others = OTHERS.iter().map(|(_, judge)| judge(history, plan));
     keys(history).into_iter().chain(others).collect()
 }

@@ -612,6 +612,15 @@ pub enum MemberEvent {
     Converged,
     /// Autopilot did not converge in time. The text describes the last observation.
     NotConverged(String),
+    /// The operator did this to the member's host.
+    Operated(String),
+    /// The member wrote this line to its server log, which the operator reads.
+    Logged(String),
+    /// The operator recovers the cluster on this host, after a majority of its disks was lost.
+    Recovered {
+        /// The recovered copy has every write that was acknowledged before this time.
+        copied: Nanos,
+    },
 }
 
 /// The reaction of a wiped member to the peers that are running.

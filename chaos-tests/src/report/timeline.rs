@@ -257,6 +257,9 @@ fn lane(member: Member, history: &History, end: Nanos) -> MemberLane {
             | MemberEvent::Retired
             | MemberEvent::Converged
             | MemberEvent::NotConverged(_)
+            | MemberEvent::Operated(_)
+            | MemberEvent::Logged(_)
+            | MemberEvent::Recovered { .. }
             | MemberEvent::Leaves
             | MemberEvent::Stays
             | MemberEvent::Joins { .. } => {}

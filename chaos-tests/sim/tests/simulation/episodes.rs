@@ -2,6 +2,8 @@
 
 use baton_chaos_sim::episode::{self, Episode};
 use baton_chaos_sim::generate;
+use chaos_tests::campaign::operator;
+use chaos_tests::fault::Incident;
 use chaos_tests::plan::{DiskKind, Fault, Load, Plan, PlannedFault, Server, Target, Workload};
 use chaos_tests::verdict::Outcome;
 
@@ -81,6 +83,18 @@ fn a_seed_does_the_same_twice_and_breaks_no_promise() {
     );
     let proved = first.faults();
     assert_eq!(proved.len(), 5, "{proved:?}");
+}
+
+#[test]
+#[cfg_attr(
+    not(tokio_unstable),
+    ignore = "needs --cfg tokio_unstable in RUSTFLAGS"
+)]
+fn every_incident_of_the_operator_is_reproducible_and_harmless() {
+    let plan = operator::with(1, Incident::ALL);
+    let (first, second) = (run(&plan), run(&plan));
+    assert_eq!(first.verdict.first(), None);
+    assert_eq!(first.difference(&second).expect("records"), None);
 }
 
 #[test]

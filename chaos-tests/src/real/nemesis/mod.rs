@@ -273,6 +273,7 @@ impl Injection {
             Fault::Messages { .. } | Fault::StaleSnapshot { .. } => {
                 skip("faults on individual messages require simulation")
             }
+            Fault::Operator { .. } => skip("the operator requires simulation"),
             Fault::Point {
                 target,
                 point,

@@ -1,0 +1,210 @@
+//! The operator's commands on the hosts, each recorded in the history, and the hosts' service manager.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Result, anyhow};
+use batond::core::Core;
+use batond::node::sim::{CopyKind, SimHost, SimNet, Volumes};
+use chaos_tests::history::{Member, MemberEvent, MemberStep, Record, Recorder};
+use chaos_tests::plan::Plan;
+use tokio::time::{Instant, timeout};
+
+use crate::cluster::{Cluster, Control, ProcessCommand, flags_of};
+
+/// Number of hosts that create the cluster.
+pub const FOUNDERS: u64 = 3;
+const RESTART_DELAY: Duration = Duration::from_millis(500);
+/// Time after which the operator interrupts a command.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
+const FORCE_FLAGS: [&str; 4] = [
+    "--force-new-cluster",
+    "--force-new-cluster-bump-amount=1000000000",
+    "--force-new-cluster-bump-counters=1000000000",
+    "--force-new-cluster-revoke-holds",
+];
+const BACKUP: &str = "backup.db";
+const IMAGE: &str = "image";
+const DIVERGED: &str = "found data inconsistency";
+
+pub struct Fleet {
+    pub control: Control,
+    hosts: BTreeMap<Member, SimHost>,
+    /// The hosts whose service is enabled, and when each was last seen running.
+    enabled: BTreeMap<Member, Instant>,
+    flags: Vec<String>,
+    volumes: Arc<Volumes>,
+    net: SimNet,
+    recorder: Recorder,
+}
+
+impl Fleet {
+    pub fn provision(cluster: &mut Cluster, plan: &Plan) -> Result<Self> {
+        let volumes = Arc::new(Volumes::create()?);
+        let fleet = Self {
+            hosts: cluster.use_hosts(&volumes),
+            control: cluster.control().clone(),
+            enabled: BTreeMap::new(),
+            flags: flags_of(plan),
+            volumes,
+            net: cluster.world().net.clone(),
+            recorder: cluster.recorder().clone(),
+        };
+        for host in fleet.all() {
+            fleet.configure(host, &[]);
+        }
+        Ok(fleet)
+    }
+
+    fn configure(&self, host: Member, extra: &[&str]) {
+        // A host's configuration lists no host that was added later.
+        let join = Vec::from_iter((1..=host.max(FOUNDERS)).map(SimHost::peer_url));
+        let mut flags = self.flags.clone();
+        flags.extend([
+            format!("--name=m{host}"),
+            format!("--join={}", join.join(",")),
+        ]);
+        let switches = ["--autopilot", "--autopilot-insecure"].iter().chain(extra);
+        flags.extend(switches.map(ToString::to_string));
+        self.hosts[&host].configure(flags);
+    }
+
+    pub fn all(&self) -> RangeInclusive<Member> {
+        1..=self.hosts.len() as u64
+    }
+
+    pub fn core(&self, host: Member) -> Option<Core> {
+        self.hosts[&host].core()
+    }
+
+    pub fn record(&self, member: Member, event: MemberEvent) {
+        let at = self.recorder.now();
+        self.recorder
+            .add(Record::Member(MemberStep { member, at, event }));
+    }
+
+    /// Records a command, and returns the host to run it on.
+    fn operate(&self, host: Member, command: &str) -> &SimHost {
+        self.record(host, MemberEvent::Operated(command.to_owned()));
+        &self.hosts[&host]
+    }
+
+    /// Records and returns the new lines of all server logs.
+    pub fn read_logs(&self) -> Vec<(Member, String)> {
+        let mut lines = Vec::new();
+        for (number, host) in &self.hosts {
+            for line in host.read_log() {
+                let event = match line.contains(DIVERGED) {
+                    true => MemberEvent::Alarming,
+                    false => MemberEvent::Logged,
+                };
+                self.record(*number, event(line.clone()));
+                lines.push((*number, line));
+            }
+        }
+        lines
+    }
+
+    /// Restarts the enabled services that have exited.
+    pub async fn supervise(&mut self) {
+        for (host, seen_at) in &mut self.enabled {
+            if !self.control.seen(*host).runs {
+                if seen_at.elapsed() < RESTART_DELAY {
+                    continue;
+                }
+                self.control.order(*host, ProcessCommand::Start).await;
+            }
+            *seen_at = Instant::now();
+        }
+    }
+
+    pub async fn start(&mut self, host: Member) {
+        self.enabled.insert(host, Instant::now());
+        self.control.order(host, ProcessCommand::Start).await;
+    }
+
+    /// Ends the process with `signal`, and disables the service.
+    pub async fn stop(&mut self, host: Member, signal: ProcessCommand) {
+        self.enabled.remove(&host);
+        self.control.order(host, signal).await;
+        let _ = timeout(COMMAND_TIMEOUT, self.control.sees(host, |it| !it.runs)).await;
+        self.kill(host).await;
+    }
+
+    async fn kill(&self, host: Member) {
+        self.control.order(host, ProcessCommand::Kill).await;
+    }
+
+    /// Cuts the hosts of `side` off from all others, and heals any earlier partition.
+    pub fn partition(&self, side: &[Member]) {
+        if let Some(host) = side.first() {
+            self.operate(*host, &format!("partition {side:?} from the rest"));
+        }
+        let links = self.all().flat_map(|a| self.all().map(move |b| (a, b)));
+        let cut = links.filter(|(a, b)| side.contains(a) != side.contains(b));
+        self.net.cut_links(cut.collect());
+    }
+
+    pub fn init(&self, host: Member) {
+        let init = self.operate(host, "batond init").clone().init();
+        tokio::spawn(timeout(COMMAND_TIMEOUT, init));
+    }
+
+    pub fn resize(&self, host: Member, size: usize) {
+        self.operate(host, &format!("resize to {size}"))
+            .resize(size as u32);
+    }
+
+    pub async fn force(&self, host: Member) {
+        self.kill(host).await;
+        self.operate(host, "add --force-new-cluster");
+        self.configure(host, &FORCE_FLAGS);
+    }
+
+    pub fn remove_force_flag(&self, host: Member) {
+        self.operate(host, "remove --force-new-cluster");
+        self.configure(host, &[]);
+    }
+
+    pub fn ignore_peers(&self, host: Member) -> Result<()> {
+        let data_dir = self.operate(host, "override the peers").data_dir();
+        Ok(std::fs::write(data_dir.join("ignore-peers"), "")?)
+    }
+
+    pub async fn wipe(&self, host: Member) -> Result<()> {
+        self.kill(host).await;
+        Ok(Volumes::wipe(&self.operate(host, "wipe").data_dir())?)
+    }
+
+    pub async fn save_backup(&self, host: Member) -> Result<()> {
+        let host = self.operate(host, "save a backup");
+        Ok(host.save_backup(&self.volumes.path(BACKUP)).await?)
+    }
+
+    /// Replaces the host's data with the last backup.
+    pub async fn restore(&self, host: Member) -> Result<()> {
+        self.wipe(host).await?;
+        let host = self.operate(host, "restore the backup");
+        host.restore(&self.volumes.path(BACKUP))
+            .map_err(|it| anyhow!(it))
+    }
+
+    /// Takes a volume snapshot of the host's data directory.
+    pub fn save_image(&self, host: Member) -> Result<()> {
+        let from = self.operate(host, "save an image").data_dir();
+        Ok(self
+            .volumes
+            .copy(&from, &self.volumes.path(IMAGE), CopyKind::Blocks)?)
+    }
+
+    /// Replaces the host's data with the last image.
+    pub async fn install_image(&self, host: Member, kind: CopyKind) -> Result<()> {
+        self.kill(host).await;
+        let to = self
+            .operate(host, &format!("install the image as {kind:?}"))
+            .data_dir();
+        Ok(self.volumes.copy(&self.volumes.path(IMAGE), &to, kind)?)
+    }
+}

@@ -1,0 +1,199 @@
+//! A careless operator, who runs an autopilot cluster whose members start through the server's own start-up code.
+//!
+//! The operator causes the plan's incidents one after another. After each, it heals the network and starts all members, and the
+//! cluster must converge with no more help than the server logs advise.
+
+mod advice;
+mod clients;
+mod fleet;
+mod incidents;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use chaos_tests::history::{FaultStep, Member, Phase, Record};
+use chaos_tests::plan::{Fault, Plan};
+use chaos_tests::verdict::{Judgement, Violation};
+use chaos_tests::workload::Context;
+use rand::rngs::SmallRng;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::cluster::{Cluster, POLL_INTERVAL};
+use clients::Clients;
+use fleet::{FOUNDERS, Fleet};
+
+/// Exceeds the 30 s for which a member backs a silent peer's recovery.
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(45);
+
+/// Returns the driver of a plan with an operator.
+pub(crate) fn drive(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    context: Context,
+) -> Result<impl Future<Output = Judgement> + use<>> {
+    let operator = Operator {
+        fleet: Fleet::provision(cluster, plan)?,
+        clients: Clients::default(),
+        members: (1..=FOUNDERS).collect(),
+        size: FOUNDERS as usize,
+        retired: BTreeSet::new(),
+        is_recovering: false,
+        rng: context.rng("operator"),
+        context,
+        judgement: Judgement::new(
+            "operator",
+            "After each incident, the advice in the server logs brings all members back, and the expected size is unchanged.",
+        ),
+    };
+    Ok(operator.run(plan.clone()))
+}
+
+struct Operator {
+    fleet: Fleet,
+    clients: Clients,
+    /// The hosts that should be voters.
+    members: BTreeSet<Member>,
+    /// The expected size that the operator last asked for.
+    size: usize,
+    /// Stopped hosts that still have their data.
+    retired: BTreeSet<Member>,
+    /// Whether a disaster recovery is in progress.
+    is_recovering: bool,
+    rng: SmallRng,
+    context: Context,
+    judgement: Judgement,
+}
+
+/// The cluster did not reach the described state. Any other error is the harness's.
+#[derive(Debug)]
+struct Stuck(String);
+
+impl std::fmt::Display for Stuck {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "timed out waiting until {}", self.0)
+    }
+}
+
+impl Operator {
+    async fn run(mut self, plan: Plan) -> Judgement {
+        let client = |host| {
+            let (context, control) = (self.context.clone(), self.fleet.control.clone());
+            self.clients.clone().run(host, context, control)
+        };
+        let _clients: JoinSet<()> = self.fleet.all().map(client).collect();
+        match self.play(&plan).await {
+            Ok(()) => {}
+            Err(error) if error.is::<Stuck>() => {
+                let violation = Violation::new(error.to_string());
+                self.judgement
+                    .violated(violation.at(self.context.recorder.now()));
+            }
+            Err(error) => self.judgement.harness_errors.push(format!("{error:#}")),
+        }
+        self.judgement
+    }
+
+    async fn play(&mut self, plan: &Plan) -> Result<()> {
+        self.fleet.init(1);
+        self.converge().await?;
+        for (number, planned) in plan.faults.iter().enumerate() {
+            let Fault::Operator { incident } = planned.fault else {
+                continue;
+            };
+            self.record(number, &planned.fault, Phase::Installing);
+            let result = self.cause(incident).await;
+            self.judgement.count(&format!("{incident:?} incidents"), 1);
+            self.record(
+                number,
+                &planned.fault,
+                Phase::Proved(format!("{incident:?}")),
+            );
+            let result = match result {
+                Ok(()) => self.converge().await,
+                failed => failed,
+            };
+            self.record(
+                number,
+                &planned.fault,
+                Phase::Healed("the incident is over".into()),
+            );
+            result?;
+        }
+        self.clients.read_all();
+        self.converge().await
+    }
+
+    fn record(&self, number: usize, fault: &Fault, phase: Phase) {
+        self.context.recorder.add(Record::Fault(FaultStep {
+            fault: number,
+            kind: fault.kind(),
+            members: self.members.iter().copied().collect(),
+            at: self.context.recorder.now(),
+            phase,
+        }));
+    }
+
+    /// Heals the network, starts all members, and waits until each of them serves as a voter.
+    async fn converge(&mut self) -> Result<()> {
+        self.fleet.partition(&[]);
+        for host in &self.members {
+            self.fleet.start(*host).await;
+        }
+        let since = self.context.recorder.now();
+        let what = format!(
+            "the hosts {:?} serve as the only voters, with the expected size {}",
+            self.members, self.size
+        );
+        self.require(&what, |it| {
+            let has_served = |host: &Member| it.clients.served_at(*host) > since;
+            it.members.iter().all(has_served) && it.leader().is_some() && it.has_converged()
+        })
+        .await
+    }
+
+    fn has_converged(&self) -> bool {
+        let cores = || self.members.iter().filter_map(|it| self.fleet.core(*it));
+        let ids: BTreeSet<u64> = cores().map(|core| core.member_id()).collect();
+        ids.len() == self.members.len()
+            && cores().all(|core| {
+                core.is_ready()
+                    && BTreeSet::from_iter(core.voters()) == ids
+                    && core.expected_size() == Some(self.size)
+            })
+    }
+
+    fn leader(&self) -> Option<Member> {
+        let leads = |host: &Member| self.fleet.core(*host).is_some_and(|it| it.is_leader());
+        self.members.iter().copied().find(leads)
+    }
+
+    /// Waits until `host` has acknowledged another write.
+    async fn await_write(&mut self, host: Member) -> Result<()> {
+        let since = self.context.recorder.now();
+        let has_served = |it: &Self| it.clients.served_at(host) > since;
+        self.require(&format!("m{host} serves"), has_served).await
+    }
+
+    async fn require(&mut self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<()> {
+        let held = self.attend(CONVERGENCE_TIMEOUT, holds).await?;
+        held.then_some(()).with_context(|| Stuck(what.to_owned()))
+    }
+
+    /// Follows the logs' advice and restarts members that exit, until `is_done` or `limit`. Returns whether `is_done`.
+    async fn attend(&mut self, limit: Duration, is_done: impl Fn(&Self) -> bool) -> Result<bool> {
+        let deadline = Instant::now() + limit;
+        while Instant::now() < deadline {
+            for (host, line) in self.fleet.read_logs() {
+                self.follow_advice(host, &line).await?;
+            }
+            if is_done(self) {
+                return Ok(true);
+            }
+            self.fleet.supervise().await;
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(false)
+    }
+}
