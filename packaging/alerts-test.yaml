@@ -15,6 +15,26 @@ tests:
           - { labels: '{alertname="BatonMemberDown"}', value: 1 }
           - { labels: '{alertname="BatonNoLeader"}', value: 1 }
 
+  - name: a missing voter alerts in a cluster of three or five, and a single member does not
+    interval: 1m
+    input_series:
+      - &scraped { series: 'up{job="baton", instance="a"}', values: 1x50 }
+      - { series: 'baton_cluster_voters{job="baton", instance="a"}', values: 1x9 3x19 5x19 }
+      - { series: 'baton_cluster_failure_tolerance{job="baton", instance="a"}', values: 0x9 1x9 0x9 2x9 1x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [] }
+      - { expr: *firing, eval_time: 19m, exp_samples: [] }
+      - { expr: *firing, eval_time: 29m, exp_samples: [{ labels: '{alertname="BatonVoterMissing"}', value: 1 }] }
+      - { expr: *firing, eval_time: 39m, exp_samples: [] }
+      - { expr: *firing, eval_time: 49m, exp_samples: [{ labels: '{alertname="BatonVoterMissing"}', value: 1 }] }
+
+  - name: members that are scraped under another job name raise an alert
+    interval: 1m
+    input_series:
+      - { series: 'up{job="pods", instance="a"}', values: 1x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 9m, exp_samples: [{ labels: '{alertname="BatonNotScraped"}', value: 1 }] }
+
   - name: each problem in the health report of member a raises one alert
     interval: 1m
     input_series:
@@ -35,6 +55,7 @@ tests:
   - name: a backup is overdue once the newest record exceeds its limit
     interval: 1m
     input_series:
+      - *scraped
       - { series: 'baton_backup_age_seconds{job="baton", instance="a"}', values: 0+60x9 }
       - { series: 'baton_backup_age_seconds{job="baton", instance="b"}', values: 900+60x9 }
       - { series: 'baton_backup_age_limit_seconds{job="baton", instance="a"}', values: 300x9 }
@@ -61,6 +82,7 @@ tests:
   - name: each fault of member a raises one alert, and the healthy member b raises none
     interval: 1m
     input_series:
+      - *scraped
       - { series: 'etcd_server_leader_changes_seen_total{job="baton", instance="a"}', values: 0+1x15 }
       - { series: 'etcd_server_leader_changes_seen_total{job="baton", instance="b"}', values: 0 1x14 }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="baton", instance="a", le="0.008"}', values: 0x15 }
@@ -107,6 +129,7 @@ tests:
   - name: each lasting problem raises its alert
     interval: 1m
     input_series:
+      - *scraped
       - { series: 'baton_problems{job="baton", instance="a", kind="deadlock"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="lock_blocked"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="long_hold"}', values: 1x15 }

@@ -12,6 +12,25 @@ groups:
           summary: "{{ $labels.instance }} is down"
           description: "The cluster keeps serving while it has quorum. Restart this member."
 
+      # A pod that is pending or deleted leaves the scrape targets, so only the other members can report it.
+      - alert: BatonVoterMissing
+        expr: |
+          max by (job) (baton_cluster_failure_tolerance{job="baton"})
+            < floor((max by (job) (baton_cluster_voters{job="baton"}) - 1) / 2)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A voter is missing or unhealthy, and the cluster tolerates {{ $value }} more failures"
+          description: "`batonctl status` names the member. Restart or replace it before you stop another one."
+
+      - alert: BatonNotScraped
+        expr: absent(up{job="baton"})
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "The scrape job baton has no targets"
+          description: "No other alert can fire. Check that the members exist, and that their job is named baton."
+
       - alert: BatonNoLeader
         expr: etcd_server_has_leader{job="baton"} == 0
         for: 1m

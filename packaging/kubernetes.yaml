@@ -97,6 +97,8 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --initial-cluster-token=baton-$(NAMESPACE)
             - --initial-cluster=baton-0=http://baton-0.baton-members.$(NAMESPACE):2380,baton-1=http://baton-1.baton-members.$(NAMESPACE):2380,baton-2=http://baton-2.baton-members.$(NAMESPACE):2380
+            # A fifth of the volume.
+            - --quota-backend-bytes=1717986918
             - --auto-compaction-retention=24h
           ports:
             - { name: client, containerPort: 2379 }

@@ -100,6 +100,8 @@ class Pod:
         self.processes: list[subprocess.Popen[bytes]] = []
         self.deleted = threading.Event()
         self.ready = self.gone = False
+        # The pod's node is unreachable, so no kubelet confirms its deletion.
+        self.is_lost = False
 
     def live(self) -> None:
         api(f"{self.path}/binding", "POST", {"metadata": {"name": self.name}, "target": {"name": "node"}})
@@ -118,6 +120,8 @@ class Pod:
             process.wait(self.spec["terminationGracePeriodSeconds"])
         run("ip", "link", "delete", self.network)
         self.gone = True
+        if self.is_lost:
+            return
         self.report("Succeeded" if succeeded else "Failed", ready=False)
         self.deleted.wait()
         # The API server may already have removed a pod that has terminated.

@@ -25,6 +25,8 @@ class Release:
     def __init__(self, node: Node, namespace: str) -> None:
         self.node, self.namespace = node, namespace
         self.static_chart = node.logs / "static-chart.tgz"
+        self.released_chart = node.logs / "released-chart.tgz"
+        self.prunable: set[str] = set()
         api("namespaces", "POST", {"metadata": {"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
         members = ",".join(f"DNS:baton-{number}.baton-members.{namespace}" for number in range(5))
         certify(namespace, f"DNS:baton.{namespace},{members}")
@@ -42,6 +44,24 @@ class Release:
         if verb in ("install", "upgrade", "template"):
             flags += [str(chart), *(f"--set={value}" for value in ("image=baton", *values))]
         return run("helm", "--namespace", self.namespace, verb, "baton", *flags)
+
+    def sync(self, *values: str, chart: Path = CHART) -> None:
+        """Imitates an Argo CD sync, which orders the hooks and prunes the objects that are no longer rendered."""
+        phases: dict[str, list[str]] = {"pre": [], "": [], "post": []}
+        for text in self.helm("template", *values, chart=chart).split("\n---\n"):
+            hook = re.search("argoproj.io/hook: .*", text) or re.search("helm.sh/hook: .*", text)
+            for phase in set(re.findall("pre|post", hook[0].lower())) if hook else {""}:
+                phases[phase].append(text)
+        stale, self.prunable = self.prunable, set()
+        for phase, texts in phases.items():
+            names = self.kubectl("apply -o name -f -", "\n---\n".join(texts)).split() if texts else []
+            if not phase:
+                self.prunable = {name for name, text in zip(names, texts, strict=True) if "Prune=false" not in text}
+                for name in stale - set(names):
+                    self.kubectl(f"delete --ignore-not-found --wait=false {name}")
+            if any(name.startswith("job.") for name in names):
+                self.kubectl("wait job --all --for=condition=complete --timeout=240s")
+                self.kubectl("delete job --all")
 
     def pods(self, pattern: str = r"baton-\d") -> list[Pod]:
         """Returns the pods that have ever existed, oldest first."""
@@ -213,6 +233,57 @@ def rollback(release: Release) -> None:
     release.expect_cluster(1)
 
 
+def degraded(release: Release) -> None:
+    """While a node is lost, no upgrade stops a second member. The runbook replaces the lost one."""
+    release.helm("install --wait")
+    release.write()
+    lost = release.pods("baton-1")[-1]
+    lost.is_lost = True
+    lost.deleted.set()
+    until("the node is lost", lambda: lost.gone)
+    release.helm("upgrade")
+    with refused("baton-1 is not ready"):
+        release.helm("upgrade", "image=missing")
+    release.helm("upgrade --dry-run=server", "image=missing,upgradeWhileDegraded=true")
+    release.kubectl("delete pvc data-baton-1 --wait=false")
+    release.kubectl("delete pod baton-1 --force")
+    release.expect_cluster(3)
+    assert len(release.pods()) == 4
+    # A failed rollout has stopped only the last member, so its repair needs no override.
+    release.helm("upgrade", "image=missing")
+    until("the last pod is replaced", lambda: len(release.pods()) == 5)
+    release.helm("upgrade --wait")
+    release.expect_cluster(3)
+
+
+def argo(release: Release) -> None:
+    """Under Argo CD, a cluster of the released chart is restored from its backup volume, and resized."""
+    values = "members=1,peerTlsSecret=tls,backup.enabled=true,backup.every=1s,backup.keep=200"
+    release.sync(values, chart=release.released_chart)
+    values += ",autopilot.init=false"
+    release.write()
+    backup = next_backup(release.pods("baton-backup")[-1].volumes["backups"])
+    release.kubectl("scale statefulset baton --replicas=0")
+    release.kubectl("delete pvc data-baton-0")
+    release.sync(values, f"restore.file={backup}")
+    release.sync(values, "members=3")
+    release.expect_cluster(3)
+    release.expect_bumped_revision()
+    release.sync(values)
+    release.expect_cluster(1)
+
+
+def storage(release: Release) -> None:
+    """An upgrade from the released chart keeps the quota, and the runbook changes the size of the volumes."""
+    release.helm("install --wait", "members=1", chart=release.released_chart)
+    release.write()
+    release.helm("upgrade --wait", "members=1")
+    assert "--quota-backend-bytes" not in release.kubectl("get statefulset baton -o yaml")
+    release.kubectl("delete statefulset baton --cascade=orphan")
+    release.helm("upgrade --wait", "members=1,storage.size=20Gi")
+    release.expect_cluster(1)
+
+
 def static(release: Release) -> None:
     """A release of the chart without autopilot is unchanged by an upgrade, and can opt in."""
     release.helm("install --wait", "tlsSecret=tls", chart=release.static_chart)
@@ -249,11 +320,14 @@ def manifest(release: Release) -> None:
         return sorted(release.kubectl('create --dry-run=client -o jsonpath={@}{"\\n"} -f -', text).splitlines())
 
     plain = re.sub(r"image: \S+", "image: baton", (PACKAGING / "kubernetes.yaml").read_text())
-    assert parse(release.helm("template", "autopilot.enabled=false")) == parse(plain)
+    rendered = re.sub(r".*baton/template-hash.*", "", release.helm("template", "autopilot.enabled=false"))
+    assert parse(rendered) == parse(plain)
 
 
 def main(binaries: str, logs: str, *names: str) -> bool:
-    scenarios = {it.__name__: it for it in (secure, upload, volumes, scaling, rollback, static, plaintext, manifest)}
+    scenarios = {
+        it.__name__: it for it in (secure, upload, volumes, scaling, rollback, degraded, argo, storage, static, plaintext, manifest)
+    }
     chosen = [scenarios[name] for name in names or scenarios]
     # The end of this process ends its PID namespace, and with it all pods.
     for number in signal.SIGINT, signal.SIGTERM:

@@ -15,6 +15,9 @@ autopilot:
   # Lets `helm install` create the cluster. With `helm template` or Argo CD, set it to false once the cluster exists.
   init: true
 
+# Lets an upgrade stop a member while another is not ready, which can lose quorum.
+upgradeWhileDegraded: false
+
 # Schedules each member on a different node, so that a node failure costs one member. Disable it to test on a single node.
 onePerNode: true
 # Spreads the members evenly over zones: preferred, required or none. With `required`, the nodes need zone labels.
@@ -31,6 +34,7 @@ jobResources:
   requests: { cpu: 50m, memory: 64Mi }
 
 storage:
+  # At least five times --quota-backend-bytes, which defaults to 1.6 GiB with this size and to 2 GiB with any other.
   size: 8Gi
   # Empty selects the cluster's default. The disk's fsync time dominates write latency.
   className: ""

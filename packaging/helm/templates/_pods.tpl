@@ -106,3 +106,10 @@ storageClassName: {{ quote . }}
 resources:
   requests: { storage: {{ quote .size }} }
 {{- end }}
+
+{{- /* Annotations that keep a volume once the chart no longer renders its claim. */}}
+{{- define "baton.keep" -}}
+helm.sh/resource-policy: keep
+argocd.argoproj.io/sync-options: Prune=false
+argocd.argoproj.io/compare-options: IgnoreExtraneous
+{{- end }}

@@ -62,6 +62,7 @@ lacked.
 {{- toJson (dict
   "installedFlags" $installedFlags
   "installedReplicas" (dig "spec" "replicas" 0 $installed)
+  "installedTemplateHash" (dig "metadata" "annotations" "baton/template-hash" "" $installed)
   "volumes" $volumes
   "autopilot" $autopilot
   "join" (join "," $join)

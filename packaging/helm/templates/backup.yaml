@@ -1,15 +1,19 @@
 {{- /* Scheduled backups. With a CronJob, `helm install --wait` would wait for a volume that no pod has bound yet. */}}
 {{- $name := .Release.Name }}
 {{- $state := include "baton.state" . | fromJson }}
-{{- if and (.Values.backup).enabled (not $state.restoring) }}
+{{- if (.Values.backup).enabled }}
 {{- $backup := merge (deepCopy .Values.backup) (dict "every" "1h" "keep" 24 "storage" (dict "size" "20Gi") "image" .Values.image) }}
 {{- $secrets := dict "tls" .Values.tlsSecret }}
+{{- /* In a restore from elsewhere, Helm would wait for a new claim that no pod binds. Argo CD, with init off, would prune an old one. */}}
+{{- if not (and $state.restoring (or (.Values.restore).download (.Values.restore).claim) (.Values.autopilot).init) }}
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   name: {{ $name }}-backups
-  annotations: { helm.sh/resource-policy: keep }
+  annotations: {{ include "baton.keep" . | nindent 4 }}
 spec: {{ include "baton.claim" $backup.storage | nindent 2 }}
+{{- end }}
+{{- if not $state.restoring }}
 ---
 apiVersion: apps/v1
 kind: Deployment
@@ -49,4 +53,5 @@ spec:
         - { name: backups, persistentVolumeClaim: { claimName: {{ $name }}-backups } }
         - { name: tmp, emptyDir: {} }
         {{- include "baton.secretVolumes" $secrets | indent 8 }}
+{{- end }}
 {{- end }}

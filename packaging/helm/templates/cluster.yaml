@@ -1,7 +1,6 @@
 {{- /* With autopilot.enabled=false, this renders packaging/kubernetes.yaml. The chart's tests compare the two. */}}
 {{- $name := .Release.Name }}
 {{- $state := include "baton.state" . | fromJson }}
-{{- $domain := printf "%s-members.$(NAMESPACE)" $name }}
 apiVersion: v1
 kind: Service
 metadata:
@@ -54,6 +53,7 @@ kind: StatefulSet
 metadata:
   name: {{ $name }}
   labels: { app: {{ $name | quote }} }
+  annotations: { baton/template-hash: {{ include "baton.templateHash" . | quote }} }
 spec:
   serviceName: {{ $name }}-members
   replicas: {{ ternary 0 (int .Values.members) $state.restoring }}
@@ -61,7 +61,23 @@ spec:
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: {{ $name | quote }} }
-  template:
+  template: {{- include "baton.memberPod" . }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+        {{- if $state.ownPeerCa }}
+        # Immutable, so Kubernetes refuses to apply this manifest to a cluster whose peers use plain HTTP or tlsSecret.
+        labels: { baton/peer-ca: generated }
+        {{- end }}
+      spec: {{ include "baton.claim" .Values.storage | nindent 8 }}
+
+{{- /* Identifies the pod template. The installed one is not comparable, because Kubernetes adds defaults to it. */}}
+{{- define "baton.templateHash" }}{{ include "baton.memberPod" . | fromYaml | toJson | sha256sum }}{{ end }}
+
+{{- define "baton.memberPod" }}
+{{- $name := .Release.Name }}
+{{- $state := include "baton.state" . | fromJson }}
+{{- $domain := printf "%s-members.$(NAMESPACE)" $name }}
     metadata:
       labels: { app: {{ $name | quote }} }
       annotations:
@@ -128,6 +144,11 @@ spec:
             {{- if $state.users }}
             - --initial-root-password-file=/etc/baton/root/password
             {{- end }}
+            {{- /* A fifth of the default volume, whose size is immutable. An installed release keeps its quota. extraArgs overrides it. */}}
+            {{- $quota := "--quota-backend-bytes=1717986918" }}
+            {{- if and (eq .Values.storage.size "8Gi") (or (not $state.installedFlags) (has $quota $state.installedFlags)) }}
+            - {{ $quota }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
             {{- end }}
@@ -156,11 +177,4 @@ spec:
       {{- with include "baton.secretVolumes" $secrets }}
       volumes: {{ nindent 8 . }}
       {{- end }}
-  volumeClaimTemplates:
-    - metadata:
-        name: data
-        {{- if $state.ownPeerCa }}
-        # Immutable, so Kubernetes refuses to apply this manifest to a cluster whose peers use plain HTTP or tlsSecret.
-        labels: { baton/peer-ca: generated }
-        {{- end }}
-      spec: {{ include "baton.claim" .Values.storage | nindent 8 }}
+{{- end }}

@@ -12,10 +12,7 @@ metadata:
     {{- if $state.ownPeerCa }}
     baton/peer-ca: generated
     {{- end }}
-  annotations:
-    helm.sh/resource-policy: keep
-    argocd.argoproj.io/sync-options: Prune=false
-    argocd.argoproj.io/compare-options: IgnoreExtraneous
+  annotations: {{ include "baton.keep" . | nindent 4 }}
 spec: {{ include "baton.claim" .Values.storage | nindent 2 }}
 ---
 apiVersion: batch/v1

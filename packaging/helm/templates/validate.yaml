@@ -45,3 +45,26 @@
     {{- fail (printf "restore: the volumes %s would restart the old cluster beside the new one. Delete them first: see docs/kubernetes.md#restore" (join ", " .)) }}
   {{- end }}
 {{- end }}
+
+{{- /*
+Kubernetes replaces pods from the highest ordinal down, and waits only for those that it has replaced. An upgrade that begins with the
+unready members is therefore safe, such as the repair of a failed rollout.
+*/}}
+{{- if not .Values.upgradeWhileDegraded }}
+  {{- $restarts := ne $state.installedTemplateHash (include "baton.templateHash" .) }}
+  {{- $down := "" }}
+  {{- range until (int $state.installedReplicas) }}
+    {{- $name := printf "%s-%d" $.Release.Name . }}
+    {{- $pod := lookup "v1" "Pod" $.Release.Namespace $name }}
+    {{- $stays := lt . (int $.Values.members) }}
+    {{- $ready := false }}
+    {{- range dig "status" "conditions" list $pod }}
+      {{- $ready = or $ready (and (eq .type "Ready") (eq .status "True") (not $pod.metadata.deletionTimestamp)) }}
+    {{- end }}
+    {{- if and $stays (not $ready) }}
+      {{- $down = $name }}
+    {{- else if and $ready $down (or $restarts (not $stays)) }}
+      {{- fail (printf "%s is not ready, and this upgrade would also stop %s. Repair %s first: see docs/kubernetes.md#runbook. To accept a possible loss of quorum, set upgradeWhileDegraded=true" $down $name $down) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
