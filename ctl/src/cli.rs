@@ -40,8 +40,8 @@ Examples:
   batonctl watch --prefix config/
 
 Run `batonctl COMMAND --help` for details and more examples, and `batonctl options` for all global
-flags, including TLS. A global flag can also be set with an environment variable, such as
-BATONCTL_ENDPOINTS or ETCDCTL_ENDPOINTS for --endpoints."
+flags, including TLS. batonctl reads the same variables as the SDKs, such as BATON_ENDPOINTS.
+BATONCTL_* overrides them and, like ETCDCTL_*, can set any global flag."
 )]
 struct Cli {
     #[command(flatten)]
@@ -290,6 +290,8 @@ fn parse(arguments: &[OsString]) -> Result<Option<Cli>> {
         .cloned()
         .chain(from_environment.into_iter().map(OsString::from))
         .chain(rest.iter().cloned());
+    // Moves `--ttl` and `--label` behind their command.
+    let all = normalize(&command, invoked_as, &Vec::from_iter(all));
     let matches = match command.try_get_matches_from_mut(all) {
         Ok(matches) => matches,
         Err(error) => return explain(&error, &command, &arguments),

@@ -1,4 +1,4 @@
-//! Client configuration files: `BATONCTL_*` variables in shell syntax, which `--env-file` and the SDKs' environments use.
+//! Client configuration files: variables in shell syntax, which `--env-file` and the SDKs' environments use.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -43,7 +43,8 @@ pub fn credentials(path: &Path) -> Result<Option<Credentials>> {
 /// Returns a file's variables. Values are unquoted, and never expanded.
 pub fn read(path: &Path) -> Result<BTreeMap<String, String>> {
     let mut variables = BTreeMap::new();
-    for (number, line) in (1..).zip(files::read(path)?.lines()) {
+    let text = files::read(path)?;
+    for (number, line) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
         // The error omits the line, which may contain a password.
         let invalid = || {
             Failure::arguments(format!(
@@ -51,7 +52,7 @@ pub fn read(path: &Path) -> Result<BTreeMap<String, String>> {
                 path.display()
             ))
         };
-        let words = shlex::split(line).ok_or_else(invalid)?;
+        let words = shlex::split(line.trim_start_matches('\u{feff}')).ok_or_else(invalid)?;
         for word in words.iter().skip_while(|word| *word == "export") {
             let (name, value) = word.split_once('=').ok_or_else(invalid)?;
             variables.insert(name.to_owned(), value.to_owned());

@@ -159,7 +159,8 @@ pub fn certificate_hint(error: &str) -> Option<&'static str> {
 
 const RETRY_HINT: &str = "The member may be down or partitioned: retry, or choose another one with --endpoints=HOST:PORT.";
 
-const ENDPOINTS_HINT: &str = "Is the server running? Set its endpoints with --endpoints=HOST:PORT,... or BATONCTL_ENDPOINTS.";
+const ENDPOINTS_HINT: &str =
+    "Is the server running? Set its endpoints with --endpoints=HOST:PORT,... or BATON_ENDPOINTS.";
 
 const QUORUM_HINT: &str = "A member is reachable but has no quorum: start the other members. They may also be serving behind a \
     partition, so do not restore a backup or use --force-new-cluster before you have read docs/recovery.md#when-quorum-is-lost.";

@@ -13,9 +13,12 @@ pub const SECRET: u32 = 0o600;
 pub const PUBLIC: u32 = 0o644;
 const DIRECTORY: u32 = 0o700;
 
-/// Reads a UTF-8 file, without its byte order mark.
+/// Reads a UTF-8 or UTF-16 file, without its byte order mark.
 pub fn read(path: &Path) -> Result<String> {
-    let text = fs::read_to_string(path).map_err(cannot("read", path))?;
+    let text = fs::read(path)
+        .and_then(|bytes| crate::lines::decode(bytes).map_err(io::Error::other))
+        .and_then(|bytes| io::read_to_string(&bytes[..]))
+        .map_err(cannot("read", path))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 

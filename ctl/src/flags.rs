@@ -1,6 +1,6 @@
 //! Global flags, their environment variables, and the client that they configure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use tonic::Status;
 use crate::env_file;
 use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
-use crate::output::{Format, Output};
+use crate::output::{Format, Output, print_stderr};
 
 const CONNECTION: &str = "Connection";
 const OUTPUT: &str = "Output";
@@ -33,7 +33,7 @@ pub struct Flags {
     )]
     pub endpoints: Vec<String>,
 
-    /// File of BATONCTL_* variables, such as those that `cluster init` and `app add` write
+    /// File of BATON_* or BATONCTL_* variables, such as those that `cluster init` and `app add` write
     #[arg(long, global = true, value_name = "FILE", help_heading = CONNECTION)]
     pub env_file: Option<PathBuf>,
 
@@ -367,6 +367,23 @@ const KEEP_ALIVE_MIN: Duration = Duration::from_secs(10);
 
 /// Prefixes of the environment variables that set flags, in order of precedence.
 const PREFIXES: [&str; 2] = ["BATONCTL_", "ETCDCTL_"];
+/// The flags that the SDKs' variables set. Any other `BATON_*` variable is meant for the server or for a user's command.
+const SHARED_FLAGS: [&str; 13] = [
+    "auth-jwt-token",
+    "cacert",
+    "cert",
+    "command-timeout",
+    "dial-timeout",
+    "endpoints",
+    "insecure-skip-tls-verify",
+    "insecure-transport",
+    "key",
+    "label",
+    "password",
+    "ttl",
+    "user",
+];
+const SHARED_PREFIX: &str = "BATON_";
 /// Valid variables that match no flag: `watch` reads the first two, and older etcdctl versions required `API`.
 const OTHER_VARIABLES: [&str; 3] = ["WATCH_KEY", "WATCH_RANGE_END", "API"];
 
@@ -374,22 +391,24 @@ const OTHER_VARIABLES: [&str; 3] = ["WATCH_KEY", "WATCH_RANGE_END", "API"];
 const LOGIN_FLAGS: [&str; 3] = ["user", "password", "auth-jwt-token"];
 const PATH_FLAGS: [&str; 3] = ["cacert", "cert", "key"];
 
-/// Values of global flags, by long name.
+/// Values of flags, by long name.
 type Values<'a> = BTreeMap<&'a str, String>;
 
 /// Returns the flags set in the environment or the env file, as arguments to insert before those of the command line.
 ///
-/// The order of precedence is: flags, the file of `--env-file`, variables, the file of `BATONCTL_ENV_FILE`.
+/// The order of precedence is: flags, the file of `--env-file`, variables, the file of `BATONCTL_ENV_FILE`. A `BATON_*`
+/// variable overrides only `ETCDCTL_*`.
 ///
 /// # Errors
-/// Fails if a flag is set both in the environment and on the command line, because one value would be silently ignored.
+/// Fails if a flag is set both with one of [`PREFIXES`] and on the command line, because one value would be silently ignored.
 pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<String>> {
     let globals = command.get_arguments().filter(|arg| arg.is_global_set());
     let names: Vec<_> = globals.filter_map(Arg::get_long).collect();
     let is_typed = |name: &str| is_on_command_line(matches, &name.replace('-', "_"));
-    let mut values = Values::new();
+    let get = |variable: &str| std::env::var(variable).ok();
+    let (mut values, mut file) = (Values::new(), Values::new());
     for &name in &names {
-        let Some((variable, value)) = variable_of(name, |it| std::env::var(it).ok()) else {
+        let Some((variable, value)) = variable_of(&PREFIXES, name, get) else {
             continue;
         };
         if is_typed(name) && name != "env-file" {
@@ -411,33 +430,113 @@ pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<S
         .cloned()
         .or_else(|| values.get("env-file").map(PathBuf::from))
     {
-        let file = without_overridden(from_file(&path, &names)?, is_typed);
+        file = without_overridden(from_file(&path, &names)?, is_typed);
         let (strong, weak) = match typed_file {
-            Some(_) => (file, values),
-            None => (values, file),
+            Some(_) => (file.clone(), values),
+            None => (values, file.clone()),
         };
         values = without_overridden(weak, |name| strong.contains_key(name));
         values.extend(strong);
     }
+    let values = with_shared(values, get, |name| {
+        is_typed(name) || file.contains_key(name)
+    });
+    let values = with_shared_password(values, matches, get);
+    if let (None, Some(endpoints)) = (typed_file, values.get("endpoints")) {
+        warn_if_sdks_differ(endpoints);
+    }
     Ok(values
         .iter()
+        .filter(|(name, _)| names.contains(*name) || has_flag(command, matches, name))
         .map(|(name, value)| format!("--{name}={value}"))
         .collect())
 }
 
+/// Adds the `BATON_*` variables, except where `BATONCTL_*` or the source of `is_set` overrides them.
+fn with_shared<'a>(
+    values: Values<'a>,
+    get: impl Fn(&str) -> Option<String>,
+    is_set: impl Fn(&str) -> bool,
+) -> Values<'a> {
+    let is_set = |name: &str| is_set(name) || variable_of(&PREFIXES[..1], name, &get).is_some();
+    let mut shared = without_overridden(values_of(&[SHARED_PREFIX], &SHARED_FLAGS, &get), is_set);
+    if !shared.contains_key("user") {
+        shared.remove("password");
+    }
+    let (strong, weak): (Values<'a>, _) = values.into_iter().partition(|(name, _)| is_set(name));
+    let mut values = without_overridden(weak, |name| shared.contains_key(name));
+    values.extend(shared.into_iter().chain(strong));
+    values
+}
+
+/// Gives `BATON_PASSWORD` to a user who has no password, unless `BATON_USER` names another user.
+fn with_shared_password<'a>(
+    mut values: Values<'a>,
+    matches: &ArgMatches,
+    get: impl Fn(&str) -> Option<String>,
+) -> Values<'a> {
+    let login = values_of(&[SHARED_PREFIX], &LOGIN_FLAGS, get);
+    let value = |name: &str| matches.get_one::<String>(name).or(values.get(name));
+    if let (Some(user), None, Some(password)) =
+        (value("user"), value("password"), login.get("password"))
+        && login
+            .get("user")
+            .map_or(!user.contains(':'), |it| it == user)
+    {
+        values.insert("password", password.clone());
+    }
+    values
+}
+
+/// The SDKs prefer `BATON_ENDPOINTS`, so a script and a service could hold the same lock on two clusters.
+fn warn_if_sdks_differ(endpoints: &str) {
+    fn addresses(list: &str) -> BTreeSet<&str> {
+        let addresses = list.split(',').filter_map(|it| it.rsplit("://").next());
+        addresses
+            .map(|it| it.trim().trim_end_matches('/'))
+            .collect()
+    }
+    let shared = std::env::var("BATON_ENDPOINTS").unwrap_or_default();
+    if !shared.is_empty() && addresses(&shared).is_disjoint(&addresses(endpoints)) {
+        print_stderr(
+            "Warning: ignoring BATON_ENDPOINTS, which the SDKs use, because BATONCTL_ENDPOINTS or BATONCTL_ENV_FILE names other endpoints",
+        );
+    }
+}
+
+/// Returns whether the selected subcommand has this flag.
+fn has_flag(command: &Command, matches: &ArgMatches, name: &str) -> bool {
+    match matches.subcommand() {
+        Some((word, matches)) => command
+            .find_subcommand(word)
+            .is_some_and(|it| has_flag(it, matches, name)),
+        None => command
+            .get_arguments()
+            .any(|it| it.get_long() == Some(name)),
+    }
+}
+
+fn values_of<'a>(
+    prefixes: &[&str],
+    names: &[&'a str],
+    get: impl Fn(&str) -> Option<String>,
+) -> Values<'a> {
+    let value = |name: &'a str| Some((name, variable_of(prefixes, name, &get)?.1));
+    names.iter().copied().filter_map(value).collect()
+}
+
 fn from_file<'a>(path: &Path, names: &[&'a str]) -> Result<Values<'a>> {
     let variables = env_file::read(path)?;
-    let values = names.iter().filter_map(|&name| {
-        let (_, value) = variable_of(name, |it| variables.get(it).cloned())?;
-        match PATH_FLAGS.contains(&name) {
-            true => Some((name, env_file::resolve(path, &value))),
-            false => Some((name, value)),
-        }
-    });
-    let values: Values<'a> = values.collect();
+    let get = |variable: &str| variables.get(variable).cloned();
+    let mut values = with_shared(values_of(&PREFIXES, names, get), get, |_| false);
+    for name in PATH_FLAGS {
+        values
+            .entry(name)
+            .and_modify(|it| *it = env_file::resolve(path, it));
+    }
     if values.is_empty() {
         return Err(Failure::arguments(format!(
-            "{} sets no connection variable, such as BATONCTL_ENDPOINTS",
+            "{} sets no connection variable, such as BATON_ENDPOINTS",
             path.display()
         )));
     }
@@ -451,8 +550,12 @@ fn without_overridden(mut values: Values<'_>, is_set: impl Fn(&str) -> bool) -> 
     values
 }
 
-fn variable_of(flag: &str, get: impl Fn(&str) -> Option<String>) -> Option<(String, String)> {
-    PREFIXES.iter().find_map(|prefix| {
+fn variable_of(
+    prefixes: &[&str],
+    flag: &str,
+    get: impl Fn(&str) -> Option<String>,
+) -> Option<(String, String)> {
+    prefixes.iter().find_map(|prefix| {
         let variable = format!("{prefix}{}", environment_name(flag));
         let value = get(&variable)?;
         (!value.is_empty()).then_some((variable, value))

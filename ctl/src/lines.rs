@@ -21,7 +21,8 @@ pub fn lines(file: Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
     Ok(lines.map(<[u8]>::to_vec).collect())
 }
 
-fn decode(file: Vec<u8>) -> Result<Vec<u8>, String> {
+/// Converts UTF-16 to UTF-8, and keeps the bytes of any other supported encoding.
+pub fn decode(file: Vec<u8>) -> Result<Vec<u8>, String> {
     let unsupported = |encoding: &str| format!("the input is {encoding}: save it as UTF-8");
     let to_unit: fn([u8; 2]) -> u16 = match file[..] {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(unsupported("UTF-32")),

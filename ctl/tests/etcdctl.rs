@@ -526,7 +526,7 @@ async fn an_unreachable_endpoint_is_reported_with_a_remedy() {
         "Error: context deadline exceeded",
         "127.0.0.1:1:",
         "--endpoints",
-        "BATONCTL_ENDPOINTS",
+        "BATON_ENDPOINTS",
     ] {
         assert!(output.err.contains(text), "{text} is missing: {output}");
     }

@@ -6,6 +6,7 @@ mod audit;
 mod cron;
 mod debug_bundle;
 mod discovery;
+mod environment;
 mod input;
 mod inspect;
 mod lock_status;
