@@ -52,21 +52,28 @@ pub fn parse_bool(text: &str) -> Result<bool, String> {
         .ok_or_else(|| number_error("ParseBool", text, IntErrorKind::InvalidDigit))
 }
 
-/// Parses a non-negative duration such as `1m30s`, with the error texts of `time.ParseDuration`.
+/// Parses every duration of the command line: a number of seconds, or numbers with units. Errors start with Go's text.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    syntax::parse_duration(text).map_err(|error| {
-        let text = quote(text.as_bytes());
-        match error {
-            DurationError::Invalid => format!("time: invalid duration {text}"),
-            DurationError::MissingUnit => format!("time: missing unit in duration {text}"),
-            DurationError::UnknownUnit(unit) => {
-                format!(
-                    "time: unknown unit {} in duration {text}",
-                    quote(unit.as_bytes())
-                )
-            }
+    let text = text.trim();
+    if text.starts_with('-') {
+        return Err("must not be negative".to_owned());
+    }
+    let is_number = text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
+    let with_unit = format!("{text}{}", if is_number { "s" } else { "" });
+    let problem = match syntax::parse_duration(&with_unit) {
+        Ok(duration) => return Ok(duration),
+        // Scripts write a huge number for "forever".
+        Err(DurationError::TooLong) => return Ok(Duration::from_nanos(i64::MAX.unsigned_abs())),
+        Err(DurationError::Invalid) => "invalid".to_owned(),
+        Err(DurationError::MissingUnit) => "missing unit in".to_owned(),
+        Err(DurationError::UnknownUnit(unit)) => {
+            format!("unknown unit {} in", quote(unit.as_bytes()))
         }
-    })
+    };
+    Err(format!(
+        "time: {problem} duration {}: expected a number of seconds or a duration such as 500ms, 1m30s, 2h or 14d",
+        quote(text.as_bytes())
+    ))
 }
 
 /// Formats a duration like Go's `Duration.String`: `1.059569ms`, `2m0.5s`.
@@ -244,7 +251,7 @@ mod tests {
 
     #[test]
     fn parsed_values_round_trip() {
-        let samples: [&[u8]; 7] = [
+        let samples: [&[u8]; 9] = [
             br#""a\"\x00\377\u00e9\U0001F600" b"#,
             "\u{301}\u{a0}\u{1f600}\u{fffe}".as_bytes(),
             b"2562047h47m16.854775807s",
@@ -252,6 +259,8 @@ mod tests {
             "3\u{b5}s".as_bytes(),
             b"-0x8000000000000000",
             b"0b101",
+            b"P1W2DT3H4M",
+            b"2 days 1 min",
         ];
         for input in inputs(&samples, 5_000) {
             fuzz(&input);
@@ -277,12 +286,43 @@ mod tests {
     }
 
     #[test]
+    fn every_spelling_of_a_duration_has_the_same_value() {
+        for text in [
+            "129600",
+            "1.5d",
+            "1d12h",
+            "36H",
+            " 1 day 12 hours ",
+            "2160min",
+            "P1DT12H",
+            "PT2160M",
+        ] {
+            assert_eq!(
+                parse_duration(text),
+                Ok(Duration::from_secs(129_600)),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
     fn invalid_durations_produce_gos_errors() {
-        let refusal = |text| parse_duration(text).expect_err("no duration");
-        assert_eq!(refusal("foo"), r#"time: invalid duration "foo""#);
-        assert_eq!(refusal(""), r#"time: invalid duration """#);
-        assert_eq!(refusal("5"), r#"time: missing unit in duration "5""#);
-        assert_eq!(refusal("5x"), r#"time: unknown unit "x" in duration "5x""#);
+        for (text, problem) in [
+            ("foo", "invalid"),
+            ("", "invalid"),
+            ("PT", "invalid"),
+            ("1m5", "missing unit in"),
+            ("1 5s", "missing unit in"),
+            ("1,5h", r#"unknown unit "," in"#),
+            ("1M", r#"unknown unit "M" in"#),
+            ("P1M", r#"unknown unit "M" in"#),
+        ] {
+            let error = parse_duration(text).expect_err("no duration");
+            assert!(
+                error.starts_with(&format!("time: {problem} duration {text:?}")),
+                "{error}"
+            );
+        }
     }
 
     #[test]

@@ -22,6 +22,7 @@ mod signals;
 mod supervise;
 mod supervisor;
 mod terminal;
+mod timestamp;
 
 use std::process::ExitCode;
 

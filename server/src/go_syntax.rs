@@ -39,22 +39,39 @@ pub fn parse_int(text: &str, leading_zero_radix: u32) -> Result<i128, IntErrorKi
 /// The errors of `time.ParseDuration`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DurationError<'a> {
-    /// The text is malformed, negative or out of range.
+    /// The text is malformed or negative.
     Invalid,
+    /// The duration exceeds Go's maximum of 292 years.
+    TooLong,
     MissingUnit,
     UnknownUnit(&'a str),
 }
 
-/// Parses a duration such as `1h30m` or `1.5s` like `time.ParseDuration`, but rejects negative values.
+/// Parses a non-negative duration: `1h30m` or `1.5s` as in Go, and also `14d`, `1 hour 30 min` or ISO 8601's `PT1H30M`.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError<'_>> {
+    use DurationError::{Invalid, TooLong};
+    let text = text.trim();
+    let nanos = match text.strip_prefix('+').unwrap_or(text) {
+        "" | "P" | "PT" => return Err(Invalid),
+        "0" => 0,
+        text => match text.strip_prefix('P') {
+            Some(iso) => {
+                let (date, time) = iso.split_once('T').unwrap_or((iso, ""));
+                sum_nanos(date, false)? + sum_nanos(time, true)?
+            }
+            None => sum_nanos(text, false)?,
+        },
+    };
+    // Go stores a duration as signed 64-bit nanoseconds.
+    let nanos = i64::try_from(nanos).map_err(|_| TooLong)?;
+    Ok(Duration::from_nanos(nanos.unsigned_abs()))
+}
+
+/// Adds up numbers with units. `M` could mean months, except after the `T` of ISO 8601.
+fn sum_nanos(mut rest: &str, is_iso_time: bool) -> Result<u128, DurationError<'_>> {
     use DurationError::{Invalid, MissingUnit, UnknownUnit};
+    const SECOND: u128 = 1_000_000_000;
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let mut rest = text.strip_prefix('+').unwrap_or(text);
-    match rest {
-        "" => return Err(Invalid),
-        "0" => return Ok(Duration::ZERO),
-        _ => {}
-    }
     let mut nanos: u128 = 0;
     while !rest.is_empty() {
         let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c)).ok_or(MissingUnit)?);
@@ -63,25 +80,30 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError<'_>> {
             return Err(Invalid);
         }
         let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        let mut scale: u128 = match unit {
+        let unit = unit.trim();
+        let mut scale = match unit.to_ascii_lowercase().as_str() {
+            "" => return Err(MissingUnit),
+            "m" if unit == "M" && !is_iso_time => return Err(UnknownUnit(unit)),
             "ns" => 1,
             "us" | "µs" | "μs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
+            "ms" | "msec" | "millisecond" | "milliseconds" => 1_000_000,
+            "s" | "sec" | "secs" | "second" | "seconds" => SECOND,
+            "m" | "min" | "mins" | "minute" | "minutes" => 60 * SECOND,
+            "h" | "hr" | "hrs" | "hour" | "hours" => 3600 * SECOND,
+            "d" | "day" | "days" => 86_400 * SECOND,
+            "w" | "week" | "weeks" => 7 * 86_400 * SECOND,
             _ => return Err(UnknownUnit(unit)),
         };
         if !whole.is_empty() {
-            nanos += u128::from(whole.parse::<u64>().map_err(|_| Invalid)?) * scale;
+            nanos += u128::from(whole.parse().unwrap_or(u64::MAX)) * scale;
         }
         for digit in fraction.bytes() {
             scale /= 10;
             nanos += u128::from(digit - b'0') * scale;
         }
+        // Keeps the sum from overflowing.
+        nanos = nanos.min(u64::MAX.into());
         rest = tail;
     }
-    // Go stores a duration as signed 64-bit nanoseconds.
-    let nanos = i64::try_from(nanos).map_err(|_| Invalid)?;
-    Ok(Duration::from_nanos(nanos.unsigned_abs()))
+    Ok(nanos)
 }

@@ -27,7 +27,7 @@ Examples:
   batonctl lease timetolive --keys 32695410dcc0ca06
   batonctl lease revoke 32695410dcc0ca06               # end the lease and delete its keys")]
 pub enum Lease {
-    /// Grant a lease that expires after TTL seconds unless renewed
+    /// Grant a lease that expires after TTL (seconds, or a duration such as 5m) unless renewed
     #[command(override_usage = "batonctl lease grant <TTL>")]
     Grant {
         #[arg(hide = true)]
@@ -72,10 +72,13 @@ impl Lease {
                 let [ttl] = &arguments[..] else {
                     return Err(Failure::arguments("lease grant command needs TTL argument"));
                 };
-                let ttl = go::parse_int(text(ttl)?, 10)
-                    .map_err(|error| Failure::arguments(format!("bad TTL ({error})")))?;
-                // The server raises a TTL below its minimum to that minimum.
-                let ttl = Duration::from_secs(u64::try_from(ttl).unwrap_or(0));
+                let ttl = text(ttl)?;
+                let ttl = match go::parse_int(ttl, 10) {
+                    // The server raises a TTL below its minimum to that minimum.
+                    Ok(seconds) => Duration::from_secs(u64::try_from(seconds).unwrap_or(0)),
+                    Err(error) => go::parse_duration(ttl)
+                        .map_err(|_| Failure::arguments(format!("bad TTL ({error})")))?,
+                };
                 let response = client.grant(ttl, 0).await;
                 let response = response
                     .map_err(|error| Failure::from(error).about("failed to grant lease"))?;

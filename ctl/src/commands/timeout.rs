@@ -4,26 +4,7 @@ use std::time::Duration;
 
 use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::go;
-
-/// Scripts write a huge number for "forever". It is reduced to about 30,000 years, which cannot overflow a deadline.
-const SECONDS_MAX: f64 = 1e12;
-
-/// Parses a number of seconds, as etcdctl does, or a Go duration.
-pub fn seconds(text: &str) -> std::result::Result<Duration, String> {
-    let text = text.trim();
-    if text.starts_with('-') {
-        return Err("must not be negative".to_owned());
-    }
-    let is_number = text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
-    match text.parse::<f64>().ok().filter(|_| is_number) {
-        Some(seconds) => Ok(Duration::from_secs_f64(seconds.min(SECONDS_MAX))),
-        None => go::parse_duration(text).map_err(|error| {
-            format!(
-                "{error}: expected a number of seconds or a duration such as 500ms, 1m30s or 2h"
-            )
-        }),
-    }
-}
+pub use crate::go::parse_duration as seconds;
 
 /// Like [`seconds`], but rejects zero.
 pub fn positive(text: &str) -> std::result::Result<Duration, String> {

@@ -97,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn duration_parsing_matches_go() {
+    fn durations_extend_gos_syntax() {
         for (text, ms) in [
             ("0", Some(0)),
             ("100ms", Some(100)),
@@ -109,7 +109,7 @@ mod tests {
             ("", None),
             ("s", None),
             ("1.2.3s", None),
-            ("1d", None),
+            ("1d", Some(86_400_000)),
             ("-1s", None),
             ("9999999999h", None),
         ] {

@@ -14,7 +14,7 @@ use crate::commands::timeout::{positive, seconds};
 use crate::context::Context;
 use crate::error::{Failure, INVALID_INPUT, Result};
 use crate::lines::lines;
-use crate::output;
+use crate::{output, timestamp};
 
 /// Enqueue a job and print its ID
 #[derive(Args, Debug)]
@@ -31,8 +31,8 @@ pub struct Push {
     /// Make the job available only after this delay
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     delay: Option<Duration>,
-    /// Make the job available at this time, such as 2030-01-31T09:00:00Z. A past time means now
-    #[arg(long, value_name = "TIMESTAMP", value_parser = timestamp, conflicts_with = "delay")]
+    /// Make the job available at this time, such as 2030-01-31T09:00:00+01:00. A past time means now
+    #[arg(long, value_name = "TIMESTAMP", value_parser = timestamp::parse, conflicts_with = "delay")]
     at: Option<SystemTime>,
     /// Ordering group: jobs in the same group are processed one at a time, in push order
     #[arg(long)]
@@ -80,10 +80,6 @@ enum Mode {
 fn header(text: &str) -> std::result::Result<(String, String), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
     Ok((name.to_owned(), value.to_owned()))
-}
-
-fn timestamp(text: &str) -> std::result::Result<SystemTime, &'static str> {
-    humantime::parse_rfc3339(text).or(Err("expected a time in UTC, such as 2030-01-31T09:00:00Z"))
 }
 
 impl Push {

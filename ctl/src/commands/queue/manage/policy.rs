@@ -39,34 +39,34 @@ struct Changes {
     #[arg(long, value_name = "NUMBER", alias = "max-attempts")]
     attempts: Option<u32>,
     /// Retry backoff after the first attempt, which doubles with each further attempt
-    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     backoff: Option<Duration>,
     /// Maximum retry backoff
-    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     backoff_max: Option<Duration>,
     /// Random variation of the backoff in either direction
     #[arg(long, value_name = "PERCENT", value_parser = value_parser!(u32).range(..=100))]
     jitter: Option<u32>,
     /// Visibility timeout: how long a worker may hold a job without extending its claim
-    #[arg(long, value_name = "TIME", value_parser = seconds_or_days, alias = "visibility-timeout")]
+    #[arg(long, value_name = "TIME", value_parser = seconds, alias = "visibility-timeout")]
     time_limit: Option<Duration>,
     /// Maximum number of jobs, not counting dead-lettered ones
     #[arg(long, value_name = "NUMBER")]
     capacity: Option<u64>,
     /// How long a dead-lettered job is kept
-    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     dead_retention: Option<Duration>,
     /// Maximum number of jobs claimed concurrently, across all workers
     #[arg(long, value_name = "NUMBER")]
     concurrency: Option<u32>,
     /// How long an acknowledged job and its output are kept
-    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     completed_retention: Option<Duration>,
     /// Maximum number of claims per --rate-period, across all workers
     #[arg(long, value_name = "NUMBER")]
     rate_limit: Option<u32>,
     /// Period of --rate-limit
-    #[arg(long, value_name = "TIME", value_parser = seconds_or_days)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     rate_period: Option<Duration>,
     /// Restore these settings to their default
     #[arg(
@@ -94,14 +94,6 @@ enum Setting {
     CompletedRetention,
     RateLimit,
     RatePeriod,
-}
-
-/// Like [`seconds`], but also accepts whole days, such as `14d`.
-fn seconds_or_days(text: &str) -> std::result::Result<Duration, String> {
-    match text.strip_suffix('d').and_then(|days| days.parse().ok()) {
-        Some(days) => Ok(Duration::from_secs(24 * 3600) * days),
-        None => seconds(text),
-    }
 }
 
 impl Policy {
