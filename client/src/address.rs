@@ -40,6 +40,13 @@ impl Address {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
         let text = text.trim();
         let invalid = |why: &str| {
+            // A password may precede an `@`, or follow the `=` of a variable that ran into this one.
+            let text = match (text.rsplit_once('@'), text.split_once('=')) {
+                (Some(_), Some(_)) => "***".to_owned(),
+                (Some((_, host)), None) => format!("***@{host}"),
+                (None, Some((start, _))) => format!("{start}=***"),
+                (None, None) => text.to_owned(),
+            };
             Error::Invalid(format!(
                 "invalid endpoint {text:?}: {why}; use host:port, http://host:port, https://host:port or unix:path"
             ))

@@ -170,6 +170,7 @@ pub async fn run() -> Result<()> {
         Command::Cert(cert) => return cert.run(),
         _ => {}
     }
+    flags.check_endpoints()?;
     if flags.debug {
         log_to_standard_error();
         print_stderr(format_args!("{:#?}", flags.without_secrets()));
@@ -243,7 +244,9 @@ fn log_to_standard_error() {
     let ours = Targets::new()
         .with_target("baton_client", LevelFilter::DEBUG)
         .with_target("baton_recipes", LevelFilter::DEBUG);
-    let lines = tracing_subscriber::fmt::layer().with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt::layer()
+        .with_ansi(false)
+        .with_writer(|| output::LogWriter(|line| print_stderr(line)));
     tracing_subscriber::registry().with(lines).with(ours).init();
 }
 
@@ -338,6 +341,8 @@ fn explain(
             let reason = source.map_or_else(String::new, |source| format!(": {source}"));
             match name.starts_with('-') {
                 true => format!("invalid argument {value:?} for {name:?} flag{reason}"),
+                // The value may be NAME:PASSWORD, as for `user add`.
+                false if name == "<NAME>" && value.contains(':') => format!("invalid name{reason}"),
                 false => format!("invalid argument {value:?}{reason}"),
             }
         }

@@ -123,7 +123,7 @@ pub struct Flags {
     pub user: Option<String>,
 
     /// Password for --user; the whole value of --user is then the name
-    #[arg(long, global = true, hide = true, help_heading = CONNECTION)]
+    #[arg(long, global = true, hide = true, allow_hyphen_values = true, help_heading = CONNECTION)]
     pub password: Option<String>,
 
     /// JSON Web Token to authenticate with, instead of --user
@@ -155,6 +155,17 @@ impl Flags {
             _ => return Err(Failure::new(BAD_FEATURE, "unsupported output format")),
         };
         Ok(Output::new(format, self.hex))
+    }
+
+    /// Rejects credentials in `--endpoints` before any endpoint is printed, because a comma splits a password into several.
+    pub fn check_endpoints(&self) -> Result<()> {
+        let has_login = |it: &String| it.contains('@') && !it.trim().starts_with("unix");
+        match self.endpoints.iter().any(has_login) {
+            true => Err(Failure::error(
+                "invalid endpoint ***@HOST: pass the user and password with --user, not in the URL",
+            )),
+            false => Ok(()),
+        }
     }
 
     /// Returns a copy without the password and auth token, for debug output.

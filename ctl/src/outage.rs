@@ -3,7 +3,6 @@
 //! The libraries retry silently, so [`monitor`] reports an unavailable cluster on behalf of all commands. It also prints the log
 //! events with the target [`NOTICES`], by which a recipe reports other causes, such as a denied permission.
 
-use std::io;
 use std::time::Duration;
 
 use baton_client::{Client, Error};
@@ -12,7 +11,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::output::queue_stderr;
+use crate::output::{LogWriter, queue_stderr};
 
 /// Log target of the recipes' events that are meant for the user.
 const NOTICES: &str = "baton_recipes::outage";
@@ -52,7 +51,7 @@ pub fn monitor(client: &Client) {
         .with_level(false)
         .with_target(false)
         .with_ansi(false)
-        .with_writer(|| Notice);
+        .with_writer(|| LogWriter(|line| queue_stderr(format_args!("batonctl: {line}"))));
     let notices = Targets::new().with_target(NOTICES, LevelFilter::INFO);
     // Fails with `--debug`, whose log includes the notices.
     let _ = tracing_subscriber::registry()
@@ -102,20 +101,5 @@ fn describe(client: &Client) -> String {
         format!("the cluster has no quorum ({cause}); retrying")
     } else {
         format!("the cluster is unreachable ({cause}); retrying")
-    }
-}
-
-/// Prints a formatted log event, which arrives in one write.
-struct Notice;
-
-impl io::Write for Notice {
-    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        let text = String::from_utf8_lossy(line);
-        queue_stderr(format_args!("batonctl: {}", text.trim()));
-        Ok(line.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
     }
 }

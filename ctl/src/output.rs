@@ -4,10 +4,11 @@
 
 mod fields;
 mod json;
+mod sanitize;
 mod simple;
 mod table;
 
-use std::io::{ErrorKind, Write};
+use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
 use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
@@ -17,6 +18,7 @@ use baton_snapshot::Summary;
 use prost::Message;
 
 pub use json::{Object, Value};
+pub use sanitize::on_one_line;
 
 use crate::error::{BAD_FEATURE, Failure, Result};
 
@@ -138,7 +140,7 @@ impl Output {
 
     /// Prints and flushes a result.
     pub fn print(&self, reply: &Reply<'_>) -> Result<()> {
-        print(self.render(reply)?)
+        print_data(self.render(reply)?)
     }
 
     /// Formats a result.
@@ -189,26 +191,7 @@ pub fn table_or_columns(output: &Output, columns: &[Column], rows: Vec<Vec<Strin
         Format::Protobuf => return Err(unsupported("protobuf")),
         Format::Json => return Err(unsupported("json")),
     }
-    print(&out)
-}
-
-/// Escapes control characters and bidirectional controls, so that untrusted text cannot break a line, reorder it or control the
-/// terminal.
-pub fn on_one_line(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    for character in text.chars() {
-        if character.is_control() || is_bidi_control(character) {
-            line.extend(character.escape_default());
-        } else {
-            line.push(character);
-        }
-    }
-    line
-}
-
-/// Returns whether the character has the Unicode property `Bidi_Control`.
-fn is_bidi_control(character: char) -> bool {
-    matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    print_data(&out)
 }
 
 /// Quotes text as one shell word, for commands that users copy.
@@ -225,24 +208,55 @@ pub fn json_line(write: impl FnOnce(Value<'_>)) -> Result<()> {
     let mut out = Vec::new();
     write(Value(&mut out));
     out.push(b'\n');
-    print(&out)
+    print_data(&out)
+}
+
+/// Prints text for people, with control characters escaped except for newlines and tabs.
+pub fn print(text: impl AsRef<str>) -> Result<()> {
+    write_stdout(sanitize::for_terminal(text.as_ref().as_bytes()).as_bytes())
+}
+
+/// Prints a message of one line, in which a user's text cannot start another line.
+pub fn print_line(text: impl AsRef<str>) -> Result<()> {
+    print(on_one_line(text.as_ref()) + "\n")
+}
+
+/// Prints output that programs read: exact in a pipe or file, and escaped on a terminal.
+pub fn print_data(bytes: impl AsRef<[u8]>) -> Result<()> {
+    match std::io::stdout().is_terminal() {
+        true => write_stdout(sanitize::for_terminal(bytes.as_ref()).as_bytes()),
+        false => write_stdout(bytes.as_ref()),
+    }
 }
 
 /// Writes to standard output and flushes. A broken pipe fails without a message.
-pub fn print(bytes: impl AsRef<[u8]>) -> Result<()> {
+fn write_stdout(bytes: &[u8]) -> Result<()> {
     let mut stdout = std::io::stdout().lock();
-    let written = stdout
-        .write_all(bytes.as_ref())
-        .and_then(|()| stdout.flush());
+    let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
     written.map_err(|error| match error.kind() {
         ErrorKind::BrokenPipe => Failure::silent(crate::error::ERROR),
         _ => Failure::error(format!("cannot write to standard output: {error}")),
     })
 }
 
-/// Writes a line to standard error, ignoring errors.
+/// Writes a line to standard error, escaped and without secrets. Ignores errors.
 pub fn print_stderr(text: impl std::fmt::Display) {
+    let text = sanitize::for_terminal(sanitize::without_secrets(text.to_string()).as_bytes());
     let _ = writeln!(std::io::stderr().lock(), "{text}");
+}
+
+/// Passes each formatted log event, which arrives in one write, to a function that prints it.
+pub struct LogWriter(pub fn(&str));
+
+impl Write for LogWriter {
+    fn write(&mut self, line: &[u8]) -> std::io::Result<usize> {
+        self.0(&on_one_line(String::from_utf8_lossy(line).trim()));
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Queue of the background thread that writes to standard error.

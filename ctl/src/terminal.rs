@@ -24,11 +24,11 @@ fn open() -> std::io::Result<File> {
 pub fn prompt_secret(prompt: &str) -> Result<String> {
     let cannot = |error: &dyn std::fmt::Display| {
         Failure::error(format!(
-            "cannot prompt for a password ({error}): pass it with --user=NAME:PASSWORD or --password"
+            "cannot prompt for a password ({error}): pass it with --user NAME:PASSWORD or --password"
         ))
     };
     let mut terminal = open().map_err(|error| cannot(&error))?;
-    write!(terminal, "{prompt}")?;
+    write!(terminal, "{}", crate::output::on_one_line(prompt))?;
     let shown = tcgetattr(terminal.as_fd()).map_err(|error| cannot(&error))?;
     let mut hidden = shown.clone();
     // Read Ctrl-C and Ctrl-Z as input, so that the process is not killed or suspended while echo is disabled.

@@ -52,11 +52,11 @@ impl Barrier {
         match self {
             Self::Close { name } => {
                 gate(&name)?.close().await?;
-                output::print(format!("Barrier {name} closed\n"))
+                output::print_line(format!("Barrier {name} closed"))
             }
             Self::Open { name } => {
                 gate(&name)?.open().await?;
-                output::print(format!("Barrier {name} opened\n"))
+                output::print_line(format!("Barrier {name} opened"))
             }
             Self::Wait { name, timeout } if timeout == Some(Duration::ZERO) => {
                 match gate(&name)?.is_closed().await? {
@@ -75,7 +75,7 @@ impl Barrier {
             Self::Status { name } => {
                 let closed = gate(&name)?.is_closed().await?;
                 let word = if closed { "closed" } else { "open" };
-                output::print(format!("Barrier {name} is {word}\n"))
+                output::print_line(format!("Barrier {name} is {word}"))
             }
         }
     }

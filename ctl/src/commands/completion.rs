@@ -23,6 +23,6 @@ impl Completion {
     pub fn run(self, mut command: clap::Command) -> Result<()> {
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut command, "batonctl", &mut script);
-        output::print(script)
+        output::print_data(script)
     }
 }

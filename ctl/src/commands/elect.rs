@@ -266,7 +266,7 @@ impl Elect {
         };
         close(context, session).await;
         handed?;
-        output::print(format!("{value} leads {name}\n"))
+        output::print_line(format!("{value} leads {name}"))
     }
 
     /// Returns once the candidate with this value leads.
@@ -385,7 +385,7 @@ async fn candidates(context: &Context, name: &str) -> Result<()> {
         });
     }
     if rows.is_empty() {
-        return output::print(format!("Nobody leads {name}, or wants to\n"));
+        return output::print_line(format!("Nobody leads {name}, or wants to"));
     }
     let columns = [
         Column::Text("PLACE"),

@@ -145,7 +145,7 @@ fn list(context: &Context, name: &str, members: BTreeMap<String, Bytes>) -> Resu
         });
     }
     if members.is_empty() && context.output.is_simple() {
-        return output::print(format!("Nobody is in {name}\n"));
+        return output::print_line(format!("Nobody is in {name}"));
     }
     let columns = [Column::Text("MEMBER"), Column::Text("VALUE")];
     let rows = members

@@ -39,13 +39,13 @@ impl Guard {
         match self {
             Self::Add { prefix, lock } => {
                 client.add_guard(&prefix, &lock).await?;
-                output::print(format!(
-                    "Only the holder of {lock} can write under {prefix}\n"
+                output::print_line(format!(
+                    "Only the holder of {lock} can write under {prefix}"
                 ))
             }
             Self::Remove { prefix } => {
                 client.remove_guard(&prefix).await?;
-                output::print(format!("Removed the write guard on prefix {prefix}\n"))
+                output::print_line(format!("Removed the write guard on prefix {prefix}"))
             }
             Self::List => list(context).await,
         }

@@ -76,9 +76,9 @@ impl LatchArgs {
                 });
             });
         }
-        output::print(match missing {
-            0 => format!("Latch {} is open\n", self.name),
-            missing => format!("Latch {} waits for {missing} more\n", self.name),
+        output::print_line(match missing {
+            0 => format!("Latch {} is open", self.name),
+            missing => format!("Latch {} waits for {missing} more", self.name),
         })
     }
 }
@@ -118,7 +118,7 @@ impl Latch {
                 if reset.await?.is_none() {
                     latch.reset().await?;
                 }
-                output::print(format!("Latch {name} is reset\n"))
+                output::print_line(format!("Latch {name} is reset"))
             }
         }
     }

@@ -281,8 +281,8 @@ async fn release(context: &Context, name: &str, token: Token) -> Result<()> {
         },
     };
     match is_released {
-        true => output::print(format!(
-            "Lock {name}: removed the holder or waiter with token {token}\n"
+        true => output::print_line(format!(
+            "Lock {name}: removed the holder or waiter with token {token}"
         )),
         false => Err(Failure::error(format!(
             "lock {name:?} has no holder or waiter with token {token}: check with batonctl lock show {}",
@@ -311,8 +311,8 @@ async fn request_release(
             "cannot request a release: lock {name:?} has no holder{}",
             token.map_or_else(String::new, |token| format!(" with token {token}"))
         ))),
-        1 => output::print(format!("Asked the holder of {name} to release it\n")),
-        holders => output::print(format!("Asked {holders} holders of {name} to release it\n")),
+        1 => output::print_line(format!("Asked the holder of {name} to release it")),
+        holders => output::print_line(format!("Asked {holders} holders of {name} to release it")),
     }
 }
 
@@ -355,7 +355,7 @@ async fn show(context: &Context, name: &str) -> Result<()> {
         });
     }
     if rows.is_empty() {
-        return output::print(format!("Lock {name} is free\n"));
+        return output::print_line(format!("Lock {name} is free"));
     }
     let columns = [
         Column::Text("PLACE"),

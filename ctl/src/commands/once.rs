@@ -106,7 +106,7 @@ impl Once {
                     })
                     .await?;
                 }
-                output::print(format!("{name} was reset and can run again\n"))
+                output::print_line(format!("{name} was reset and can run again"))
             }
         }
     }
@@ -127,7 +127,7 @@ async fn status(context: &Context, name: &str) -> Result<()> {
         });
     }
     let is = if result.is_some() { "is" } else { "is not" };
-    output::print(format!("{name} {is} done\n"))
+    output::print_line(format!("{name} {is} done"))
 }
 
 /// The start of the command, which ends the wait.
@@ -190,7 +190,7 @@ impl Run {
         };
         let output = done?;
         if self.share {
-            output::print(output)?;
+            output::print_data(output)?;
         }
         Ok(())
     }

@@ -114,7 +114,7 @@ impl Quota {
         };
         match context.output.is_json() {
             true => context.output.print(&Reply::Done(None, done)),
-            false => output::print(done + "\n"),
+            false => output::print_line(done),
         }
     }
 }
@@ -166,7 +166,7 @@ async fn list(context: &Context) -> Result<()> {
             let numbers = numbers.collect::<Vec<_>>().concat();
             output::print(format!("{kind:?} : {name}\n{numbers}\n"))
         }),
-        Format::Protobuf => output::print(v1::ListQuotasResponse { quotas }.encode_to_vec()),
+        Format::Protobuf => output::print_data(v1::ListQuotasResponse { quotas }.encode_to_vec()),
         Format::Simple if quotas.is_empty() => output::print("there are no quotas\n"),
         Format::Simple | Format::Table => {
             let columns = ["KIND", "NAME", "KEYS", "BYTES", "RATE"].map(Column::Text);

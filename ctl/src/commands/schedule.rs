@@ -125,7 +125,7 @@ impl Schedule {
                 let done = format!("Schedule {name} of queue {queue} deleted");
                 return match context.output.is_json() {
                     true => context.output.print(&Reply::Done(None, done)),
-                    false => output::print(done + "\n"),
+                    false => output::print_line(done),
                 };
             }
             Self::List { queue } => {
@@ -139,7 +139,7 @@ impl Schedule {
         let info = info.map_err(explain)?;
         match context.output.format() {
             Format::Json => json_line(|json| write_json(json, &info)),
-            Format::Protobuf => output::print(info.encode_to_vec()),
+            Format::Protobuf => output::print_data(info.encode_to_vec()),
             _ => {
                 let v1::Schedule { queue, name, .. } = info.schedule.clone().unwrap_or_default();
                 let problem = if info.problem.is_empty() {
@@ -147,8 +147,8 @@ impl Schedule {
                 } else {
                     format!("; {}", info.problem)
                 };
-                output::print(format!(
-                    "Schedule {name} of queue {queue}: next run {}{problem}\n",
+                output::print_line(format!(
+                    "Schedule {name} of queue {queue}: next run {}{problem}",
                     next_run(&info)
                 ))
             }
@@ -171,7 +171,7 @@ fn explain(error: baton_client::Error) -> Failure {
 fn print_list(context: &Context, schedules: Vec<ScheduleInfo>) -> Result<()> {
     match context.output.format() {
         Format::Json => json_line(|json| json.array(&schedules, write_json)),
-        Format::Protobuf => output::print(
+        Format::Protobuf => output::print_data(
             v1::ListSchedulesResponse {
                 schedules,
                 next: String::new(),

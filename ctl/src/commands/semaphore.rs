@@ -129,8 +129,8 @@ async fn set_limit(
     if set.await?.is_none() {
         semaphore.set_limit(limit).await?;
     }
-    output::print(format!(
-        "Semaphore {} has {limit} permits\n",
+    output::print_line(format!(
+        "Semaphore {} has {limit} permits",
         semaphore.name()
     ))
 }

@@ -135,7 +135,7 @@ impl Service {
                         format!("service {name:?} has no ready instance"),
                     )
                 })?;
-                output::print(format!("{}\n", instance.address))
+                output::print_data(format!("{}\n", instance.address))
             }
             Self::Watch { name, changes } => watch(context, &name, changes).await,
             Self::Drain {
@@ -202,7 +202,7 @@ async fn drain(context: &Context, name: &str, wanted: &str, undo: bool) -> Resul
         }
         true => "is no longer drained and receives requests again",
     };
-    output::print(format!("{} {outcome}\n", on_one_line(wanted)))
+    output::print_line(format!("{wanted} {outcome}"))
 }
 
 async fn list(context: &Context, name: &str) -> Result<()> {

@@ -12,6 +12,7 @@ mod inspect;
 mod lock_status;
 mod monitoring;
 mod nested;
+mod output;
 mod queue_work;
 mod shard;
 mod shared_with_rpcs;

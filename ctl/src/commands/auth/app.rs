@@ -98,7 +98,8 @@ impl Add {
         let (source, text) = match (&self.password_file, &self.password_env) {
             (Some(path), _) => (path.display().to_string(), files::read(path)?),
             (_, Some(name)) => (
-                format!("the variable {name}"),
+                // A common mistake passes the password itself as the name.
+                "the variable that --password-env names".to_owned(),
                 std::env::var(name).unwrap_or_default(),
             ),
             (None, None) => return Ok(None),
@@ -204,7 +205,7 @@ impl Add {
             let file = file.as_deref().map(Path::to_string_lossy);
             let report =
                 serde_json::json!({ "name": self.name, "granted": grants, "credentials": file });
-            return output::print(format!("{report}\n"));
+            return output::print_data(format!("{report}\n"));
         }
         let mut text = format!("Application {} is ready.\n", self.name);
         for grant in grants {

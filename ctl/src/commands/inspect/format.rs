@@ -31,7 +31,7 @@ pub fn print_json<M: Message>(response: &M) -> Result<()> {
     let mut json = serde_json::Serializer::new(Vec::new());
     let written = message.serialize_with_options(&mut json, &OPTIONS);
     written.map_err(|error| Failure::error(error.to_string()))?;
-    output::print([&json.into_inner()[..], b"\n"].concat())
+    output::print_data([&json.into_inner()[..], b"\n"].concat())
 }
 
 /// Prints rows as columns, or the line `empty` in place of a heading without rows.

@@ -118,7 +118,7 @@ impl Pop {
 
 /// Prints the payload and acknowledges the job.
 async fn print(job: Job) -> Result<()> {
-    if let Err(failure) = output::print([&job.payload()[..], b"\n"].concat()) {
+    if let Err(failure) = output::print_data([&job.payload()[..], b"\n"].concat()) {
         job.release().await?;
         return Err(failure);
     }

@@ -48,7 +48,7 @@ pub async fn print_output(
     let output = output.map_err(|error| match error {
         WaitError::Other(error) => error.into(),
         WaitError::TimedOut(..) => Failure::new(NOT_ACQUIRED, error.to_string()),
-        error => Failure::error(error.to_string()),
+        error => Failure::error(output::on_one_line(&error.to_string())),
     })?;
     if context.output.is_json() {
         return json_line(|json| {
@@ -58,7 +58,7 @@ pub async fn print_output(
             });
         });
     }
-    output::print(&output)?;
+    output::print_data(&output)?;
     // A pipe gets the exact bytes.
     match output.last() {
         Some(last) if *last != b'\n' && std::io::stdout().is_terminal() => output::print("\n"),

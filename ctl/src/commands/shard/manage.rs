@@ -10,7 +10,7 @@ use super::{Shards, explain};
 use crate::commands::timeout::{seconds, within};
 use crate::context::Context;
 use crate::error::Result;
-use crate::output::{self, Object, json_line, on_one_line};
+use crate::output::{self, Object, json_line};
 
 /// Create a group, or change the given settings
 #[derive(Args, Debug)]
@@ -135,7 +135,7 @@ fn print_result(
     fields: impl FnOnce(&mut Object<'_>),
 ) -> Result<()> {
     if !context.output.is_json() {
-        return output::print(on_one_line(text) + "\n");
+        return output::print_line(text);
     }
     json_line(|json| {
         json.object(|json| {

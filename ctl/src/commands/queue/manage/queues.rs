@@ -6,7 +6,7 @@ use baton_recipes::{QueueStatus, QueueView};
 use super::{policy, view};
 use crate::context::Context;
 use crate::error::Result;
-use crate::output::{self, Column, json_line, on_one_line, table_or_columns};
+use crate::output::{self, Column, json_line, table_or_columns};
 
 fn counts(queue: &QueueStatus) -> [(&'static str, u64); 6] {
     let counts = queue.counts;
@@ -88,5 +88,5 @@ pub(super) async fn set_paused(context: &Context, name: &str, paused: bool) -> R
         });
     }
     let verb = if paused { "paused" } else { "resumed" };
-    output::print(format!("Queue {} {verb}\n", on_one_line(name)))
+    output::print_line(format!("Queue {name} {verb}"))
 }
