@@ -20,6 +20,7 @@ use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
 use crate::flags::{self, Flags};
 use crate::help;
+use crate::missing::Subjects;
 use crate::outage;
 use crate::output::{self, print_stderr};
 
@@ -48,6 +49,8 @@ struct Cli {
     flags: Flags,
     #[command(subcommand)]
     command: Command,
+    #[arg(skip)]
+    subjects: Subjects,
 }
 
 #[derive(Debug, Subcommand)]
@@ -156,7 +159,12 @@ impl Command {
 /// Runs the command of this process.
 pub async fn run() -> Result<()> {
     let arguments: Vec<OsString> = std::env::args_os().collect();
-    let Some(Cli { flags, command }) = parse(&arguments)? else {
+    let Some(Cli {
+        flags,
+        command,
+        subjects,
+    }) = parse(&arguments)?
+    else {
         return Ok(());
     };
     // These commands need no connection, so they ignore invalid connection flags.
@@ -184,6 +192,11 @@ pub async fn run() -> Result<()> {
     if command.is_long_running() {
         outage::monitor(&context.client);
     }
+    let running = Box::pin(dispatch(command, context.clone()));
+    subjects.report_missing(&context, running).await
+}
+
+async fn dispatch(command: Command, context: Context) -> Result<()> {
     match command {
         Command::Put(put) => put.run(&context).await,
         Command::Get(get) => get.run(&context).await,
@@ -301,7 +314,8 @@ fn parse(arguments: &[OsString]) -> Result<Option<Cli>> {
     };
     input::check_identifiers(&matches)?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| Failure::error(error.to_string()))?;
-    Ok(Some(cli))
+    let subjects = Subjects::of(&matches);
+    Ok(Some(Cli { subjects, ..cli }))
 }
 
 /// Prints help, or converts a clap error to etcdctl's wording.

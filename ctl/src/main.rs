@@ -13,6 +13,7 @@ mod flags;
 mod go;
 mod help;
 mod lines;
+mod missing;
 mod outage;
 mod output;
 mod platform;

@@ -15,7 +15,7 @@ use super::hold::nesting::Wanted;
 use super::hold::{Holding, Wording};
 use super::session::Options;
 use super::{stray, text};
-use crate::arguments::name_and_command;
+use crate::arguments::{Program, name_and_command};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::help::is_typo;
@@ -186,11 +186,19 @@ impl Lock {
 
 /// Catches typos: `lock shwo NAME` would acquire a lock called `shwo` to run a program that does not exist.
 fn reject_typo(name: &str, command: &[OsString]) -> Result<()> {
-    let [program, ..] = command else {
+    let mut commands = ["list", "show", "release"].into_iter();
+    let Some(meant) = commands
+        .find(|command| is_typo(name, command))
+        .or((name == "ls").then_some("list"))
+    else {
         return Ok(());
     };
-    let mut commands = ["list", "show", "release"].into_iter();
-    let Some(meant) = commands.find(|command| is_typo(name, command)) else {
+    let [program, ..] = command else {
+        if Program::current() == Program::Batonctl {
+            print_stderr(format_args!(
+                "Warning: acquiring a lock named {name:?}. Did you mean `batonctl lock {meant}`?"
+            ));
+        }
         return Ok(());
     };
     if is_program(program) {

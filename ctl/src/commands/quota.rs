@@ -119,7 +119,8 @@ impl Quota {
     }
 }
 
-fn kind_and_name(quota: &v1::Quota) -> (&'static str, &str) {
+/// Returns the subject of a quota.
+pub fn kind_and_name(quota: &v1::Quota) -> (&'static str, &str) {
     match (quota.queue.as_str(), quota.user.as_str()) {
         ("", "") => ("prefix", &quota.prefix),
         ("", user) => ("user", user),

@@ -10,6 +10,7 @@ mod environment;
 mod input;
 mod inspect;
 mod lock_status;
+mod missing;
 mod monitoring;
 mod nested;
 mod output;
