@@ -207,7 +207,7 @@ fn print_problems(context: &Context, overview: &pb::Overview) -> Result<()> {
     let kinds = overview
         .problems
         .iter()
-        .filter(|it| !it.remedy.is_empty() && seen.insert(&it.title));
+        .filter(|it| !it.remedy.is_empty() && seen.insert((&it.title, &it.remedy)));
     let remedies = kinds.map(|it| on_one_line(&format!("  {}: {}", it.title, it.remedy)));
     match Vec::from_iter(remedies).join("\n").as_str() {
         "" => Ok(()),

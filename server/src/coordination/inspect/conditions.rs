@@ -72,13 +72,13 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
         Kind::NoWorkers => ("No workers", &["BatonQueueWithoutWorkers"],
             "Start a worker, or purge the jobs."),
         Kind::Backlog => ("Backlog", &["BatonQueueBacklog"],
-            "Add workers, or resume the queue if it is paused."),
+            "Add workers."),
         Kind::QueueFull => ("Full queue", &[],
             "Add workers, or raise the capacity in the queue's policy."),
         Kind::JobsFailing => ("Failing jobs", &["BatonJobsFailing"],
             "Read the errors with `batonctl queue jobs NAME --state delayed,dead`."),
         Kind::DeadJobs => ("Dead jobs", &["BatonDeadJobs"],
-            "Retry or discard them."),
+            "Revive or discard them."),
         Kind::OverdueClaims => ("Overdue claims", &["BatonOverdueClaims"],
             "Find the hung workers with `batonctl queue jobs NAME --state claimed`, and restart them."),
         Kind::IsolatedJobs => (
@@ -95,9 +95,9 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
         Kind::ServiceUnhealthy => ("No healthy instance", &["BatonServiceUnhealthy"],
             "End a drain, or repair a failing instance."),
         Kind::UnownedShards => ("Unowned shards", &["BatonShardsUnowned"],
-            "Start a worker, or end a drain."),
+            "If the workers are drained, end a drain or start another worker. Otherwise, wait for the handoff or the group's rejoin delay."),
         Kind::FailingShards => ("Failing shards", &["BatonShardsFailing"],
-            "Check the worker's log, then fix or drain the worker."),
+            "Fix the cause of the handler's error. If it fails on only one worker, drain that worker."),
     }
 }
 

@@ -79,6 +79,12 @@ pub(super) fn of(
     new(kind, severity, resource.clone(), message)
 }
 
+/// Replaces the general remedy of a problem whose cause is known.
+fn with_remedy(problem: pb::Problem, remedy: Option<&str>) -> pb::Problem {
+    let remedy = remedy.map_or(problem.remedy, str::to_owned);
+    pb::Problem { remedy, ..problem }
+}
+
 impl Survey {
     /// Returns the problems of all resources, by the default thresholds.
     pub(crate) fn problems(&self) -> Vec<pb::Problem> {
@@ -236,7 +242,23 @@ fn backlog(info: &pb::QueueInfo, thresholds: Thresholds) -> Option<pb::Problem> 
     };
     let rest = format!("{rest}; the oldest has waited for {}", roughly(age));
     let queue = resource::new(ResourceKind::Queue, &info.queue);
-    Some(of(&queue, kind, Severity::Warning, &rest))
+    let policy = info.policy.unwrap_or_default();
+    let remedy = if info.paused {
+        Some("Resume the queue.")
+    } else if policy
+        .concurrency
+        .is_some_and(|it| stats.taken >= u64::from(it))
+    {
+        Some("Raise the concurrency in the queue's policy, which the workers have reached.")
+    } else if policy.rate_limit.is_some() && kind == Kind::Backlog {
+        Some("Raise the rate limit in the queue's policy, or add workers if they do not reach it.")
+    } else {
+        None
+    };
+    Some(with_remedy(
+        of(&queue, kind, Severity::Warning, &rest),
+        remedy,
+    ))
 }
 
 fn full_queue(info: &pb::QueueInfo) -> Option<pb::Problem> {
@@ -245,7 +267,13 @@ fn full_queue(info: &pb::QueueInfo) -> Option<pb::Problem> {
         let capacity = count(capacity, "job");
         let rest = format!("is full at its capacity of {capacity}, and refuses pushes");
         let queue = resource::new(ResourceKind::Queue, &info.queue);
-        of(&queue, Kind::QueueFull, Severity::Warning, &rest)
+        let remedy = info
+            .paused
+            .then_some("Resume the queue, or raise the capacity in its policy.");
+        with_remedy(
+            of(&queue, Kind::QueueFull, Severity::Warning, &rest),
+            remedy,
+        )
     })
 }
 
@@ -347,7 +375,15 @@ fn shard_group(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
         );
         let rest = format!("has {unowned} of {}, and {workers}", info.shards);
         let group = resource::new(ResourceKind::ShardGroup, &info.group);
-        of(&group, Kind::UnownedShards, Severity::Critical, &rest)
+        let remedy = match (info.workers, info.failing) {
+            (0, _) => Some("Start a worker."),
+            (_, 0) => None,
+            _ => Some("Fix the failing handler: its shard has no owner between attempts."),
+        };
+        with_remedy(
+            of(&group, Kind::UnownedShards, Severity::Critical, &rest),
+            remedy,
+        )
     })
 }
 
@@ -440,6 +476,19 @@ mod tests {
         });
         let message = failing_shards(&info).unwrap().message;
         assert!(message.contains(r#"(shard "7" on worker "w": "disk\nfull")"#));
+    }
+
+    #[test]
+    fn the_remedy_for_an_unowned_shard_names_its_cause() {
+        for (workers, failing, cause) in [(0, 1, "Start"), (1, 1, "handler"), (1, 0, "drain")] {
+            let info = pb::ShardGroupSummary {
+                unowned: 1,
+                workers,
+                failing,
+                ..Default::default()
+            };
+            assert!(shard_group(&info).unwrap().remedy.contains(cause));
+        }
     }
 
     #[test]
