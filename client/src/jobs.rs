@@ -220,7 +220,7 @@ impl Client {
         self.job_call(self.policy(Rpc::Put), send).await
     }
 
-    /// Gives a claimed job a new visibility timeout. Safe to retry.
+    /// Gives a claimed job a new time limit. Safe to retry.
     ///
     /// # Errors
     /// See [`Error`].

@@ -742,7 +742,7 @@ impl Monitor {
             self.kill();
             let why = match self.until.cause {
                 Cause::Loss => format!("the {held} may be lost at any moment"),
-                Cause::TimeLimit => "the visibility timeout has expired".to_owned(),
+                Cause::TimeLimit => "the time limit has expired".to_owned(),
                 Cause::Requested => "the command is still running".to_owned(),
             };
             self.status_message(&format!("{why}: killing the command (SIGKILL)"));
@@ -754,7 +754,7 @@ impl Monitor {
                     "lease renewal is overdue: stopping the command before the {held} can be lost"
                 ),
                 Cause::TimeLimit => {
-                    "the visibility timeout is about to expire: stopping the command".to_owned()
+                    "the time limit is about to expire: stopping the command".to_owned()
                 }
                 Cause::Requested => "stopping the command".to_owned(),
             };

@@ -48,6 +48,7 @@ pub enum Queue {
         /// Queue name
         name: String,
     },
+    #[command(alias = "retry")]
     Revive(Revive),
     Discard(Discard),
     #[command(flatten)]
@@ -196,7 +197,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
     }
     if context.output.is_simple() {
         output::print(format!(
-            "{} jobs, {} of them taken, {} workers idle\n",
+            "{} jobs, {} of them claimed, {} workers idle\n",
             info.jobs,
             info.claims.len(),
             info.idle.len()
@@ -209,7 +210,7 @@ async fn list(context: &Context, name: &str) -> Result<()> {
         } = counts;
         if delayed + behind + dead > 0 {
             output::print(format!(
-                "{delayed} delayed, {behind} behind others of their group; {dead} dead\n"
+                "{delayed} delayed, {behind} blocked by their group; {dead} dead\n"
             ))?;
         }
         if counts.completed > 0 {

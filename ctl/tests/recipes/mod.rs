@@ -168,7 +168,7 @@ async fn a_visibility_timeout_sends_sigterm_and_then_sigkill() {
     assert_eq!(worker.line().await, "asked");
     // A `batonctl` that is running may kill the command before its supervisor does, without this message.
     worker.signal(Signal::STOP);
-    let kill = "the visibility timeout has expired: killing the command (SIGKILL)";
+    let kill = "the time limit has expired: killing the command (SIGKILL)";
     worker.wait_for_stderr(kill).await;
     worker.signal(Signal::CONT);
     let stderr = worker.exits_with(76).await;
@@ -480,7 +480,7 @@ async fn why_lists_the_busy_and_waiting_workers_of_a_queue() {
     let mut worker = Background::with_script(&server.address, "queue pop q --label=alice", script);
     assert_eq!(worker.line().await, "began");
     let list = server.ctl("queue list q").await.out;
-    assert!(list.starts_with("1 jobs, 1 of them taken"), "{list}");
+    assert!(list.starts_with("1 jobs, 1 of them claimed"), "{list}");
     let _waiting = Background::start(&server.address, &["queue", "pop", "q", "--label=bob"]);
     let why = async || server.ctl("why --queue q").await.out;
     while why().await.lines().count() < 2 {}

@@ -136,7 +136,7 @@ impl Queue {
     /// queue's policy, or no limit.
     ///
     /// An attempt counts if it [fails](crate::Job::fail), or if its worker dies, loses its session or exceeds the
-    /// [visibility timeout](Self::time_limit). Releasing a job does not count.
+    /// [time limit](Self::time_limit). Releasing a job does not count.
     #[must_use]
     pub fn attempts(mut self, most: u32) -> Self {
         Arc::make_mut(&mut self.overrides).attempts = Some(most.max(1));
@@ -153,7 +153,7 @@ impl Queue {
         self
     }
 
-    /// Sets the visibility timeout. A worker loses a job this long after its last [heartbeat](crate::Job::heartbeat), and the
+    /// Sets the time limit. A worker loses a job this long after its last [heartbeat](crate::Job::heartbeat), and the
     /// attempt counts as [failed](crate::Job::fail). The default is that of the queue's policy. Without one, a worker
     /// keeps a job for as long as its session lives. A job's [own limit](crate::NewJob::time_limit) overrides both.
     ///

@@ -176,20 +176,20 @@ impl Job {
         self.time_left().map_or(session, |left| left.min(session))
     }
 
-    /// The visibility timeout of this claim: the job's [own](crate::NewJob::time_limit), or else that of the
+    /// The time limit of this claim: the job's [own](crate::NewJob::time_limit), or else that of the
     /// [handle](crate::Queue::time_limit) or of the queue's policy.
     #[doc(alias = "visibility_timeout")]
     pub fn time_limit(&self) -> Option<Duration> {
         self.claim.time_limit()
     }
 
-    /// The time until the [visibility timeout](Self::time_limit) expires, or `None` if there is none. It follows
+    /// The time until the [time limit](Self::time_limit) expires, or `None` if there is none. It follows
     /// `batonctl queue extend` if the cluster has the capability `job-options`.
     pub fn time_left(&self) -> Option<Duration> {
         self.monitor.get()?.time_left()
     }
 
-    /// Resolves the next time that a heartbeat or an operator moves the end of the [visibility timeout](Self::time_left).
+    /// Resolves the next time that a heartbeat or an operator moves the end of the [time limit](Self::time_left).
     pub async fn time_left_changed(&self) {
         match self.monitor.get().and_then(Monitor::timer) {
             Some(timer) => timer.changed().await,
@@ -197,7 +197,7 @@ impl Job {
         }
     }
 
-    /// Resolves when the session ends, the [visibility timeout](Self::time_limit) expires, or the job is cancelled or purged
+    /// Resolves when the session ends, the [time limit](Self::time_limit) expires, or the job is cancelled or purged
     /// ([`LossReason::Removed`]). Stop working on the job then.
     pub fn lost(&self) -> Lost {
         let (monitor, session) = (self.monitor(), self.claim.queue.inner.session.lost());
@@ -214,7 +214,7 @@ impl Job {
         own.or_else(|| self.claim.queue.inner.session.lost().now())
     }
 
-    /// Restarts the [visibility timeout](Self::time_limit), if there is one. This does not block. If the server enforces the
+    /// Restarts the [time limit](Self::time_limit), if there is one. This does not block. If the server enforces the
     /// timeout, a background task extends it there, about twice per timeout.
     ///
     /// # Errors

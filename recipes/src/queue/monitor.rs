@@ -1,4 +1,4 @@
-//! Detects the loss of a claim: its session ends, its visibility timeout expires, or another client cancels the job.
+//! Detects the loss of a claim: its session ends, its time limit expires, or another client cancels the job.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use crate::{LossReason, Lost};
 pub(super) struct Monitor {
     /// Whether the worker is ending the claim itself.
     is_ending: watch::Sender<bool>,
-    /// `None` if the claim has no visibility timeout.
+    /// `None` if the claim has no time limit.
     timer: Option<Timer>,
     lost: watch::Receiver<Option<LossReason>>,
 }
@@ -98,7 +98,7 @@ async fn run(
             notify.send_replace(Some(reason));
             Box::pin(claim.give_up(Some(&timer.reason()))).await;
         }
-        // Without a visibility timeout, a `Lost` that outlives its job follows the session.
+        // Without a time limit, a `Lost` that outlives its job follows the session.
         (LossReason::Released, None) => {
             drop(claim);
             tokio::select! {

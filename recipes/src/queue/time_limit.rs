@@ -1,4 +1,4 @@
-//! The visibility timeout of a claim. The worker times it locally. If the server enforces it too, heartbeats are passed on to the
+//! The time limit of a claim. The worker times it locally. If the server enforces it too, heartbeats are passed on to the
 //! server, and a limit that an operator sets there is adopted.
 
 use std::time::Duration;

@@ -30,8 +30,8 @@ pub enum LossReason {
     /// The owner released it.
     #[error("the hold was released")]
     Released,
-    /// A job's visibility timeout passed without a heartbeat. The session is still alive.
-    #[error("the visibility timeout expired without a heartbeat")]
+    /// A job's time limit passed without a heartbeat. The session is still alive.
+    #[error("the time limit expired without a heartbeat")]
     TimeLimit,
     /// The ownership of a shard was not extended before its deadline. The session may still be alive.
     #[error("the shard's ownership was not extended before its deadline")]

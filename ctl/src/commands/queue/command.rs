@@ -29,9 +29,9 @@ pub struct Overrides {
     /// Approximate delay before a failed job is retried [default: the queue's policy, or exponential backoff from 1s]
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     retry_in: Option<Duration>,
-    /// Visibility timeout: stop the command within this time and count the attempt as failed. SIGTERM precedes SIGKILL, and is
-    /// not sent before half of the timeout has elapsed [default: the queue's policy, or none]
-    #[arg(long, value_name = "TIME", value_parser = positive)]
+    /// Time limit: stop the command within this time and count the attempt as failed. SIGTERM precedes SIGKILL, and is
+    /// not sent before half of the limit has elapsed [default: the queue's policy, or none]
+    #[arg(long, value_name = "TIME", value_parser = positive, alias = "visibility-timeout")]
     time_limit: Option<Duration>,
 }
 
@@ -113,7 +113,7 @@ impl JobCommand {
         supervise::run(&self.session, job.lost(), task, self.reporter, signals).await
     }
 
-    /// Fits the time between SIGTERM and SIGKILL into the time `left` of the visibility timeout.
+    /// Fits the time between SIGTERM and SIGKILL into the time `left` of the time limit.
     fn time_limit(&self, left: Duration) -> TimeLimit {
         // By default, leave most of the time for the work itself.
         let max = left / if self.is_explicit { 2 } else { 4 };
@@ -154,7 +154,7 @@ fn environment(job: &Job) -> Vec<(&'static str, String)> {
 }
 
 /// Returns the reason for which `exit` counts as a failed attempt. A command that succeeded, or that was stopped for a reason
-/// other than its visibility timeout, has none.
+/// other than its time limit, has none.
 pub fn failure(job: &Job, exit: Exit) -> Option<String> {
     match exit {
         Exit::Completed(0) => None,

@@ -50,7 +50,7 @@ pub struct Push {
     #[arg(long, value_name = "NUMBER", value_parser = value_parser!(u32).range(1..))]
     attempts: Option<u32>,
     /// Time limit of each attempt of this job [default: that of the worker or of the queue's policy]
-    #[arg(long, value_name = "TIME", value_parser = positive)]
+    #[arg(long, value_name = "TIME", value_parser = positive, alias = "visibility-timeout")]
     time_limit: Option<Duration>,
     /// Wait for the job and print its output instead of its ID, as `queue wait` does
     #[arg(long, conflicts_with = "lines")]

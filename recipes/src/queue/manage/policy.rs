@@ -23,7 +23,7 @@ pub struct QueuePolicy {
     pub backoff_max: Option<Duration>,
     /// Random variation of the backoff in either direction, from 0 to 100. The default is 25.
     pub jitter_percent: Option<u32>,
-    /// Visibility timeout, at most 49 days. By default a Rust worker keeps a job for as long as its session lives.
+    /// Time limit, at most 49 days. By default a Rust worker keeps a job for as long as its session lives.
     #[doc(alias = "visibility_timeout")]
     pub time_limit: Option<Duration>,
     /// Maximum number of jobs, not counting dead-lettered ones. Unlimited by default.

@@ -1,4 +1,4 @@
-//! `batonctl queue extend`: gives one claimed job a new visibility timeout.
+//! `batonctl queue extend`: gives one claimed job a new time limit.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::error::{Failure, LOST, Result};
 use crate::go;
 use crate::output::{self, json_line};
 
-/// Give one claimed job a new visibility timeout
+/// Give one claimed job a new time limit
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The claim keeps its fencing token, and the job is redelivered when the new timeout expires, even if
@@ -33,8 +33,8 @@ pub struct Extend {
     name: String,
     /// Job ID
     job: JobId,
-    /// New visibility timeout, counted from now [default: the limit that the server enforces on the job, the queue's policy, or 30s]
-    #[arg(long, value_name = "TIME", value_parser = time_limit_ms)]
+    /// New time limit, counted from now [default: the limit that the server enforces on the job, the queue's policy, or 30s]
+    #[arg(long, value_name = "TIME", value_parser = time_limit_ms, alias = "visibility-timeout")]
     time_limit: Option<u32>,
     /// Extend only the claim with this fencing token [default: the current claim]
     #[arg(long, value_parser = value_parser!(i64).range(1..))]

@@ -77,7 +77,7 @@ fn fields(job: &JobInfo) -> impl Iterator<Item = (&'static str, String)> {
         ("Dead since", job.died.map(timestamp)),
         ("Completed", job.completed.map(timestamp)),
         ("Group", job.group.clone()),
-        ("Unique key", job.key.clone()),
+        ("Dedup key", job.key.clone()),
         ("Worker", claim.map(|claim| claim.label.clone())),
         ("Session", claim.map(|claim| claim.session.to_string())),
         ("Token", claim.map(|claim| claim.token.to_string())),

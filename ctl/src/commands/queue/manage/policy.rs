@@ -47,7 +47,7 @@ struct Changes {
     /// Random variation of the backoff in either direction
     #[arg(long, value_name = "PERCENT", value_parser = value_parser!(u32).range(..=100))]
     jitter: Option<u32>,
-    /// Visibility timeout: how long a worker may hold a job without extending its claim
+    /// Time limit (visibility timeout): how long a worker may hold a job without extending its claim
     #[arg(long, value_name = "TIME", value_parser = seconds, alias = "visibility-timeout")]
     time_limit: Option<Duration>,
     /// Maximum number of jobs, not counting dead-lettered ones
@@ -87,6 +87,7 @@ enum Setting {
     Backoff,
     BackoffMax,
     Jitter,
+    #[value(alias = "visibility-timeout")]
     TimeLimit,
     Capacity,
     DeadRetention,
