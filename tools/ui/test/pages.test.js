@@ -173,14 +173,27 @@ test("closing a confirmation dialog changes nothing", async () => {
     assert.equal((await cluster.call("/v1/queue/stats", { queue: "kept" })).free, "1")
 })
 
-test("a job's page shows its error and its exact payload, and retries it", async () => {
+test("a job's page shows its error and its exact payload, and revives it", async () => {
     await cluster.push("payloads", 1, () => ({ text: '{"id":9007199254740993,"tags":[]}' }))
     await cluster.deadLetter("payloads", 1, "timeout")
     await ui.go("queue/payloads")
     await ui.row("timeout").getByRole("link").click()
     await ui.shows('timeout Payload { "id": 9007199254740993, "tags": [] }')
-    await ui.click("Retry")
+    await ui.click("Revive")
     await ui.shows("Available")
+})
+
+test("an unset policy shows its default value", async () => {
+    await cluster.push("defaults", 1)
+    await ui.go("queue/defaults")
+    await ui.shows("Maximum backoff 10 min (default)")
+})
+
+test("a shard worker shows the label of its session", async () => {
+    await cluster.call("/v1/shards/set", { group: "labeled", config: { count: 1 } })
+    await (await cluster.session("app@web-7")).acquire({ shard_group: "labeled", worker: { id: "1f" } })
+    await ui.go("shard-group/labeled")
+    await ui.shows("1f app@web-7")
 })
 
 test("a job can be found by its ID, and shows its limits, progress, failures and headers as text", async () => {

@@ -95,9 +95,9 @@ const outcome = (verb, done, ids) =>
  * @param {string} queue
  * @param {string[]} [ids] Default: all dead jobs.
  */
-export async function retryJobs(queue, ids) {
+export async function reviveJobs(queue, ids) {
     const { revived } = await call("/v1/queue/revive", { queue, ids, all: !ids }, BULK)
-    return outcome("Requeued", revived, ids)
+    return outcome("Revived", revived, ids)
 }
 
 /**
@@ -121,7 +121,7 @@ export function jobActions(queue, state, ids, suffix = "") {
     if (state === "DEAD") {
         const discard = { title: `Discard ${jobs}?`, text: "Discarded jobs cannot be recovered.", danger: true }
         return [
-            actionButton(`Retry${suffix}`, () => retryJobs(queue, ids)),
+            actionButton(`Revive${suffix}`, () => reviveJobs(queue, ids)),
             dialogButton(`Discard${suffix}`, { ...discard, run: () => discardJobs(queue, ids) }),
         ]
     }
@@ -146,9 +146,9 @@ function bulkActions(queue, { state, title }, total) {
     const jobs = `all ${title.toLowerCase()} jobs of ${escapeText(queue)}`
     const text = `The queue has ${number(total)} at present. Deleted jobs cannot be recovered.`
     if (state === "DEAD") {
-        const retry = `The queue has ${number(total)} at present. Each job is requeued with its attempt count reset.`
+        const revive = `The queue has ${number(total)} at present. Each job is requeued with its attempt count reset.`
         return [
-            dialogButton("Retry all", { title: `Retry ${jobs}?`, text: retry, run: () => retryJobs(queue) }),
+            dialogButton("Revive all", { title: `Revive ${jobs}?`, text: revive, run: () => reviveJobs(queue) }),
             dialogButton("Discard all", { title: `Discard ${jobs}?`, text, danger: true, run: () => discardJobs(queue) }),
         ]
     }

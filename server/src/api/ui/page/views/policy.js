@@ -6,19 +6,19 @@ import { escapeText } from "../core/bytes.js"
 import { exactDuration, number } from "../core/format.js"
 import { facts, muted, section } from "../core/widgets.js"
 
-/** @type {{ name: keyof pb.QueuePolicy, title: string, unit?: string }[]} */
+/** @type {{ name: keyof pb.QueuePolicy, title: string, unit?: string, unset: string }[]} */
 const SETTINGS = [
-    { name: "attempts", title: "Attempts" },
-    { name: "concurrency", title: "Concurrency" },
-    { name: "capacity", title: "Capacity" },
-    { name: "time_limit_ms", title: "Visibility timeout", unit: "ms" },
-    { name: "backoff_ms", title: "First backoff", unit: "ms" },
-    { name: "backoff_max_ms", title: "Maximum backoff", unit: "ms" },
-    { name: "jitter_percent", title: "Jitter", unit: "%" },
-    { name: "dead_retention_ms", title: "Dead job retention", unit: "ms" },
-    { name: "completed_retention_ms", title: "Completed job retention", unit: "ms" },
-    { name: "rate_limit", title: "Rate limit" },
-    { name: "rate_period_ms", title: "Rate period", unit: "ms" },
+    { name: "attempts", title: "Attempts", unset: "Unlimited" },
+    { name: "concurrency", title: "Concurrency", unset: "Unlimited" },
+    { name: "capacity", title: "Capacity", unset: "Unlimited" },
+    { name: "time_limit_ms", title: "Time limit", unit: "ms", unset: "Set by the worker" },
+    { name: "backoff_ms", title: "Backoff", unit: "ms", unset: "1 s" },
+    { name: "backoff_max_ms", title: "Maximum backoff", unit: "ms", unset: "10 min" },
+    { name: "jitter_percent", title: "Jitter", unit: "%", unset: "25%" },
+    { name: "dead_retention_ms", title: "Dead job retention", unit: "ms", unset: "Forever" },
+    { name: "completed_retention_ms", title: "Completed job retention", unit: "ms", unset: "None" },
+    { name: "rate_limit", title: "Rate limit", unset: "Unlimited" },
+    { name: "rate_period_ms", title: "Rate period", unit: "ms", unset: "1 s" },
 ]
 
 /**
@@ -26,17 +26,21 @@ const SETTINGS = [
  * @param {pb.QueuePolicy} policy
  */
 export function policySection(queue, policy) {
-    const values = SETTINGS.map(({ name, title, unit = "" }) => {
+    const values = SETTINGS.map(({ name, title, unit = "", unset }) => {
         const value = policy[name]
-        return [title, value === undefined ? muted("Default") : unit === "ms" ? exactDuration(value) : number(value) + unit]
+        return [
+            title,
+            value === undefined ? muted(`${unset} (default)`) : unit === "ms" ? exactDuration(value) : number(value) + unit,
+        ]
     })
     const edit = dialogButton("Edit", {
         title: `Policy of ${escapeText(queue)}`,
         text: "Changes also apply to jobs that are already queued. An empty field restores the default.",
-        fields: SETTINGS.map(({ name, title, unit }) => ({
+        fields: SETTINGS.map(({ name, title, unit, unset }) => ({
             name,
             label: unit ? `${title} (${unit})` : title,
             value: policy[name],
+            placeholder: `${unset} (default)`,
             min: 0,
         })),
         submit: "Save",

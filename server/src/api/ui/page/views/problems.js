@@ -65,14 +65,14 @@ export const problemBadges = resource =>
     ])
 
 /**
- * Groups problems by kind and severity, and keeps their order.
+ * Groups problems by kind, severity and remedy, and keeps their order.
  * @param {pb.Problem[]} problems
  */
 function grouped(problems) {
     /** @type {Map<string, { key: string, first: pb.Problem, all: pb.Problem[] }>} */
     const groups = new Map()
     for (const problem of problems) {
-        const key = `${problem.severity} ${titleOf(problem)}`
+        const key = `${problem.severity} ${titleOf(problem)} ${problem.remedy}`
         const group = groups.get(key) ?? { key, first: problem, all: [] }
         group.all.push(problem)
         groups.set(key, group)
@@ -134,7 +134,7 @@ export const thresholdsButton = () =>
         text: "How long a lock may be held while another client waits, and how long a job may wait. Applies only to this browser.",
         fields: Object.entries(THRESHOLDS).map(([name, label]) => {
             const stored = localStorage.getItem(name)
-            return { name, label, min: 0, placeholder: "Default", value: stored ? int(stored) / 1000 : undefined }
+            return { name, label, min: 0, placeholder: "60 (default)", value: stored ? int(stored) / 1000 : undefined }
         }),
         submit: "Save",
         async run(values) {

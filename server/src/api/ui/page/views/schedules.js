@@ -11,7 +11,7 @@ import { route } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
 import { badge, code, commandHint, detail, empty, facts, loaded, muted, nameLink, pageHeader } from "../core/widgets.js"
 import { pageLink, relativeTime, section, tally } from "../core/widgets.js"
-import { jobLink, payloadOf, retryJobs } from "./jobs.js"
+import { jobLink, payloadOf, reviveJobs } from "./jobs.js"
 import { problemCallouts, problemsAt } from "./problems.js"
 
 /** @type {Record<pb.ScheduleRun.Result, import("../core/widgets.js").Tone>} */
@@ -117,7 +117,7 @@ function scheduleActions({ schedule = {}, last_run: run }) {
     const { queue, name, text, data, priority } = schedule
     const job = run?.result === "FAILED" && run.job
     return [
-        queue && job && actionButton("Retry last run", () => retryJobs(queue, [job])),
+        queue && job && actionButton("Revive last run", () => reviveJobs(queue, [job])),
         queue &&
             dialogButton("Run now", {
                 title: `Run ${escapeText(name)} now?`,

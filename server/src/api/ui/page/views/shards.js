@@ -5,11 +5,11 @@ import { call } from "../core/api.js"
 import { escapeText } from "../core/bytes.js"
 import { h } from "../core/dom.js"
 import { count, exactDuration, int, number } from "../core/format.js"
-import { query } from "../core/poll.js"
+import { poll, query } from "../core/poll.js"
 import { route } from "../core/route.js"
 import { actionsColumn, pager, showMore, table } from "../core/table.js"
 import { badge, code, commandHint, empty, loaded, muted, nameLink, pageHeader, pageLink, searchBox } from "../core/widgets.js"
-import { facts, section, sessionLink, tally, tiles } from "../core/widgets.js"
+import { detail, facts, section, sessionLink, tally, tiles } from "../core/widgets.js"
 import { problemCallouts, problemsAt } from "./problems.js"
 
 export function shardGroupsPage() {
@@ -65,16 +65,28 @@ export function shardGroupPage(group) {
             section(
                 "Configuration",
                 facts({
-                    "Drain timeout": setting(info.config?.drain_timeout_ms),
-                    "Rejoin delay": setting(info.config?.rejoin_delay_ms),
+                    "Drain timeout": setting(info.config?.drain_timeout_ms, "30 s"),
+                    "Rejoin delay": setting(info.config?.rejoin_delay_ms, "None"),
                 }),
             ),
         ]),
     ]
 }
 
-/** @param {number | undefined} milliseconds */
-const setting = milliseconds => (milliseconds === undefined ? muted("Default") : exactDuration(milliseconds))
+/**
+ * @param {number | undefined} milliseconds
+ * @param {string} unset
+ */
+const setting = (milliseconds, unset) => (milliseconds === undefined ? muted(`${unset} (default)`) : exactDuration(milliseconds))
+
+/**
+ * Returns the label of a worker's session, if the user may read it. Labels do not change, so they are rarely fetched again.
+ * @param {string | undefined} session
+ */
+function labelOf(session) {
+    const fetch = () => call("/v1/session/describe", { session }).catch(() => undefined)
+    return session && poll(`label ${session}`, fetch, { seconds: 60, optional: true }).value?.label
+}
 
 /**
  * @param {string} group
@@ -131,7 +143,7 @@ function workerList(group, workers) {
     const { rows, more } = showMore(`workers ${group}`, workers)
     return [
         table("Workers", rows, info => info.worker?.id, [
-            { title: "Worker", class: "name", cell: info => code(info.worker?.id) },
+            { title: "Worker", class: "name", cell: info => [code(info.worker?.id), detail(escapeText(labelOf(info.session)))] },
             { title: "Status", cell: status },
             { title: "Address", class: "minor", cell: info => code(info.worker?.address) },
             { title: "Session", class: "minor", cell: info => info.session && sessionLink(info.session) },
@@ -178,7 +190,11 @@ function shardList(group, { config = {}, owners = [] }) {
         table("Shards", rows, row => row.shard, [
             { title: "Shard", class: "name", cell: ({ shard }) => code(shard) },
             { title: "State", cell: ({ owner }) => (owner ? states[owner.state ?? "OWNED"] : badge("bad", "Unowned")) },
-            { title: "Owner", cell: ({ owner }) => owner && sessionLink(owner.session, owner.worker) },
+            {
+                title: "Owner",
+                cell: ({ owner }) =>
+                    owner && [sessionLink(owner.session, owner.worker), detail(escapeText(labelOf(owner.session)))],
+            },
             { title: "Address", class: "minor", cell: ({ owner }) => code(owner?.address) },
             { title: "Fencing token", class: "number minor", cell: ({ owner }) => owner?.fencing_token },
         ]),
