@@ -133,6 +133,10 @@ func parseEndpoint(text string, secure bool) (string, error) {
 		return "", newError(ErrInvalid, "an endpoint must not contain credentials: set User and Password instead")
 	}
 	invalid := func(rule string) (string, error) {
+		// A wrong line ending in an env file can append the password's variable.
+		if start, _, found := strings.Cut(text, "="); found {
+			text = start + "=***"
+		}
 		return "", newError(ErrInvalid, "endpoint %q: %s", text, rule)
 	}
 	scheme, address, hasScheme := strings.Cut(text, "://")

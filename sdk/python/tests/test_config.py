@@ -37,6 +37,11 @@ def test_malformed_endpoint_is_invalid(text):
         baton.Client(text)
 
 
+def test_malformed_endpoint_does_not_reveal_a_password() -> None:
+    with pytest.raises(baton.Invalid, match=r"PASSWORD=\*\*\*'"):
+        baton.Client("a:1\rBATON_PASSWORD=secret")
+
+
 @pytest.mark.parametrize(("text", "seconds"), [("2s", 2), ("1m30s", 90), ("1500ms", 1.5), (".5h", 1800)])
 def test_variables_take_go_durations(monkeypatch, text, seconds):
     monkeypatch.setenv("BATON_TTL", text)

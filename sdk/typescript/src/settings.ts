@@ -206,7 +206,9 @@ function parseEndpoints(given: string | readonly string[], isTls: boolean): URL[
 
 function parseEndpoint(endpoint: string, isTls: boolean): URL {
   if (endpoint.includes("@")) throw new Invalid("invalid endpoint: must not contain credentials; use user and password");
-  const invalid = (rule: string): Invalid => new Invalid(`invalid endpoint ${validate.show(endpoint)}: ${rule}`);
+  // A wrong line ending in an env file can append the password's variable.
+  const shown = validate.show(endpoint.replace(/=.*/s, "=***"));
+  const invalid = (rule: string): Invalid => new Invalid(`invalid endpoint ${shown}: ${rule}`);
   const parts = /^(?:([^:/]+):\/\/)?(\[[^\]]+\]|[^:/?#[\]]+)(?::([^:/]*))?\/?$/.exec(endpoint);
   if (!parts) throw invalid("must be host:port, with an optional http:// or https://");
   const [, scheme, host = "", port = DEFAULT_PORT] = parts;

@@ -225,7 +225,9 @@ def _endpoint(text: str, tls: bool) -> Endpoint:
         raise Invalid("an endpoint must not contain credentials: pass user and password instead")
     match = _ENDPOINT.fullmatch(text)
     if not match:
-        raise Invalid(f"invalid endpoint {text!r}: expected host:port, optionally after http:// or https://")
+        # A wrong line ending in an env file can append the password's variable.
+        shown = re.sub(r"(?s)=.*", "=***", text)
+        raise Invalid(f"invalid endpoint {shown!r}: expected host:port, optionally after http:// or https://")
     if match[1]:
         tls = match[1] == "https"
     port = int(match[4] or _DEFAULT_PORT)

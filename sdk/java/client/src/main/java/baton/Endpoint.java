@@ -31,7 +31,9 @@ record Endpoint(String host, int port, boolean tls) {
     }
 
     private static InvalidException invalid(String text, String rule) {
-        return new InvalidException("invalid endpoint \"" + text.replaceAll("[^/]*@", "***@") + "\": " + rule);
+        // A wrong line ending in an env file can append the password's variable.
+        String shown = text.replaceAll("[^/]*@", "***@").replaceAll("(?s)=.*", "=***");
+        return new InvalidException("invalid endpoint \"" + shown + "\": " + rule);
     }
 
     String authority() {
