@@ -41,6 +41,17 @@ def test_loss_fires_while_a_renewal_hangs_and_the_session_stays_until_release(pr
         eventually(lambda: proxy.seen("/v1/session/close"))
 
 
+def test_a_paused_client_does_not_blame_the_server(
+    client: baton.Client, name: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    acquired(client, name)
+    later = session.now() + 60
+    with monkeypatch.context() as patch:
+        patch.setattr(session, "now", lambda: later)
+        eventually(lambda: "is lost" in caplog.text)
+    assert "is lost: this process was paused" in caplog.text
+
+
 def test_check_reads_the_clock_and_the_session_is_never_revived(client, name, monkeypatch):
     held = acquired(client, name)
     later = session.now() + 10

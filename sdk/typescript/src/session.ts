@@ -136,7 +136,7 @@ export class Session {
   /** Reads the clock, and ends the session if its deadline has passed. */
   isAlive(): boolean {
     if (!this.ended.aborted && this.remaining() <= 0) {
-      const message = `session ${this.id} was not renewed in time: the cluster was unreachable or the event loop was blocked`;
+      const message = `session ${this.id} was not renewed in time: the process was paused or blocked, or the cluster was unreachable`;
       this.end(new Lost("RENEWAL_FAILED", message));
     }
     return !this.ended.aborted;

@@ -483,13 +483,19 @@ class Session:
 
     async def _keep_deadline(self) -> None:
         """Signals the loss at the deadline, and closes the session once no work relies on it."""
+        # The longest delay of this timer since the session was last healthy.
+        stall = 0.0
         while not (error := self.error()):
             due = self._at_risk if now() < self._at_risk else self._deadline
             self._report_state()
-            await wait_any(min(due, now() + _CLOCK_INTERVAL), self.ended, self._extended)
+            due = min(due, now() + _CLOCK_INTERVAL)
+            await wait_any(due, self.ended, self._extended)
+            stall = max(stall, now() - due) if now() >= self._at_risk else 0.0
         self.end(error)
         if error.code == "RENEWAL_FAILED":
-            log.warning("session %s is lost: %s", self.id, self._transport.describe_failures())
+            paused = f"this process was paused, or its event loop was blocked, for {stall:.1f} s"
+            cause = paused if stall >= self._interval / 2 else self._transport.describe_failures()
+            log.warning("session %s is lost: %s", self.id, cause)
             while self._entries or self._claims:
                 await self._vacated.wait()
             await self.close(self._command_timeout)
