@@ -68,7 +68,8 @@ def test_failure_has_a_stack_trace_and_respects_the_jobs_own_attempts(baton_serv
     call(baton_server, "/v1/queue/push", queue=name, text="raise", attempts=2)
     with jobs.worker(handlers.obey, attempts=1):
         [dead] = eventually(jobs.dead)
-    assert ["in obey" in each["stack_trace"] for each in info(baton_server, name, dead)["failures"]] == [True, True]
+    first_frames = [each["stack_trace"].splitlines()[1] for each in info(baton_server, name, dead)["failures"]]
+    assert ["in obey" in frame for frame in first_frames] == [True, True]
 
 
 def test_outcomes_are_delivered_after_the_session_is_presumed_lost(proxy, baton_server, other, name):

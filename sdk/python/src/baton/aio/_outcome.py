@@ -13,6 +13,8 @@ from ..errors import JobFailed
 
 # The server stores less. This limit only keeps the request small.
 _STACK_TRACE_MAX = 16_000
+# The modules whose frames precede the handler's.
+_CALLERS = ("baton.", "asyncio.", "concurrent.futures.")
 
 
 @dataclass(frozen=True)
@@ -62,10 +64,13 @@ def stack_trace(raised: BaseException) -> str:
         return raised.stack_trace
     if raised.__traceback__ is None:
         return ""
+    frames = raised.__traceback__
+    while frames.tb_next and str(frames.tb_frame.f_globals.get("__name__")).startswith(_CALLERS):
+        frames = frames.tb_next
     try:
-        text = "".join(traceback.format_exception(type(raised), raised, raised.__traceback__))
+        text = "".join(traceback.format_exception(type(raised), raised, frames))
     except BaseException:
-        text = "".join(traceback.format_tb(raised.__traceback__))
+        text = "".join(traceback.format_tb(frames))
     if len(text) > _STACK_TRACE_MAX:
         text = f"{text[: _STACK_TRACE_MAX // 2]}\n...\n{text[-_STACK_TRACE_MAX // 2 :]}"
     return wire.display_text(text, len(text))
