@@ -6,9 +6,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use anyhow::Result;
 
-use crate::history::{History, Hold, Kind, MILLISECOND, Nanos, SECOND};
+use crate::history::{GroupName, History, Hold, Kind, MILLISECOND, Nanos, SECOND};
 use crate::observer::{Observer, POLL_INTERVAL};
+use crate::options::{Options, SHORT_TTL};
 use crate::plan::{FaultKind, Plan};
+use crate::sweep::Sweep;
+use crate::trace::{Catch, Trace};
 
 /// Number of recent holds from which a group's typical hold time is taken.
 const SAMPLES: usize = 64;
@@ -16,13 +19,19 @@ const SAMPLES: usize = 64;
 const TURN_TIMEOUT: Nanos = 3 * SECOND;
 /// Time without a hold after which a group is no longer awaited.
 const ACTIVE_FOR: Nanos = 10 * SECOND;
-
-type GroupName = (Kind, String);
+/// Number of turns that a fault costs a group of long-lived keys without contention, which are probably registrations.
+const REGISTRATION_TURNS: usize = 4;
+/// Number of misses after which a fault switches between aiming by time and at a message. Very short holds need the latter.
+const MISSES_PER_METHOD: u32 = 5;
 
 #[derive(Default)]
 struct Group {
     recent: VecDeque<usize>,
     faults: usize,
+    turns: usize,
+    sweep: Sweep,
+    /// The TTL in seconds, if the group consists of [`Kind::Key`]s and has been a target.
+    ttl: Option<u64>,
 }
 
 /// A fault that is due now.
@@ -33,13 +42,39 @@ pub struct Target {
     pub replica: u8,
     /// The median hold time. `None` if no hold has been released yet, as in an election.
     pub typical: Option<Nanos>,
+    pub fraction: f64,
+    /// Whether the hold spans many units of work, as a leadership does.
+    pub is_long_lived: bool,
+    is_at_message: bool,
+    /// Set if the holder waits at a breakpoint, for as long as the trace exists.
+    pub catch: Option<Catch>,
 }
 
-#[derive(Default)]
-pub struct Aim {
+impl Target {
+    /// Whether a hold can take the place of the targeted one.
+    pub fn includes(&self, history: &History, index: usize) -> bool {
+        let is_similar = history.holds[index].resource == history.holds[self.hold].resource
+            || group_name(history, index) == self.group;
+        is_similar && is_suitable(history, &history.holds[index])
+    }
+}
+
+pub struct Aim<'a> {
+    options: &'a Options,
+    plan: &'a Plan,
     groups: BTreeMap<GroupName, Group>,
     holds_seen: usize,
-    idle_timeout: Nanos,
+}
+
+fn is_suitable(history: &History, hold: &Hold) -> bool {
+    // Repeated faults would use up a job's attempts.
+    let is_redelivery = hold.job.is_some_and(|job| {
+        history.jobs[job]
+            .claims
+            .iter()
+            .any(|it| history.holds[*it].is_disturbed)
+    });
+    hold.replica.is_some() && !hold.is_orphaned && !is_redelivery
 }
 
 fn group_name(history: &History, hold: usize) -> GroupName {
@@ -67,11 +102,13 @@ impl Group {
     }
 }
 
-impl Aim {
-    pub fn new(idle_timeout: Nanos) -> Self {
+impl<'a> Aim<'a> {
+    pub fn new(options: &'a Options, plan: &'a Plan) -> Self {
         Self {
-            idle_timeout,
-            ..Self::default()
+            options,
+            plan,
+            groups: BTreeMap::new(),
+            holds_seen: 0,
         }
     }
 
@@ -79,7 +116,65 @@ impl Aim {
     /// `turn_began` is the end of the previous fault.
     pub async fn next(
         &mut self,
-        plan: &Plan,
+        observer: &mut Observer,
+        misses: u32,
+        turn_began: Nanos,
+        deadline: Nanos,
+    ) -> Result<Option<(Target, Option<Trace>)>> {
+        while let Some(mut target) = self
+            .next_hold(observer, misses, turn_began, deadline)
+            .await?
+        {
+            let group = self.groups.entry(target.group.clone()).or_default();
+            let resource = observer.history.holds[target.hold].resource;
+            if observer.history.resources[resource].kind == Kind::Key && group.ttl.is_none() {
+                group.ttl = Some(observer.ttl(target.hold).await?);
+                continue;
+            }
+            if !target.is_at_message && target.kind != FaultKind::KillAfterAck {
+                return Ok(Some((target, None)));
+            }
+            let mut trace = Trace::begin(observer).await?;
+            if target.kind == FaultKind::KillAfterAck {
+                target.catch = trace.run_to_acknowledgement(observer, &target).await?;
+                // Workers that acknowledge nothing must still get the other faults.
+                group.faults += usize::from(target.catch.is_none());
+            } else {
+                let fixed = self.plan.only.as_ref().and_then(|it| it.before.as_ref());
+                target.catch = trace
+                    .run_to_position(observer, &target, &mut group.sweep, fixed)
+                    .await?;
+                observer.history.resources[resource].positions =
+                    group.sweep.positions(target.is_long_lived);
+            }
+            if let Some(catch) = &target.catch
+                && let Some(replica) = observer.history.holds[catch.hold].replica
+            {
+                (target.hold, target.replica) = (catch.hold, replica);
+                return Ok(Some((target, Some(trace))));
+            }
+            group.sweep.skips = group.sweep.skips.max(1);
+        }
+        Ok(None)
+    }
+
+    /// Whether a group gets faults. A key that may not be a lock gets little time, unless the application holds nothing else.
+    fn is_eligible(&self, name: &GroupName, history: &History) -> bool {
+        let is_worthwhile = |ttl| {
+            let is_alone = || {
+                history.now > history.holds[0].from + ACTIVE_FOR
+                    && self.groups.keys().all(|it| it.0 == Kind::Key)
+            };
+            ttl <= self.options.ttl_max()
+                && (name.0 != Kind::Key
+                    || ttl <= (self.options.seconds / 4).max(SHORT_TTL)
+                    || is_alone())
+        };
+        self.plan.targets(name) && self.groups[name].ttl.is_none_or(is_worthwhile)
+    }
+
+    async fn next_hold(
+        &mut self,
         observer: &mut Observer,
         misses: u32,
         turn_began: Nanos,
@@ -87,7 +182,7 @@ impl Aim {
     ) -> Result<Option<Target>> {
         let began = observer.history.now;
         let mut last_busy = began;
-        while observer.now() < deadline.min(last_busy + self.idle_timeout) {
+        while observer.now() < deadline.min(last_busy + self.options.timeout * SECOND) {
             let history = &observer.history;
             if history.faults.is_empty()
                 || !history.open.is_empty()
@@ -112,17 +207,17 @@ impl Aim {
                 }
             }
             let active = self.groups.iter().filter(|(name, group)| {
-                !plan.steps(name.0 == Kind::Queue).is_empty() && group.is_active(name, history)
+                self.is_eligible(name, history) && group.is_active(name, history)
             });
             let timeouts = (history.now.saturating_sub(turn_began) / TURN_TIMEOUT) as usize;
             let turn = active
-                .map(|(_, group)| group.faults + timeouts)
+                .map(|(_, group)| group.turns + timeouts)
                 .min()
                 .filter(|_| timeouts < 2);
             let targets = history
                 .open
                 .iter()
-                .filter_map(|hold| self.schedule(plan, history, *hold, misses, began, turn));
+                .filter_map(|hold| self.schedule(history, *hold, misses, began, turn));
             let mut wait = POLL_INTERVAL;
             if let Some((due, target)) = targets.min_by_key(|(due, _)| *due) {
                 // Timers round up to the next millisecond.
@@ -139,7 +234,6 @@ impl Aim {
     /// Returns the next fault for a hold and its time, unless the hold is not a suitable target.
     fn schedule(
         &self,
-        plan: &Plan,
         history: &History,
         index: usize,
         misses: u32,
@@ -148,18 +242,20 @@ impl Aim {
     ) -> Option<(Nanos, Target)> {
         let name = group_name(history, index);
         let (hold, group) = (&history.holds[index], &self.groups[&name]);
-        // Repeated faults would use up a job's attempts.
-        let is_redelivery = hold.job.is_some_and(|job| {
-            history.jobs[job]
-                .claims
-                .iter()
-                .any(|it| history.holds[*it].is_disturbed)
-        });
-        if hold.is_orphaned || is_redelivery || turn.is_some_and(|faults| group.faults > faults) {
+        if !is_suitable(history, hold)
+            || !self.is_eligible(&name, history)
+            || turn.is_some_and(|turn| group.turns > turn)
+        {
             return None;
         }
-        let steps = plan.steps(hold.job.is_some());
+        let steps = self.plan.steps(hold.job.is_some());
         let step = steps[group.faults.checked_rem(steps.len())?];
+        let is_switched = (misses / MISSES_PER_METHOD) % 2 == 1;
+        let is_fixed = step.is_at_message && self.plan.only.is_some();
+        let is_at_message = is_fixed
+            || step.is_at_message != is_switched
+                && history.has_breakpoints
+                && group.sweep.skips == 0;
         // Holds that end before their fault is due count as misses too.
         let earlier = group.recent.iter().map(|it| &history.holds[*it]);
         let escaped = earlier
@@ -171,10 +267,12 @@ impl Aim {
             + match (step.kind, typical) {
                 // The handler must finish before the withheld renewals cost the worker its session.
                 (FaultKind::KillBeforeAck, Some(typical)) => typical - part(typical.min(SECOND)),
-                (FaultKind::KillBeforeAck, None) => 0,
+                (FaultKind::KillBeforeAck, None) | (FaultKind::KillAfterAck, _) => 0,
+                (_, Some(_)) if is_at_message => 0,
                 (_, Some(typical)) => part(typical),
                 (_, None) => SECOND / 2 + part(SECOND),
             };
+        let is_long_lived = typical.is_none() || due < began;
         if let Some(typical) = typical.filter(|_| due < began) {
             // The moment has passed, so a later hold is better. A fault would also free a leaked lock, and hide that bug.
             if history.expects_release(&history.resources[hold.resource]) {
@@ -190,12 +288,24 @@ impl Aim {
                 group: name,
                 replica: hold.replica?,
                 typical,
+                fraction: step.fraction_after(misses),
+                is_long_lived,
+                is_at_message,
+                catch: None,
             },
         ))
     }
 
     /// Moves the target's group to the next step of the plan.
     pub fn advance(&mut self, target: Target) {
-        self.groups.entry(target.group).or_default().faults += 1;
+        let is_registration = target.group.0 == Kind::Key && target.is_long_lived;
+        let group = self.groups.entry(target.group).or_default();
+        group.faults += 1;
+        group.turns += if is_registration {
+            REGISTRATION_TURNS
+        } else {
+            1
+        };
+        group.sweep.skips = group.sweep.skips.saturating_sub(1);
     }
 }

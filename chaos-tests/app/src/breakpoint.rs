@@ -1,45 +1,108 @@
-//! Catches a replica just before a write, which is after any check of its hold.
+//! Catches a replica just before it sends a message.
 //!
-//! The replica's `BATON_CHAOS_EVENTS` is a symbolic link to the event file. While it is a FIFO instead, opening it to report a
-//! `begin` blocks. SIGSTOP interrupts that call, and after SIGCONT the kernel restarts it with the restored link.
+//! The supervisor passes its [`seccomp`] listener to a thread of the harness. That thread lets every call continue at once, unless
+//! the breakpoint is set.
 
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::io::{self, IoSlice, IoSliceMut};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, OwnedFd};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::{CWD, FileType, Mode, mknodat};
+use parking_lot::Mutex;
+use rustix::io::retry_on_intr;
+use rustix::net::{
+    RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer,
+    SendAncillaryMessage, SendFlags, recvmsg, sendmsg,
+};
+use tokio::sync::mpsc::UnboundedSender;
 
-/// The kernel functions in which a thread waits to open a FIFO.
-pub const WAIT_CHANNELS: [&str; 2] = ["wait_for_partner", "fifo_open"];
+use crate::message::{Classifier, Message};
+use crate::seccomp::{self, Call};
 
+#[derive(Default)]
 pub struct Breakpoint {
-    pub path: PathBuf,
+    sender: Mutex<Option<UnboundedSender<Message>>>,
+    listener: Mutex<Option<Arc<OwnedFd>>>,
+    /// Incremented before and after each call is handled.
+    epoch: AtomicU64,
 }
 
 impl Breakpoint {
-    pub fn new(directory: &Path, replica: u8) -> io::Result<Self> {
-        let breakpoint = Self {
-            path: directory.join(format!(".events-{replica}")),
+    /// Diverts the replica's messages to `sender`, or stops doing so.
+    pub fn set(&self, sender: Option<UnboundedSender<Message>>) {
+        *self.sender.lock() = sender;
+    }
+
+    pub fn is_available(&self) -> bool {
+        self.listener.lock().is_some()
+    }
+
+    /// Returns a value that changes with each call, or `None` during one. The caller's thread then only appears to sleep.
+    pub fn idle_epoch(&self) -> Option<u64> {
+        let is_waiting = self
+            .listener
+            .lock()
+            .as_ref()
+            .and_then(|it| seccomp::poll(it, 0))
+            == Some(true);
+        Some(self.epoch.load(Ordering::SeqCst))
+            .filter(|epoch| !is_waiting && epoch.is_multiple_of(2))
+    }
+
+    /// Handles the calls of a supervisor's processes until they have exited.
+    pub fn serve(&self, supervisor: &UnixStream, mut classifier: Classifier) {
+        let Some(listener) = receive_listener(supervisor).map(Arc::new) else {
+            return;
         };
-        breakpoint.clear()?;
-        Ok(breakpoint)
-    }
-
-    pub fn set(&self) -> io::Result<()> {
-        let staged = self.path.with_extension("new");
-        mknodat(CWD, &staged, FileType::Fifo, Mode::RUSR | Mode::WUSR, 0)?;
-        fs::rename(staged, &self.path)
-    }
-
-    /// Restores the link. A thread that is blocked continues only after SIGSTOP and SIGCONT.
-    pub fn clear(&self) -> io::Result<()> {
-        let staged = self.path.with_extension("new");
-        std::os::unix::fs::symlink("events.jsonl", &staged)?;
-        fs::rename(staged, &self.path)
+        *self.listener.lock() = Some(listener.clone());
+        while let Some(is_waiting) = seccomp::poll(&listener, -1) {
+            self.epoch.fetch_add(1, Ordering::SeqCst);
+            if is_waiting && let Some(call) = Call::receive(&listener) {
+                let sender = self.sender.lock().clone();
+                if call.number == libc::SYS_connect {
+                    classifier.connect(&call);
+                } else if let Some(sender) = sender
+                    && let Some(message) = classifier.classify(call)
+                {
+                    let _ = sender.send(message);
+                }
+            }
+            self.epoch.fetch_add(1, Ordering::SeqCst);
+        }
     }
 }
 
-impl Drop for Breakpoint {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.path);
+/// Passes the listener to the harness, over the supervisor's standard input.
+pub fn send_listener(listener: OwnedFd) -> io::Result<()> {
+    let descriptors = [listener.as_fd()];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = SendAncillaryBuffer::new(&mut space);
+    control.push(SendAncillaryMessage::ScmRights(&descriptors));
+    sendmsg(
+        io::stdin(),
+        &[IoSlice::new(&[0])],
+        &mut control,
+        SendFlags::NOSIGNAL,
+    )?;
+    Ok(())
+}
+
+fn receive_listener(supervisor: &UnixStream) -> Option<OwnedFd> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut control = RecvAncillaryBuffer::new(&mut space);
+    retry_on_intr(|| {
+        recvmsg(
+            supervisor,
+            &mut [IoSliceMut::new(&mut [0])],
+            &mut control,
+            RecvFlags::CMSG_CLOEXEC,
+        )
+    })
+    .ok()?;
+    match control.drain().next()? {
+        RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
+        _ => None,
     }
 }

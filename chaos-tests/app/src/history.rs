@@ -1,6 +1,6 @@
 //! The observations of a run. Records refer to each other by their index in the [`History`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 pub use chaos_tests::history::Nanos;
@@ -8,11 +8,29 @@ use serde::Serialize;
 
 use crate::events::Event;
 use crate::plan::FaultKind;
+use crate::position::Position;
 
 /// One millisecond.
 pub const MILLISECOND: Nanos = 1_000_000;
 /// One second.
 pub const SECOND: Nanos = 1000 * MILLISECOND;
+/// A hold time that suggests a leadership.
+pub(crate) const LONG_LIVED: Nanos = 2 * SECOND;
+/// Maximum number of names in a message.
+const NAMES_MAX: usize = 10;
+
+/// The kind and the name prefix of similar resources.
+pub type GroupName = (Kind, String);
+
+/// Lists names in a message.
+pub(crate) fn names(all: impl IntoIterator<Item = impl fmt::Display>) -> String {
+    let mut all = all.into_iter();
+    let shown = Vec::from_iter(all.by_ref().take(NAMES_MAX).map(|it| it.to_string())).join(", ");
+    match all.count() {
+        0 => shown,
+        more => format!("{shown} and {more} more"),
+    }
+}
 
 /// A kind of resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -27,6 +45,8 @@ pub enum Kind {
     Shard,
     /// A job queue.
     Queue,
+    /// Any other leased key. It is a lock if replicas contend for it.
+    Key,
 }
 
 /// A resource that the application uses.
@@ -40,9 +60,20 @@ pub struct Resource {
     pub waiters: usize,
     /// Whether the resource is a paused queue, or a shard whose group was reconfigured since its last grant.
     pub is_suspended: bool,
+    /// Whether the resource has had a waiter, or has passed from one replica to another.
+    pub is_contended: bool,
+    /// The positions that were seen in the holds of its group.
+    pub positions: Vec<Position>,
     /// The resource's holds, oldest first.
     #[serde(skip)]
     pub holds: Vec<usize>,
+}
+
+impl Resource {
+    /// False for a leased key that may as well be a registration or a cache entry.
+    pub fn is_understood(&self) -> bool {
+        self.kind != Kind::Key || self.is_contended
+    }
 }
 
 impl fmt::Display for Resource {
@@ -52,6 +83,7 @@ impl fmt::Display for Resource {
             Kind::Semaphore => "semaphore ",
             Kind::Shard => "shard ",
             Kind::Queue => "queue ",
+            Kind::Key => "leased key ",
         };
         write!(f, "{kind}`{}`", self.name.escape_debug())
     }
@@ -162,6 +194,14 @@ pub struct Fault {
     pub is_proved: bool,
     /// Whether the replica was stopped in its sleep, and therefore not between a write and the report of that write.
     pub was_asleep: bool,
+    /// The targeted hold.
+    pub hold: usize,
+    /// The planned age of that hold, as a fraction of the typical hold time.
+    pub fraction: f64,
+    /// The position at which the replica was stopped.
+    pub position: Option<Position>,
+    /// Set if the replica was stopped before a write. An effect that began after this time was not committed yet.
+    pub unwritten_since: Option<Nanos>,
 }
 
 /// The exit of a replica.
@@ -195,6 +235,12 @@ pub struct History {
     pub faults: Vec<Fault>,
     /// The exits of replicas.
     pub exits: Vec<Exit>,
+    /// The `--service` of each replica.
+    pub services: Vec<Option<String>>,
+    /// Number of times that `--load` failed.
+    pub load_failures: usize,
+    /// Whether the system allowed the interception of messages.
+    pub has_breakpoints: bool,
     /// The longest TTL of a targeted holder, in seconds.
     pub ttl: u64,
     /// Time up to which every grant is known to be recorded.
@@ -204,12 +250,45 @@ pub struct History {
 }
 
 impl History {
+    /// Returns the `--service` of a replica.
+    pub fn service(&self, replica: u8) -> Option<&str> {
+        self.services.get(usize::from(replica) - 1)?.as_deref()
+    }
+
+    /// Names a replica and its service in a message.
+    pub fn replica_name(&self, replica: u8) -> String {
+        let service = self.service(replica).map(|it| format!(" ({it})"));
+        format!("replica {replica}{}", service.unwrap_or_default())
+    }
+
+    /// Returns the resources that have been held, by group.
+    pub fn groups(&self) -> BTreeMap<GroupName, Vec<&Resource>> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for resource in self.resources.iter().filter(|it| !it.holds.is_empty()) {
+            groups
+                .entry(self.group_of(resource))
+                .or_default()
+                .push(resource);
+        }
+        groups
+    }
+
     /// Returns the holds of a resource, oldest first.
     pub fn holds_of<'a>(
         &'a self,
         resource: &'a Resource,
     ) -> impl DoubleEndedIterator<Item = &'a Hold> {
         resource.holds.iter().map(|hold| &self.holds[*hold])
+    }
+
+    /// Marks a hold's resource as contended if the previous holder was another client. Call it once the hold has its replica.
+    pub fn detect_takeover(&mut self, hold: usize) {
+        let Hold {
+            resource, replica, ..
+        } = self.holds[hold];
+        let resource = &mut self.resources[resource];
+        let previous = resource.holds.iter().rfind(|it| **it < hold);
+        resource.is_contended |= previous.is_some_and(|it| self.holds[*it].replica != replica);
     }
 
     /// Returns the faults that hit a holder.
@@ -226,20 +305,24 @@ impl History {
     }
 
     /// Returns the kind and the name prefix that a resource shares with similar ones, such as `orders/1` with `orders/2`.
-    pub fn group_of(&self, resource: &Resource) -> (Kind, String) {
+    pub fn group_of(&self, resource: &Resource) -> GroupName {
+        let kind = match resource.kind {
+            Kind::Key if resource.is_contended => Kind::Lock,
+            kind => kind,
+        };
         let first = self.holds_of(resource).next();
         let is_long_lived =
-            first.is_some_and(|it| it.until.unwrap_or(self.now) > it.from + 2 * SECOND);
+            first.is_some_and(|it| it.until.unwrap_or(self.now) > it.from + LONG_LIVED);
         // A lock that is rarely used is probably named after an entity, as in `users/alice`.
-        let is_rare = resource.kind == Kind::Lock && resource.holds.len() < 3 && !is_long_lived;
+        let is_rare = kind == Kind::Lock && resource.holds.len() < 3 && !is_long_lived;
         let separator = ["/:", "-_."]
             .iter()
             .find_map(|set| resource.name.rfind(|it| set.contains(it)));
         let end = separator
-            .filter(|_| is_rare || resource.kind == Kind::Shard)
+            .filter(|_| is_rare || matches!(kind, Kind::Shard | Kind::Key))
             .map_or(resource.name.len(), |at| at + 1);
         (
-            resource.kind,
+            kind,
             resource.name[..end]
                 .chars()
                 .take_while(|it| !it.is_ascii_digit())

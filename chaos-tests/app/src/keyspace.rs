@@ -48,7 +48,7 @@ impl Keyspace {
                 } else if let Some(resource) = self.apply_to_wait_queue(pair, history) {
                     changed.insert(resource);
                 } else if !pair.key.starts_with(RESERVED.as_bytes()) {
-                    self.last_key_write = history.now;
+                    self.apply_to_other_key(pair, history);
                 }
             }
             for resource in changed {
@@ -99,6 +99,19 @@ impl Keyspace {
         }
     }
 
+    /// A key outside the recipes is a hold for as long as it has a lease. It can be the application's data as well.
+    fn apply_to_other_key(&mut self, pair: &KeyValue, history: &mut History) {
+        self.last_key_write = history.now;
+        if pair.lease == 0 {
+            self.release(pair, history);
+        } else if let Some(hold) = self.holds.get(&*pair.key) {
+            history.holds[*hold].lease = pair.lease;
+        } else {
+            let resource = self.resource(Kind::Key, &String::from_utf8_lossy(&pair.key), history);
+            self.grant(resource, pair, history);
+        }
+    }
+
     /// Returns the lock or semaphore that the key belongs to.
     fn apply_to_wait_queue(&mut self, pair: &KeyValue, history: &mut History) -> Option<usize> {
         if is_deleted(pair) {
@@ -119,7 +132,12 @@ impl Keyspace {
                 .insert(resource, semaphore::parse_limit(&pair.value)?);
             return Some(resource);
         }
-        let position = Position::parse(&pair.key, pair.lease);
+        let position = Position::parse(&pair.key, pair.lease).or_else(|| {
+            // Some clients, such as npm's etcd3, name a waiter after its lease in decimal.
+            let is_waiter = pair.key == format!("{directory}/{}", pair.lease)
+                && !directory.starts_with(RESERVED);
+            is_waiter.then(|| Position::exclusive(directory.as_bytes(), pair.lease))
+        });
         let name = position
             .filter(|it| pair.lease != 0 && it.rule != Rule::Candidate)?
             .name();
@@ -144,6 +162,7 @@ impl Keyspace {
             None => Status::of_lock(name.clone(), queue),
         };
         history.resources[resource].waiters = status.queue().count() - status.front().count();
+        history.resources[resource].is_contended |= history.resources[resource].waiters > 0;
         for holder in status.front() {
             if let Some(hold) = self.grant(resource, holder.pair, history) {
                 history.holds[hold].is_shared = holder.is_reader() || status.limit() > Some(1);

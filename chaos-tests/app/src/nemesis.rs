@@ -8,26 +8,26 @@ use baton_dev_cluster::proxy::Mode;
 use rustix::process::Signal;
 
 use crate::aim::Target;
-use crate::breakpoint::WAIT_CHANNELS;
 use crate::events::Phase;
 use crate::history::{Fault, History, Hold, MILLISECOND, Nanos, SECOND};
 use crate::observer::Observer;
 use crate::options::Options;
-use crate::plan::FaultKind::{CutOff, DropResponse, Kill, KillBeforeAck, Member, Pause, Terminate};
+use crate::plan::FaultKind::{
+    CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
+};
 use crate::process_tree::{self, ProcessTree};
+use crate::trace::Trace;
 
 /// Time for a release that the victim has already sent to be committed.
 const IN_FLIGHT: Nanos = 30 * MILLISECOND;
 /// Time for another replica to acquire a resource that has become free.
 const SUCCESSOR_TIMEOUT: Nanos = 5 * SECOND;
-/// A TTL up to this many seconds is waited for even if it exceeds `--seconds`. etcd's default is 60.
-const TTL_AWAITED: u64 = 120;
 /// Time for an idle worker to receive another job, if the targeted one was acknowledged too soon.
 const NEXT_JOB_TIMEOUT: Nanos = 500 * MILLISECOND;
 /// Approximate time that a pause may spend on finding a better moment, at one hold per retry.
 const RETRY_BUDGET: Nanos = 3 * SECOND;
-/// Attempts after which a pause does without the breakpoint, because the holder may never reach it.
-const BREAKPOINT_ATTEMPTS: u32 = 3;
+/// Time for the other threads of a replica at a breakpoint to report their effects and fall asleep.
+const SETTLING: Nanos = 100 * MILLISECOND;
 
 pub struct Nemesis<'a> {
     pub observer: &'a mut Observer,
@@ -40,39 +40,58 @@ pub struct Nemesis<'a> {
 
 impl Nemesis<'_> {
     /// Returns false if the fault missed, for example because the hold had just been released.
-    pub async fn inject(mut self) -> Result<bool> {
+    pub async fn inject(mut self, trace: Option<Trace>) -> Result<bool> {
         let Target { kind, replica, .. } = *self.target;
+        let catch = self.target.catch.as_ref();
+        let unwritten_since = catch
+            .and_then(|it| it.unwritten_since)
+            .filter(|_| kind == Pause);
+        if unwritten_since.is_some() {
+            let tree = self.tree();
+            self.observer
+                .wait_until(SETTLING, |it| it.replica(replica).is_asleep(&tree))
+                .await?;
+        }
         let from = self.observer.now();
         let mut was_asleep = false;
-        let at_write = kind == Pause && self.run_to_next_write().await?;
         match kind {
             Member => return self.fail_member().await.map(|()| true),
-            // The breakpoint can also catch the report of an outcome, so this sleep proves nothing. A thread leaves the
-            // breakpoint only by stopping, hence the long timeout.
-            Pause if at_write => self.freeze(10 * SECOND).await.map(drop)?,
-            Pause | Kill | Terminate => was_asleep = self.freeze(SECOND / 2).await?,
+            Pause | Kill | KillAfterAck | Terminate => was_asleep = self.freeze().await?,
             CutOff => self.set_network(Mode::Stall),
             KillBeforeAck | DropResponse => self.set_network(Mode::StallRequests),
         }
+        drop(trace);
         let hold = self.confirm(from).await?;
-        let Some(hold) =
-            hold.filter(|_| kind != Pause || self.accept_pause(was_asleep || at_write))
-        else {
+        let Some(hold) = hold.filter(|_| kind != Pause || self.accept_pause(was_asleep)) else {
             self.tree().signal(Signal::CONT);
             self.set_network(Mode::Pass);
             return self.observer.sleep(IN_FLIGHT).await.map(|()| false);
         };
         let history = &self.observer.history;
         let held = &history.holds[hold];
-        let what = format!(
-            "replica {replica}, which holds {} with token {}",
+        let verb = if kind == KillAfterAck {
+            "has acknowledged"
+        } else {
+            "holds"
+        };
+        let mut what = format!(
+            "{}, which {verb} {} with token {}",
+            history.replica_name(replica),
             history.describe(held),
             held.token
         );
+        if let Some(position) = catch.and_then(|it| it.position.as_ref()) {
+            what += &format!(", before {}", position.stream.describe(position.number));
+        }
         let is_job = held.job.is_some();
         self.begin(Some(replica), what, from)?;
+        self.observer.history.holds[hold].is_hit = true;
         let expiry_timeout = self.expiry_timeout(hold).await?;
-        let has_ended = |it: &mut Observer| it.history.holds[hold].until.is_some();
+        // Another replica can overwrite a plain key.
+        let has_ended = |it: &mut Observer| {
+            let hold = &it.history.holds[hold];
+            hold.until.is_some() || hold.replica != Some(replica)
+        };
 
         let mut is_proved = true;
         match kind {
@@ -86,11 +105,11 @@ impl Nemesis<'_> {
                 self.observer.sleep(self.work_time().min(SECOND)).await?;
             }
             Terminate => self.tree().signal(Signal::CONT),
-            Kill | Member => {}
+            Kill | KillAfterAck | Member => {}
         }
         let ports = self.observer.replica(replica).proxy_ports();
         was_asleep = was_asleep && kind != Terminate && !self.tree().has_unread_data(&ports);
-        if matches!(kind, Kill | KillBeforeAck | Terminate) {
+        if matches!(kind, Kill | KillAfterAck | KillBeforeAck | Terminate) {
             let grace = if kind == Terminate {
                 self.options.grace * SECOND
             } else {
@@ -98,7 +117,15 @@ impl Nemesis<'_> {
             };
             self.observer.stop(replica..=replica, grace).await?;
         }
-        self.end(is_proved, was_asleep)?;
+        // A thread at a breakpoint also sleeps if it has just committed.
+        let unwritten_since = unwritten_since.map(|since| {
+            if was_asleep {
+                since
+            } else {
+                self.observer.now()
+            }
+        });
+        self.end(is_proved, was_asleep && catch.is_none(), unwritten_since)?;
 
         self.heal().await?;
         match kind {
@@ -126,32 +153,15 @@ impl Nemesis<'_> {
             .map_or(2 * SECOND, |typical| 2 * typical + 300 * MILLISECOND)
     }
 
-    /// For every second pause, waits until the victim begins an effect. Returns whether the breakpoint was used.
-    async fn run_to_next_write(&mut self) -> Result<bool> {
-        let Target { replica, hold, .. } = *self.target;
-        let History { lines, faults, .. } = &self.observer.history;
-        let is_due = faults.iter().filter(|it| it.kind == Pause).count() % 2 == 1
-            && *self.retries < BREAKPOINT_ATTEMPTS;
-        if !is_due
-            || lines.iter().all(|it| it.event.phase != Phase::Begin)
-            || self.observer.replica(replica).breakpoint.set().is_err()
-        {
-            return Ok(false);
-        }
-        *self.retries += 1;
-        let is_over = |it: &mut Observer| {
-            it.history.holds[hold].until.is_some()
-                || it.replica(replica).tree().waits_in(&WAIT_CHANNELS)
-        };
-        self.observer.wait_until(self.work_time(), is_over).await?;
-        self.observer.replica(replica).breakpoint.clear()?;
-        Ok(true)
-    }
-
     /// Stops all processes of the victim. Returns whether they were asleep.
-    async fn freeze(&mut self, timeout: Nanos) -> Result<bool> {
+    async fn freeze(&mut self) -> Result<bool> {
         let before = self.tree();
-        let (written, was_asleep) = (before.write_counters(), before.is_in_state(&['S']));
+        let (written, was_asleep) = (
+            before.write_counters(),
+            self.observer
+                .replica(self.target.replica)
+                .is_asleep(&before),
+        );
         before.signal(Signal::STOP);
         // A process can fork until it has stopped. The parent of a stopped `vfork` child never stops, hence the timeout.
         let has_stopped = |observer: &mut Observer| {
@@ -160,8 +170,8 @@ impl Nemesis<'_> {
             tree.signal(Signal::STOP);
             tree.is_in_state(&['T', 'Z']) && tree == replica.tree()
         };
-        self.observer.wait_until(timeout, has_stopped).await?;
-        Ok(was_asleep && before == self.tree() && written == before.write_counters())
+        let is_stopped = self.observer.wait_until(SECOND / 2, has_stopped).await?;
+        Ok(was_asleep && is_stopped && before == self.tree() && written == before.write_counters())
     }
 
     /// Returns a hold on the targeted resource that the victim had at `from` and can no longer release.
@@ -172,6 +182,9 @@ impl Nemesis<'_> {
             hold,
             ..
         } = *self.target;
+        if kind == KillAfterAck {
+            return Ok(Some(hold));
+        }
         let caught = |Observer {
                           history: History { holds, open, .. },
                           ..
@@ -205,7 +218,9 @@ impl Nemesis<'_> {
         let (retries, tree) = (u64::from(*self.retries), self.tree());
         // A sleeping holder is inside its critical section, whereas a running one may still be acquiring or already releasing.
         // Every third pause takes either, to reach code that never sleeps.
-        let takes_any = self.observer.history.faults.len() % 3 == 2 || retries >= budget / 2;
+        let takes_any = self.target.catch.is_some()
+            || self.observer.history.faults.len() % 3 == 2
+            || retries >= budget / 2;
         let ports = self.observer.replica(self.target.replica).proxy_ports();
         let may_await_grant = || tree.has_unread_data(&[]) && !tree.has_unread_data(&ports);
         // Inside a SQLite transaction, the holder would only block its successor.
@@ -217,18 +232,9 @@ impl Nemesis<'_> {
 
     /// Returns the time within which a hold ends without renewals. A change of the Raft leader can restart the TTL.
     async fn expiry_timeout(&mut self, hold: usize) -> Result<Nanos> {
-        let (client, lease) = (
-            self.observer.client.clone(),
-            self.observer.history.holds[hold].lease,
-        );
-        let ttl = self
-            .observer
-            .during(client.time_to_live(lease, false))
-            .await??
-            .granted_ttl
-            .unsigned_abs();
+        let ttl = self.observer.ttl(hold).await?;
         ensure!(
-            ttl <= self.options.seconds.max(TTL_AWAITED),
+            ttl <= self.options.ttl_max(),
             "the application's TTL of {ttl} s is longer than the run: use a TTL of 2 s for this test, or raise --seconds"
         );
         self.observer.history.ttl = self.observer.history.ttl.max(ttl);
@@ -248,8 +254,16 @@ impl Nemesis<'_> {
                 history.holds[*it].replica != lost.replica && !history.holds[*it].is_orphaned
             })
         };
+        let history = &self.observer.history;
+        // If each waiter has a key of its own, the successor is at work but cannot be seen.
+        let is_understood = history.resources[history.holds[hold].resource].is_understood();
+        let timeout = if is_understood || self.target.is_long_lived {
+            SUCCESSOR_TIMEOUT
+        } else {
+            self.work_time()
+        };
         self.observer
-            .wait_until(SUCCESSOR_TIMEOUT, |it| successor(&it.history).is_some())
+            .wait_until(timeout, |it| successor(&it.history).is_some())
             .await?;
         match successor(&self.observer.history) {
             Some(successor) => self.let_work(successor).await,
@@ -321,13 +335,13 @@ impl Nemesis<'_> {
         self.observer.during(self.cluster.start(&leader)).await??;
         self.observer.catch_up().await?;
         self.observer.victims = None;
-        self.end(true, false)
+        self.end(true, false, None)
     }
 
     fn begin(&mut self, replica: Option<u8>, what: String, from: Nanos) -> Result<()> {
         let (kind, observer) = (self.target.kind, &mut *self.observer);
         let what = format!("{} {what}", kind.name());
-        let victims = replica.map_or(1..=self.options.replicas, |number| number..=number);
+        let victims = replica.map_or(observer.application(), |number| number..=number);
         observer.announce(from, &what);
         for number in victims.clone() {
             observer.replica(number).annotate_log(from, &what)?;
@@ -346,11 +360,24 @@ impl Nemesis<'_> {
             until: Nanos::MAX,
             is_proved: false,
             was_asleep: false,
+            hold: self.target.hold,
+            fraction: self.target.fraction,
+            position: self
+                .target
+                .catch
+                .as_ref()
+                .and_then(|it| it.position.clone()),
+            unwritten_since: None,
         });
         Ok(())
     }
 
-    fn end(&mut self, is_proved: bool, was_asleep: bool) -> Result<()> {
+    fn end(
+        &mut self,
+        is_proved: bool,
+        was_asleep: bool,
+        unwritten_since: Option<Nanos>,
+    ) -> Result<()> {
         // The lines that were written during the fault must be dated before its end.
         self.observer.read_events(false)?;
         let now = self.observer.now();
@@ -361,6 +388,7 @@ impl Nemesis<'_> {
             .last_mut()
             .expect("the fault has begun");
         (fault.until, fault.is_proved, fault.was_asleep) = (now, is_proved, was_asleep);
+        fault.unwritten_since = unwritten_since;
         let replica = fault.replica;
         replica.map_or(Ok(()), |number| {
             self.observer

@@ -45,6 +45,7 @@ pub struct Observer {
     traffic: Arc<Mutex<Traffic>>,
     events: EventFile,
     events_read: Nanos,
+    polled: Nanos,
     status: StatusLine,
 }
 
@@ -71,17 +72,21 @@ impl Observer {
             traffic: Arc::default(),
             events: EventFile::create(&directory.join("events.jsonl"))?,
             events_read: 0,
+            polled: 0,
             status: StatusLine::default(),
         })
     }
 
     pub fn add_replica(
         &mut self,
+        is_load: bool,
         command: &[OsString],
         directory: &Path,
         members: &[String],
     ) -> Result<()> {
-        let replica = u8::try_from(self.replicas.len() + 1)?;
+        let replica = u8::try_from(self.replicas.len() + 1)
+            .ok()
+            .context("the services and --load must have at most 255 replicas in total")?;
         let (traffic, clock) = (self.traffic.clone(), self.clock.clone());
         let tap = Tap::new(move |bytes| {
             traffic.lock().record(
@@ -92,13 +97,34 @@ impl Observer {
                 bytes,
             )
         });
-        self.replicas
-            .push(Replica::new(replica, command, directory, members, &tap)?);
+        self.replicas.push(Replica::new(
+            replica, is_load, command, directory, members, &tap,
+        )?);
         Ok(())
     }
 
     pub fn replica(&mut self, number: u8) -> &mut Replica {
         &mut self.replicas[usize::from(number) - 1]
+    }
+
+    /// Returns the numbers of the application's replicas. The load generator has the next.
+    pub fn application(&self) -> RangeInclusive<u8> {
+        1..=self.history.services.len() as u8
+    }
+
+    /// Returns a number that rises with all traffic between the replicas and the cluster.
+    pub fn traffic_count(&self) -> usize {
+        self.traffic.lock().total
+    }
+
+    /// Returns the TTL of a hold's lease in seconds, or 0 if the lease has ended.
+    pub async fn ttl(&mut self, hold: usize) -> Result<u64> {
+        let (client, lease) = (self.client.clone(), self.history.holds[hold].lease);
+        Ok(self
+            .during(client.time_to_live(lease, false))
+            .await??
+            .granted_ttl
+            .unsigned_abs())
     }
 
     pub fn now(&self) -> Nanos {
@@ -131,7 +157,8 @@ impl Observer {
             }
         }
         self.attribute(known..self.history.holds.len());
-        if self.history.now >= self.events_read + POLL_INTERVAL {
+        if self.history.now >= self.polled + POLL_INTERVAL {
+            self.polled = self.history.now;
             self.read_events(false)?;
             self.poll_replicas()?;
             self.attribute(self.history.open.clone());
@@ -151,12 +178,15 @@ impl Observer {
 
     /// Records the replica of each hold, and whether a fault or an exit has affected it.
     pub fn attribute(&mut self, holds: impl IntoIterator<Item = usize>) {
-        for hold in holds {
-            let hold = &mut self.history.holds[hold];
+        for index in holds {
+            let hold = &mut self.history.holds[index];
             let Some(owner) = self.traffic.lock().owner(hold.lease) else {
                 continue;
             };
             let replica = &mut self.replicas[usize::from(owner.replica) - 1];
+            if replica.is_load {
+                continue;
+            }
             hold.replica = Some(owner.replica);
             hold.is_orphaned = owner.at < replica.start;
             hold.is_disturbed |= hold.is_orphaned
@@ -167,6 +197,7 @@ impl Observer {
             if !hold.is_orphaned {
                 replica.idle_exits = 0;
             }
+            self.history.detect_takeover(index);
         }
     }
 
@@ -181,16 +212,27 @@ impl Observer {
 
     fn poll_replicas(&mut self) -> Result<()> {
         for replica in &mut self.replicas {
+            self.history.has_breakpoints |= replica.breakpoint.is_available();
             let Some(exit) = replica.poll(self.history.now)? else {
                 continue;
             };
+            // A load generator may fail whenever a fault hits its server.
+            if replica.is_load {
+                ensure!(
+                    !CANNOT_RUN.contains(&exit.code),
+                    "cannot run --load{}",
+                    logs::quote(&replica.launcher.log)
+                );
+                self.history.load_failures += usize::from(exit.is_crash);
+                continue;
+            }
             let has_started = !self.history.holds.is_empty()
                 && self.traffic.lock().connected.contains(&replica.number);
             let may_retry = replica.idle_exits < START_ATTEMPTS && !CANNOT_RUN.contains(&exit.code);
             ensure!(
                 !exit.is_crash || has_started || may_retry,
-                "replica {} failed to start: the command exited with status {} before it acquired anything{}",
-                replica.number,
+                "{} failed to start: the command exited with status {} before it acquired anything{}",
+                self.history.replica_name(replica.number),
                 exit.code,
                 logs::quote(&replica.launcher.log)
             );

@@ -5,14 +5,20 @@ use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 
-use crate::plan::FaultKind;
+use crate::plan::{FaultKind, SingleFault};
 
 const SECONDS_MAX: u64 = 86_400;
+const REPLICAS_MAX: u8 = 32;
+/// A TTL up to this many seconds is waited for even if it exceeds `--seconds`. etcd's default is 60.
+const TTL_AWAITED: u64 = 120;
+/// The longest TTL, in seconds, that leaves time for many faults.
+pub const SHORT_TTL: u64 = 5;
 
-const AFTER_HELP: &str = r#"Example:
+const AFTER_HELP: &str = r#"Examples:
   baton-chaos app --check ./verify.sh -- python worker.py
+  baton-chaos app --service 'api:2=./api' --service 'worker=python worker.py' --load ./traffic.sh
 
-Environment of the replicas, --setup and --check:
+Environment of the replicas, --load, --setup and --check:
   BATON_ENDPOINTS       The members. Also set as BATONCTL_ENDPOINTS and ETCDCTL_ENDPOINTS
   BATON_TTL             2s, unless it is already set
   BATON_CHAOS_REPLICA   The replica's number, from 1
@@ -22,16 +28,22 @@ Environment of the replicas, --setup and --check:
 Exit codes: 0 VALID, 1 INVALID, 2 INCONCLUSIVE, 3 the run could not be carried out, 64 usage error."#;
 
 /// Tests your application: runs its replicas on a disposable cluster, and aims faults at holders, leaders and workers.
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 #[command(after_help = AFTER_HELP, args_override_self = true)]
 pub struct Options {
     /// Number of copies of the command. A replica that exits is restarted.
-    #[arg(long, default_value_t = 3, value_name = "N", value_parser = value_parser!(u8).range(1..=32))]
+    #[arg(long, default_value_t = 3, value_name = "N", value_parser = value_parser!(u8).range(1..=i64::from(REPLICAS_MAX)))]
     pub(crate) replicas: u8,
+    /// A service with N replicas (default: --replicas) that run a shell command. Can be repeated.
+    #[arg(long, value_name = "NAME[:N]=COMMAND", value_parser = service)]
+    pub(crate) service: Vec<Service>,
+    /// Shell command that generates load. It gets no faults, and is restarted when it exits.
+    #[arg(long, value_name = "COMMAND")]
+    pub(crate) load: Option<OsString>,
     /// Duration of the faults, counted from the first acquisition.
     #[arg(long, default_value_t = 60, value_name = "N", value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) seconds: u64,
-    /// Ends the faults early, once this many have hit a holder.
+    /// Ends the faults early, once this many have hit a holder and each contended resource has had one.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub(crate) hits: Option<u32>,
     /// Shell command that runs before the replicas start.
@@ -51,6 +63,12 @@ pub struct Options {
         ignore_case = true
     )]
     pub(crate) faults: Vec<FaultKind>,
+    /// Injects only this fault, which the explanation of a failed --check prints.
+    #[arg(long, value_name = "JSON", value_parser = |text: &str| serde_json::from_str::<SingleFault>(text))]
+    pub(crate) only: Option<SingleFault>,
+    /// Skips the reruns that explain a failed --check, and so keeps the failed run's data.
+    #[arg(long)]
+    pub(crate) no_explain: bool,
     /// Time that the application gets to recover after the faults. Its first acquisition may take this or --seconds.
     #[arg(long, default_value_t = 30, value_name = "SECONDS", value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) timeout: u64,
@@ -72,7 +90,80 @@ pub struct Options {
     /// Runs as the supervisor of the command.
     #[arg(long, hide = true)]
     pub(crate) supervise: bool,
+    /// Lets the harness intercept the supervised command's messages.
+    #[arg(long, hide = true)]
+    pub(crate) intercept: bool,
     /// The application and its arguments.
-    #[arg(required = true, trailing_var_arg = true)]
+    #[arg(required_unless_present = "service", trailing_var_arg = true)]
     pub(crate) command: Vec<OsString>,
+}
+
+impl Options {
+    /// Returns the service and the command of each replica.
+    pub(crate) fn commands(&self) -> Vec<(Option<String>, Vec<OsString>)> {
+        let count = if self.command.is_empty() {
+            0
+        } else {
+            self.replicas
+        };
+        let mut all = vec![(None, self.command.clone()); count.into()];
+        for service in &self.service {
+            let replica = (Some(service.name.clone()), shell(&service.script));
+            all.extend(vec![
+                replica;
+                service.replicas.unwrap_or(self.replicas).into()
+            ]);
+        }
+        all
+    }
+
+    /// Returns the longest TTL, in seconds, that a fault waits for.
+    pub(crate) fn ttl_max(&self) -> u64 {
+        self.seconds.max(TTL_AWAITED)
+    }
+}
+
+pub fn shell(script: impl Into<OsString>) -> Vec<OsString> {
+    vec!["/bin/sh".into(), "-c".into(), script.into()]
+}
+
+#[derive(Clone, Debug)]
+pub struct Service {
+    name: String,
+    replicas: Option<u8>,
+    script: String,
+}
+
+fn service(text: &str) -> Result<Service, String> {
+    let parts = text
+        .split_once('=')
+        .filter(|(_, script)| !script.trim().is_empty());
+    let (head, script) =
+        parts.ok_or("expected a name and a command, such as 'worker:2=python worker.py'")?;
+    let (name, count) = head
+        .split_once(':')
+        .map_or((head, None), |(name, count)| (name, Some(count)));
+    if name.is_empty()
+        || !name
+            .chars()
+            .all(|it| it.is_alphanumeric() || "-_".contains(it))
+    {
+        return Err(format!(
+            "name {name:?} must consist of letters, digits, \"-\" and \"_\""
+        ));
+    }
+    let parse = |count: &str| {
+        let valid = count
+            .parse()
+            .ok()
+            .filter(|it| (1..=REPLICAS_MAX).contains(it));
+        valid.ok_or(format!(
+            "replica count {count:?} must be from 1 to {REPLICAS_MAX}"
+        ))
+    };
+    Ok(Service {
+        name: name.to_owned(),
+        replicas: count.map(parse).transpose()?,
+        script: script.to_owned(),
+    })
 }

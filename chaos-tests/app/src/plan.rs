@@ -4,9 +4,14 @@ use chaos_tests::seed;
 use clap::ValueEnum;
 use rand::Rng;
 use rand::seq::SliceRandom;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use self::FaultKind::{CutOff, DropResponse, Kill, KillBeforeAck, Member, Pause, Terminate};
+use self::FaultKind::{
+    CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
+};
+use crate::history::{GroupName, Kind};
+use crate::options::Options;
+use crate::position::Position;
 
 /// Number of rounds after which a plan repeats.
 const ROUNDS: usize = 8;
@@ -14,7 +19,7 @@ const ROUNDS: usize = 8;
 const GOLDEN_RATIO: f64 = 0.618_034;
 
 /// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
     /// Stops a holder until its lease has expired and its successor has worked.
@@ -25,6 +30,8 @@ pub enum FaultKind {
     Kill,
     /// Lets a worker finish a job, discards the acknowledgement, and kills the worker.
     KillBeforeAck,
+    /// Kills a worker just after its acknowledgement, before it sends anything else.
+    KillAfterAck,
     /// Drops the responses to a holder, and then closes its connections.
     DropResponse,
     /// Sends SIGTERM to a holder, as a deployment does.
@@ -48,6 +55,8 @@ pub struct Step {
     pub kind: FaultKind,
     /// Age of the targeted hold, as a fraction of the typical hold time.
     pub fraction: f64,
+    /// Whether the fault is aimed at a [`Position`] instead, provided that the holders send messages.
+    pub is_at_message: bool,
 }
 
 impl Step {
@@ -55,6 +64,22 @@ impl Step {
     pub(crate) fn fraction_after(self, misses: u32) -> f64 {
         (self.fraction + GOLDEN_RATIO * f64::from(misses)).fract()
     }
+}
+
+/// The value of `--only`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct SingleFault {
+    /// The fault.
+    pub kind: FaultKind,
+    /// The name of the targeted group.
+    pub on: String,
+    /// The position.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<Position>,
+    /// Without a position, the age of the hold, as a percentage of the typical hold time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub percent: Option<u8>,
 }
 
 /// The faults that each resource gets, in order.
@@ -66,6 +91,8 @@ pub struct Plan {
     pub holds: Vec<Step>,
     /// Faults for queues.
     pub jobs: Vec<Step>,
+    /// The fault to which the plan is narrowed.
+    pub only: Option<SingleFault>,
 }
 
 impl Plan {
@@ -73,39 +100,83 @@ impl Plan {
         if is_job { &self.jobs } else { &self.holds }
     }
 
+    /// Whether the plan has faults for a group.
+    pub(crate) fn targets(&self, (kind, name): &GroupName) -> bool {
+        // A key is grouped with its directory until a second replica acquires it.
+        let is_named = |only: &SingleFault| {
+            only.on == *name || *kind == Kind::Key && only.on.starts_with(name)
+        };
+        !self.steps(*kind == Kind::Queue).is_empty() && self.only.as_ref().is_none_or(is_named)
+    }
+
+    pub(crate) fn of(seed: u64, options: &Options) -> Self {
+        let Some(only) = &options.only else {
+            return Self::new(seed, &options.faults);
+        };
+        let mut plan = Self::new(seed, &[only.kind]);
+        for step in plan.holds.iter_mut().chain(&mut plan.jobs) {
+            step.fraction = only
+                .percent
+                .map_or(step.fraction, |it| f64::from(it) / 100.0);
+            step.is_at_message = only.before.is_some();
+        }
+        plan.only = Some(only.clone());
+        plan
+    }
+
     /// Generates a plan with the faults in `only`, or with all if it is empty.
     pub fn new(seed: u64, only: &[FaultKind]) -> Self {
+        let (timed, at_message) = (|kind| (kind, false), |kind| (kind, true));
         // A round opens with the faults that find the most bugs, because a long TTL or a small backlog leaves time for few.
-        let steps = |stream: &str, opening: [FaultKind; 4]| {
+        let steps = |stream: &str, opening: [(FaultKind, bool); 6]| {
             let mut random = seed::stream(seed, stream);
             let mut position: f64 = random.random_range(0.5..0.7);
             let mut kinds = Vec::new();
             for _ in 0..ROUNDS {
-                let mut rest = [
-                    opening[0],
-                    opening[1],
-                    Pause,
-                    CutOff,
-                    Kill,
-                    DropResponse,
-                    Terminate,
-                    Member,
-                ];
+                let mut rest = [Pause, CutOff, Kill, DropResponse, Terminate, Member]
+                    .map(timed)
+                    .to_vec();
+                rest.extend(opening[1..].iter().filter(|(kind, _)| *kind != CutOff));
                 rest.shuffle(&mut random);
                 kinds.extend(opening.into_iter().chain(rest));
             }
-            kinds.retain(|kind| only.is_empty() || only.contains(kind));
-            let step = |kind| {
+            kinds.retain(|(kind, _)| only.is_empty() || only.contains(kind));
+            let step = |(kind, is_at_message)| {
                 let fraction = 0.05 + 0.9 * position;
                 position = (position + GOLDEN_RATIO).fract();
-                Step { kind, fraction }
+                Step {
+                    kind,
+                    fraction,
+                    is_at_message,
+                }
             };
             kinds.into_iter().map(step).collect()
         };
         Self {
             seed,
-            holds: steps("holds", [Pause, Pause, Pause, CutOff]),
-            jobs: steps("jobs", [KillBeforeAck, Kill, Pause, KillBeforeAck]),
+            holds: steps(
+                "holds",
+                [
+                    timed(Pause),
+                    at_message(Pause),
+                    at_message(Pause),
+                    at_message(Kill),
+                    timed(CutOff),
+                    at_message(Pause),
+                ],
+            ),
+            jobs: steps(
+                "jobs",
+                [
+                    timed(KillBeforeAck),
+                    timed(KillAfterAck),
+                    at_message(Kill),
+                    at_message(Pause),
+                    at_message(Kill),
+                    timed(KillBeforeAck),
+                ],
+            ),
+            only: None,
         }
     }
 }

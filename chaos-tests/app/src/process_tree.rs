@@ -9,9 +9,11 @@ use rustix::process::{
 };
 
 /// Offsets of SQLite's locks in a database file.
-const SQLITE_DATABASE_LOCKS: std::ops::Range<u64> = 0x4000_0000..0x4000_0200;
+pub const SQLITE_DATABASE_LOCKS: std::ops::Range<u64> = 0x4000_0000..0x4000_0200;
 /// Offsets of SQLite's locks in a WAL index. Every connection in WAL mode has a read lock on the last.
 const SQLITE_WAL_LOCKS: std::ops::Range<u64> = 120..129;
+/// Those of them of which a transaction holds one.
+pub const SQLITE_WAL_READ_LOCKS: std::ops::Range<u64> = 123..128;
 
 /// Returns an empty string if the process has exited.
 fn read(path: impl AsRef<Path>) -> String {
@@ -75,12 +77,6 @@ impl ProcessTree {
                 stat.rsplit_once(") ")
                     .is_some_and(|(_, rest)| rest.starts_with(states))
             })
-    }
-
-    /// Whether a thread sleeps in one of these kernel functions.
-    pub fn waits_in(&self, functions: &[&str]) -> bool {
-        let mut threads = self.processes().flat_map(|pid| list(pid, "task"));
-        threads.any(|thread| functions.contains(&read(thread.join("wchan")).as_str()))
     }
 
     /// Returns a value that changes whenever a process writes to a file.

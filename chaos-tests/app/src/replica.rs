@@ -1,9 +1,10 @@
-//! One replica of the application: its processes, its proxies and its restart policy.
+//! One replica of the application, or the load generator: its processes, its proxies and its restart policy.
 
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::Write;
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::Result;
 use baton_dev_cluster::proxy::{Mode, Proxy, Tap};
@@ -11,6 +12,7 @@ use chaos_tests::report::describe;
 
 use crate::breakpoint::Breakpoint;
 use crate::history::{Exit, MILLISECOND, Nanos};
+use crate::message::Classifier;
 use crate::process_tree::ProcessTree;
 use crate::supervisor::{Launcher, Supervised};
 
@@ -25,7 +27,9 @@ pub struct Replica {
     pub launcher: Launcher,
     proxies: Vec<Proxy>,
     process: Option<Supervised>,
-    pub breakpoint: Breakpoint,
+    pub breakpoint: Arc<Breakpoint>,
+    classifier: Classifier,
+    pub is_load: bool,
     /// Time of the running process's start, or else of the next start.
     pub start: Nanos,
     /// Whether the harness has stopped the replica, which then stays down.
@@ -38,6 +42,7 @@ impl Replica {
     /// Starts a proxy for each member. The first [`poll`](Self::poll) starts the command.
     pub fn new(
         number: u8,
+        is_load: bool,
         command: &[OsString],
         directory: &Path,
         members: &[String],
@@ -48,19 +53,32 @@ impl Replica {
             .map(|member| Proxy::with_tap(member, tap.clone()));
         let proxies = proxies.collect::<Result<Vec<_>, _>>()?;
         let endpoints: Vec<String> = proxies.iter().map(Proxy::url).collect();
-        let mut launcher =
-            Launcher::new(&format!("replica-{number}"), command, directory, &endpoints)?;
-        launcher
-            .command
-            .env("BATON_CHAOS_REPLICA", number.to_string());
-        let breakpoint = Breakpoint::new(directory, number)?;
-        launcher.command.env("BATON_CHAOS_EVENTS", &breakpoint.path);
+        let name = if is_load {
+            "load".to_owned()
+        } else {
+            format!("replica-{number}")
+        };
+        let mut launcher = Launcher::new(&name, command, directory, &endpoints, !is_load)?;
+        if !is_load {
+            launcher
+                .command
+                .env("BATON_CHAOS_REPLICA", number.to_string());
+        }
+        let classifier = Classifier {
+            replica: number,
+            cluster_ports: proxies.iter().map(Proxy::port).collect(),
+            log: launcher.log.clone(),
+            events: directory.join("events.jsonl"),
+            peers: Default::default(),
+        };
         Ok(Self {
             number,
             launcher,
             proxies,
             process: None,
-            breakpoint,
+            breakpoint: Arc::default(),
+            classifier,
+            is_load,
             start: 0,
             is_stopped: false,
             idle_exits: 0,
@@ -72,13 +90,23 @@ impl Replica {
         if self.process.is_none() && !self.is_stopped && now >= self.start {
             self.annotate_log(now, "started")?;
             self.start = now;
-            self.process = Some(self.launcher.spawn()?);
+            let control = self
+                .process
+                .insert(self.launcher.spawn()?)
+                .control
+                .try_clone()?;
+            let (breakpoint, classifier) = (self.breakpoint.clone(), self.classifier.clone());
+            std::thread::spawn(move || breakpoint.serve(&control, classifier));
         }
         let Some(code) = self.process.as_mut().and_then(Supervised::exit_code) else {
             return Ok(None);
         };
         self.process = None;
-        self.idle_exits += 1;
+        self.idle_exits = if self.is_load && code == 0 {
+            0
+        } else {
+            self.idle_exits + 1
+        };
         self.start = now + (RESTART_DELAY << self.idle_exits.min(DOUBLINGS_MAX));
         self.annotate_log(now, &format!("exited with status {code}"))?;
         let is_crash = !self.is_stopped && code != 0 && code != TRY_AGAIN;
@@ -101,6 +129,12 @@ impl Replica {
 
     pub fn is_running(&self) -> bool {
         self.process.is_some()
+    }
+
+    /// Whether every thread sleeps, other than in a call that the harness is about to let through.
+    pub fn is_asleep(&self, tree: &ProcessTree) -> bool {
+        let epoch = self.breakpoint.idle_epoch();
+        epoch.is_some() && tree.is_in_state(&['S']) && epoch == self.breakpoint.idle_epoch()
     }
 
     pub fn tree(&self) -> ProcessTree {

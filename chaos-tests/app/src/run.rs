@@ -1,79 +1,62 @@
-//! The stages of a run: setup, faults, recovery, shutdown, the user's check and the report.
+//! The stages of a run: setup, faults, recovery, shutdown and the user's check.
 
 use std::ffi::OsString;
 use std::fs;
-use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, bail, ensure};
 use baton_dev_cluster::Cluster;
 use baton_dev_cluster::member::Program;
-use chaos_tests::progress::say;
 use chaos_tests::real::{episode, interrupt};
-use chaos_tests::run::write_json;
-use chaos_tests::verdict::{Judgement, Outcome, Verdict, Violation};
+use chaos_tests::verdict::{Judgement, Verdict, Violation};
 
 use crate::aim::Aim;
-use crate::check::{self, progress};
-use crate::history::SECOND;
+use crate::check::{self, coverage, progress};
+use crate::history::{History, SECOND};
 use crate::logs;
 use crate::nemesis::Nemesis;
 use crate::observer::Observer;
-use crate::options::Options;
+use crate::options::{Options, shell};
 use crate::plan::Plan;
-use crate::report::{self, Report};
-use crate::supervisor::{self, CANNOT_RUN, Launcher};
+use crate::supervisor::{CANNOT_RUN, Launcher};
 
 /// Minimum ratio of the time between two checks during the faults to the duration of a check.
 const CHECK_SPACING: u64 = 20;
 /// A backlog is waited for if its rate lets it drain within this multiple of `--timeout`.
 const DRAIN_TIMEOUTS: f64 = 4.0;
 
-/// Tests the application, and prints and writes the reports.
-pub fn run(options: &Options) -> Result<Outcome> {
-    if options.supervise {
-        supervisor::supervise(&options.command);
-    }
-    ensure!(
-        Path::new(&format!("/proc/self/task/{}/children", std::process::id())).exists(),
-        "cannot list child processes: /proc must be mounted, and the kernel needs CONFIG_PROC_CHILDREN"
-    );
-    interrupt::listen()?;
-    // The proxies run on the worker, so that a long check on this thread delays no traffic.
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    runtime
-        .worker_threads(1)
-        .enable_all()
-        .build()?
-        .block_on(test(options))
+/// The extent of a run.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Scope {
+    /// Only `--setup` and `--check`.
+    Check,
+    /// Also the application.
+    Application,
+    /// Also the faults.
+    Faults,
 }
 
-async fn test(options: &Options) -> Result<Outcome> {
+pub struct Findings {
+    pub history: History,
+    pub verdict: Verdict,
+    /// The status and the output of `--check`, if it failed.
+    pub failed_check: Option<String>,
+    /// The reason why the run did not reach its end.
+    pub error: Option<String>,
+}
+
+/// Carries out one run on a new cluster.
+pub async fn execute(
+    options: &Options,
+    plan: &Plan,
+    directory: &Path,
+    scope: Scope,
+) -> Result<Findings> {
     let server = options.bin.clone().map_or_else(episode::default_server, Ok);
     let server = server.map_err(|_| {
         anyhow!("batond is neither beside this program nor in PATH: install it, or pass --bin")
     })?;
-    let plan = Plan::new(
-        options.seed.unwrap_or_else(|| rand::random::<u32>().into()),
-        &options.faults,
-    );
-    let directory = create_directory(&options.out, plan.seed).with_context(|| {
-        format!(
-            "cannot create a directory in {}: choose another with --out",
-            options.out.display()
-        )
-    })?;
-    if let Some(junit) = &options.junit {
-        // Fails early if the path is not writable, and removes the result of an earlier run.
-        report::write(junit, "")?;
-    }
-    write_json(&directory.join("plan.json"), &plan)?;
-    say(&format!(
-        "Seed {}, logs in {}\n",
-        plan.seed,
-        directory.display()
-    ));
-
+    fs::create_dir_all(directory.join("data"))?;
     let mut cluster = Cluster::new(baton_dev_cluster::Options {
         program: Program::new(server),
         members: 3,
@@ -86,21 +69,21 @@ async fn test(options: &Options) -> Result<Outcome> {
     if let Err(error) = cluster.heal().await {
         bail!("{error:#}{}", logs::quote(&directory.join("member-m0.log")));
     }
-    let observer = Observer::new(&cluster.member_addresses(), &directory).await?;
+    let observer = Observer::new(&cluster.member_addresses(), directory).await?;
     let mut run = Run {
         options,
-        directory: &directory,
+        directory,
         observer,
         cluster,
         judgements: Vec::new(),
     };
-    let result = run.stages(&plan).await;
+    let result = run.stages(plan, scope).await;
     let history = std::mem::take(&mut run.observer.history);
     let mut judgements = check::effects(&history, result.is_ok());
     judgements.append(&mut run.judgements);
     drop(run);
 
-    if let Err(error) = result {
+    if let Err(error) = &result {
         let mut judgement = check::RUN.judgement();
         match interrupt::is_requested() {
             true => judgement
@@ -110,33 +93,12 @@ async fn test(options: &Options) -> Result<Outcome> {
         }
         judgements.push(judgement);
     }
-    let verdict = Verdict::of(judgements, &[]);
-    Report {
-        options,
-        plan: &plan,
-        directory: &directory,
-        history: &history,
-        verdict: &verdict,
-    }
-    .publish()?;
-    Ok(verdict.outcome)
-}
-
-/// Creates a directory that no other run has used.
-fn create_directory(parent: &Path, seed: u64) -> Result<PathBuf> {
-    fs::create_dir_all(parent)?;
-    let mut directory = parent.canonicalize()?.join(format!("seed-{seed}"));
-    for attempt in 2.. {
-        match fs::create_dir(&directory) {
-            Ok(()) => break,
-            Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                directory.set_file_name(format!("seed-{seed}-{attempt}"))
-            }
-            Err(error) => return Err(error.into()),
-        }
-    }
-    fs::create_dir(directory.join("data"))?;
-    Ok(directory)
+    Ok(Findings {
+        history,
+        verdict: Verdict::of(judgements, &[]),
+        error: result.as_ref().err().map(|it| format!("{it:#}")),
+        failed_check: result.unwrap_or_default(),
+    })
 }
 
 struct Run<'a> {
@@ -148,52 +110,86 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn stages(&mut self, plan: &Plan) -> Result<()> {
+    /// Returns the failure of `--check`.
+    async fn stages(&mut self, plan: &Plan, scope: Scope) -> Result<Option<String>> {
         let options = self.options;
         if let Some(setup) = &options.setup
             && let Some(failure) = self.shell("setup", setup).await?
         {
             bail!(failure);
         }
-        if !self.start_replicas().await? {
-            return Ok(());
+        if scope != Scope::Check {
+            if !self.start_replicas().await? {
+                ensure!(
+                    scope == Scope::Faults,
+                    "the application acquired nothing in a rerun"
+                );
+                return Ok(None);
+            }
+            self.exercise(plan, scope).await?;
         }
-        let has_violation = self.inject_faults(plan).await?;
-        self.judgements
-            .push(check::coverage(&self.observer.history));
+        let Some(command) = &options.check else {
+            return Ok(None);
+        };
+        let failure = self.shell("check", command).await?;
+        let mut judgement = check::COMMAND.judgement();
+        judgement
+            .violations
+            .extend(failure.clone().map(Violation::new));
+        judgement.count("runs", 1);
+        self.judgements.push(judgement);
+        Ok(failure)
+    }
+
+    /// Injects the faults, lets the application recover, and stops it.
+    async fn exercise(&mut self, plan: &Plan, scope: Scope) -> Result<()> {
+        let (options, application) = (self.options, self.observer.application());
+        if scope == Scope::Application {
+            self.observer.stage = "running without faults".to_owned();
+            self.observer.sleep(options.seconds * SECOND).await?;
+        }
+        let has_violation = scope == Scope::Faults && self.inject_faults(plan).await?;
+        let mut judgement = check::coverage(&self.observer.history);
+        if !has_violation && judgement.inconclusive.is_empty() {
+            judgement.inconclusive = coverage::gaps(&self.observer.history, plan);
+        }
+        self.judgements.push(judgement);
         if !has_violation {
             self.recover().await?;
         }
 
         self.observer.stage = "stopping the replicas".to_owned();
-        self.observer.victims = Some(1..=options.replicas);
+        if options.load.is_some() {
+            let load = application.end() + 1;
+            self.observer
+                .stop(load..=load, options.grace * SECOND)
+                .await?;
+            self.observer.catch_up().await?;
+            let is_drained =
+                |it: &mut Observer| has_violation || progress::backlog(&it.history, it.now()) == 0;
+            self.observer
+                .wait_until(options.timeout * SECOND, is_drained)
+                .await?;
+        }
+        self.observer.victims = Some(application.clone());
         self.observer
-            .stop(1..=options.replicas, options.grace * SECOND)
+            .stop(application, options.grace * SECOND)
             .await?;
         self.observer.catch_up().await?;
-        self.observer.read_events(true)?;
-
-        if let Some(command) = &options.check {
-            let mut judgement = check::COMMAND.judgement();
-            judgement
-                .violations
-                .extend(self.shell("check", command).await?.map(Violation::new));
-            judgement.count("runs", 1);
-            self.judgements.push(judgement);
-        }
-        Ok(())
+        self.observer.read_events(true)
     }
 
     /// Returns whether the application has acquired anything.
     async fn start_replicas(&mut self) -> Result<bool> {
         let (options, observer) = (self.options, &mut self.observer);
         observer.stage = "waiting for the first acquisition".to_owned();
-        for _ in 0..options.replicas {
-            observer.add_replica(
-                &options.command,
-                self.directory,
-                &self.cluster.member_addresses(),
-            )?;
+        let members = self.cluster.member_addresses();
+        for (service, command) in options.commands() {
+            observer.add_replica(false, &command, self.directory, &members)?;
+            observer.history.services.push(service);
+        }
+        if let Some(load) = &options.load {
+            observer.add_replica(true, &shell(load), self.directory, &members)?;
         }
         let timeout = options.timeout.max(options.seconds);
         let has_acquired =
@@ -204,11 +200,11 @@ impl Run<'_> {
         let (problem, remedy) = match observer.has_traffic() {
             true => (
                 "acquired a lock, leadership, shard or job",
-                "Give the application work, for example with --setup",
+                "Give the application work, for example with --setup or --load",
             ),
             false => (
                 "connected to the cluster",
-                "Make the application use BATON_ENDPOINTS",
+                "Make the application use BATON_ENDPOINTS, give it work with --load",
             ),
         };
         let mut judgement = check::COVERAGE.judgement();
@@ -226,12 +222,8 @@ impl Run<'_> {
         let mut turn_began = observer.now();
         let deadline = turn_began + options.seconds * SECOND;
         observer.stage = format!("injecting faults until {} s", deadline / SECOND);
-        let (mut aim, mut misses, mut retries, mut next_check) =
-            (Aim::new(options.timeout * SECOND), 0, 0, 0);
-        while let Some(target) = aim
-            .next(plan, observer, misses, turn_began, deadline)
-            .await?
-        {
+        let (mut aim, mut misses, mut retries, mut next_check) = (Aim::new(options, plan), 0, 0, 0);
+        while let Some((target, trace)) = aim.next(observer, misses, turn_began, deadline).await? {
             let nemesis = Nemesis {
                 observer,
                 cluster,
@@ -239,7 +231,7 @@ impl Run<'_> {
                 target: &target,
                 retries: &mut retries,
             };
-            if !nemesis.inject().await? {
+            if !nemesis.inject(trace).await? {
                 misses += 1;
                 continue;
             }
@@ -258,6 +250,7 @@ impl Run<'_> {
             if options
                 .hits
                 .is_some_and(|hits| observer.history.hits().count() >= hits as usize)
+                && coverage::gaps(&observer.history, plan).is_empty()
             {
                 break;
             }
@@ -295,9 +288,13 @@ impl Run<'_> {
     /// Runs the command of the option `--<name>`. Returns a message with its output if it fails.
     async fn shell(&mut self, name: &str, script: &OsString) -> Result<Option<String>> {
         self.observer.stage = format!("running --{name}");
-        let arguments = ["/bin/sh".into(), "-c".into(), script.clone()];
-        let mut launcher =
-            Launcher::new(name, &arguments, self.directory, &self.cluster.endpoints())?;
+        let mut launcher = Launcher::new(
+            name,
+            &shell(script),
+            self.directory,
+            &self.cluster.endpoints(),
+            false,
+        )?;
         let (mut process, timeout) = (launcher.spawn()?, self.options.check_timeout);
         self.observer
             .wait_until(timeout * SECOND, |_| process.exit_code().is_some())

@@ -7,6 +7,9 @@
 use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read, Write};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{self, Child, Command, Stdio};
@@ -22,6 +25,7 @@ use rustix::process::{
 };
 
 use crate::process_tree::ProcessTree;
+use crate::{breakpoint, seccomp};
 
 /// A shell's exit statuses for a command that is not executable and for one that does not exist.
 pub const CANNOT_RUN: [i32; 2] = [126, 127];
@@ -43,8 +47,19 @@ const CONNECTION_SETTINGS: [&str; 12] = [
 ];
 
 /// The `main` function of the supervisor. Exits with the command's status.
-pub fn supervise(command: &[OsString]) -> ! {
+pub fn supervise(command: &[OsString], intercepts: bool) -> ! {
     static IS_TERMINATING: AtomicBool = AtomicBool::new(false);
+    if intercepts {
+        // The sender starts first, because the filter would intercept its call.
+        let (sender, receiver) = std::sync::mpsc::channel();
+        thread::spawn(move || receiver.recv().map(breakpoint::send_listener));
+        match seccomp::install() {
+            Ok(listener) => drop(sender.send(listener)),
+            Err(error) => say(&format!(
+                "[baton-chaos] cannot intercept messages: {error}\n"
+            )),
+        }
+    }
     let spawn = || -> io::Result<Pid> {
         set_child_subreaper(Some(getpid()))?;
         let mut child = Command::new(&command[0]);
@@ -104,6 +119,7 @@ impl Launcher {
         arguments: &[OsString],
         directory: &Path,
         endpoints: &[String],
+        intercepts: bool,
     ) -> Result<Self> {
         let log = directory.join(format!("{name}.log"));
         let output = File::options().create(true).append(true).open(&log)?;
@@ -111,11 +127,12 @@ impl Launcher {
         let mut command = Command::new("/proc/self/exe");
         command
             .arg0("baton-chaos")
-            .args(["app", "--supervise", "--"])
+            .args(["app", "--supervise"])
+            .args(intercepts.then_some("--intercept"))
+            .arg("--")
             .args(arguments);
         command
             .process_group(0)
-            .stdin(Stdio::piped())
             .stdout(output.try_clone()?)
             .stderr(output);
         for prefix in ["BATON", "BATONCTL", "ETCDCTL"] {
@@ -144,41 +161,47 @@ impl Launcher {
     }
 
     pub fn spawn(&mut self) -> Result<Supervised> {
-        self.command
-            .spawn()
-            .map(Supervised)
-            .context("cannot start a supervisor process")
+        let (control, input) = UnixStream::pair()?;
+        let child = self.command.stdin(OwnedFd::from(input)).spawn();
+        // Closes this process's copy of the supervisor's end.
+        self.command.stdin(Stdio::null());
+        Ok(Supervised {
+            child: child.context("cannot start a supervisor process")?,
+            control,
+        })
     }
 }
 
 /// A running command. Dropping it kills all its processes and waits for them.
-pub struct Supervised(Child);
+pub struct Supervised {
+    child: Child,
+    /// The other end of the supervisor's standard input.
+    pub control: UnixStream,
+}
 
 impl Supervised {
     pub fn tree(&self) -> ProcessTree {
-        ProcessTree::below(Pid::from_child(&self.0))
+        ProcessTree::below(Pid::from_child(&self.child))
     }
 
     pub fn terminate(&mut self) {
-        if let Some(input) = &mut self.0.stdin {
-            // The supervisor may have exited.
-            let _ = input.write_all(b"\n");
-        }
+        // The supervisor may have exited.
+        let _ = self.control.write_all(b"\n");
     }
 
     pub fn kill(&mut self) {
-        self.0.stdin = None;
+        let _ = self.control.shutdown(Shutdown::Write);
     }
 
     /// Returns the command's exit status once all its processes have exited.
     pub fn exit_code(&mut self) -> Option<i32> {
-        Some(self.0.try_wait().ok()??.code().unwrap_or(-1))
+        Some(self.child.try_wait().ok()??.code().unwrap_or(-1))
     }
 }
 
 impl Drop for Supervised {
     fn drop(&mut self) {
         self.kill();
-        let _ = self.0.wait();
+        let _ = self.child.wait();
     }
 }

@@ -23,7 +23,8 @@ pub struct Source {
 #[derive(Default)]
 pub struct Traffic {
     chunks: VecDeque<(Source, Vec<u8>)>,
-    total: usize,
+    /// Number of reads so far.
+    pub total: usize,
     owners: BTreeMap<i64, Source>,
     /// The value of `total` at the last unsuccessful search for each lease.
     searched: BTreeMap<i64, usize>,

@@ -33,7 +33,7 @@ pub const STALE: Checker = Checker {
 pub const OVERLAP: Checker = Checker {
     name: "overlap",
     promise: "A former holder does not complete its work after its successor has written.",
-    remedy: "Cancel the work at the loss signal, and make its commit conditional on the fencing token. \
+    remedy: "Cancel the work at the loss signal, and check the fencing token in the same transaction as the write. \
         If the commit is already fenced, end the effect immediately after it.",
 };
 pub const REPEATED: Checker = Checker {
@@ -58,12 +58,12 @@ pub const PROGRESS: Checker = Checker {
 pub const COMMAND: Checker = Checker {
     name: "check",
     promise: "The --check command succeeds.",
-    remedy: "The usual causes are a write that is not conditional on its fencing token, a leader that ignores its loss, \
-        and a job handler that is not idempotent. Narrow the cause down with --faults, or report effects to find the write.",
+    remedy: "After a pause or a cut-off, look for a write that does not check its token in the same transaction, or for state that \
+        outlives a hold. After a kill, look for work that is not atomic, not idempotent, or acknowledged before its commit.",
 };
 pub const COVERAGE: Checker = Checker {
     name: "faults",
-    promise: "At least one fault hits a holder.",
+    promise: "A fault hits a holder of each contended resource.",
     remedy: "",
 };
 pub const EVENTS: Checker = Checker {

@@ -15,6 +15,8 @@ pub struct Effect<'a> {
     pub began: Option<Nanos>,
     /// Time of the hold's previous line with this name and ID, or 0. The write came later.
     pub previous: Nanos,
+    /// A time at which that line had not been written, or 0. Unlike `previous`, it is comparable with the times of holds.
+    pub not_before: Nanos,
 }
 
 impl Effect<'_> {
@@ -51,13 +53,16 @@ pub fn collect(history: &History, is_complete: bool) -> (Vec<Effect<'_>>, Option
             }
         };
         let key = (token, &hold.key, name, id.to_string());
-        let previous = last_lines.insert(key.clone(), line.at).unwrap_or(0);
+        let (previous, not_before) = last_lines
+            .insert(key.clone(), (line.at, line.after))
+            .unwrap_or_default();
         let mut effect = Effect {
             hold,
             name,
             line,
             began: Some(line.at),
             previous,
+            not_before,
         };
         if effect.phase() == Phase::Begin {
             effects.extend(begun.insert(key, effect));
@@ -84,7 +89,14 @@ fn find_hold<'a>(
     match (with_token.iter().find(is_named), with_token) {
         (Some(hold), _) | (None, [hold]) => Ok(hold),
         // Any lock of a multi-lock protects the write.
-        (None, [hold, ..]) if history.resources[hold.resource].kind == Kind::Lock => Ok(hold),
+        (None, [hold, ..])
+            if matches!(
+                history.resources[hold.resource].kind,
+                Kind::Lock | Kind::Key
+            ) =>
+        {
+            Ok(hold)
+        }
         (None, []) => Err(
             "which the cluster never granted: report the create revision of the holder's key, not a response header's revision",
         ),

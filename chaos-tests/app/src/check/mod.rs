@@ -1,6 +1,7 @@
 //! The checkers. They report a violation only if no legal order of events explains the history.
 
 mod checker;
+pub mod coverage;
 mod effect;
 mod fencing;
 mod jobs;
@@ -9,6 +10,8 @@ pub mod progress;
 use chaos_tests::verdict::Judgement;
 
 pub(crate) use self::checker::{COMMAND, COVERAGE, RUN, remedy};
+pub use self::coverage::coverage;
+pub use self::fencing::under_different_locks;
 use crate::history::History;
 
 /// Checks the reported effects. Unless the history `is_complete`, a missing effect or hold may still arrive.
@@ -32,18 +35,4 @@ pub fn effects(history: &History, is_complete: bool) -> Vec<Judgement> {
         judgements.extend(is_complete.then(|| jobs::lost(history, &of_jobs)));
     }
     judgements
-}
-
-/// Counts the faults. A run in which none hit a holder is inconclusive.
-pub fn coverage(history: &History) -> Judgement {
-    let mut judgement = COVERAGE.judgement();
-    for fault in history.faults.iter().filter(|fault| fault.is_proved) {
-        judgement.count(&fault.kind.name(), 1);
-    }
-    if history.hits().next().is_none() {
-        let why = "no fault hit a holder: give the application more or longer work, raise --seconds, or allow more --faults. \
-            If the logs show lost sessions, the machine is overloaded: raise the TTL, or use fewer replicas";
-        judgement.inconclusive.push(why.to_owned());
-    }
-    judgement
 }

@@ -27,7 +27,7 @@ pub fn check(history: &History, healed: Nanos) -> Judgement {
         let Some(last) = history
             .holds_of(resource)
             .next_back()
-            .filter(|_| !resource.is_suspended)
+            .filter(|_| !resource.is_suspended && resource.is_understood())
         else {
             continue;
         };
@@ -50,7 +50,7 @@ pub fn check(history: &History, healed: Nanos) -> Judgement {
                 )
             }),
             Kind::Shard => (!is_active).then(|| "no running replica owns it".to_owned()),
-            Kind::Lock | Kind::Semaphore => {
+            Kind::Lock | Kind::Semaphore | Kind::Key => {
                 lock_problem(history, resource, last, is_active, healed)
             }
         };
@@ -123,7 +123,11 @@ fn lock_problem(
 
 /// Distinguishes an application that has run out of work from one that has stopped working.
 fn check_idle_application(history: &History, judgement: &mut Judgement) {
-    let Some(last) = history.holds.last() else {
+    let Some(last) = history
+        .holds
+        .iter()
+        .rfind(|it| history.resources[it.resource].is_understood())
+    else {
         return;
     };
     let crashes: Vec<_> = history

@@ -13,13 +13,11 @@ use anyhow::{Context, Result};
 use chaos_tests::report::text;
 use chaos_tests::run::write_json;
 
-pub use self::summary::Report;
+pub use self::summary::{Report, command_line};
 use crate::check;
 
 impl Report<'_> {
-    /// Prints the verdict and writes the files.
-    pub fn publish(&self) -> Result<()> {
-        let file = |name: &str| self.directory.join(name);
+    fn text(&self) -> String {
         let mut lines = vec![String::new(), text::judgements(self.verdict, "passed")];
         for judgement in &self.verdict.judgements {
             lines.extend(
@@ -27,21 +25,36 @@ impl Report<'_> {
                     .map(|it| format!("Remedy for {}: {it}", judgement.checker)),
             );
         }
+        lines.extend(
+            check::coverage::tested(self.history)
+                .iter()
+                .map(|it| format!("Coverage of {it}")),
+        );
         lines.extend(self.notes().iter().map(|note| format!("Note: {note}")));
-        lines.push(format!("Report: {}", file("report.html").display()));
+        lines.extend(self.cause.iter().map(|it| format!("Cause: {it}")));
+        lines.push(format!(
+            "Report: {}",
+            self.directory.join("report.html").display()
+        ));
         lines.push(format!("Run again: {}", self.command()));
         lines.push(format!("{}  {}\n", self.verdict.outcome, self.meaning()));
-        let text = lines.join("\n");
-        // A closed pipe must not change the exit code.
-        let _ = io::stdout().write_all(text.as_bytes());
+        lines.join("\n")
+    }
 
+    pub fn print(&self) {
+        // A closed pipe must not change the exit code.
+        let _ = io::stdout().write_all(self.text().as_bytes());
+    }
+
+    pub fn save(&self) -> Result<()> {
+        let file = |name: &str| self.directory.join(name);
         write_json(&file("verdict.json"), self.verdict)?;
         write(&file("history.json"), &serde_json::to_string(self.history)?)?;
         write(&file("report.html"), &page::page(self))?;
         let junit = self.options.junit.clone().unwrap_or(file("junit.xml"));
         write(
             &junit,
-            &junit::document(self.verdict, self.history.now, &text),
+            &junit::document(self.verdict, self.history.now, &self.text()),
         )
     }
 }

@@ -17,24 +17,35 @@ pub fn page(report: &Report<'_>) -> String {
         verdict,
         ..
     } = report;
-    let name = shell_words(&options.command);
-    let replicas = (1..=options.replicas).map(|number| format!("replica-{number}.log"));
-    let logs = replicas.chain(["setup.log", "check.log"].map(str::to_owned));
+    let mut services = Vec::from_iter(
+        options
+            .commands()
+            .into_iter()
+            .map(|(service, command)| service.unwrap_or_else(|| shell_words(&command))),
+    );
+    let count = services.len();
+    services.dedup();
+    let name = services.join(", ");
+    let replicas = (1..=count).map(|number| format!("replica-{number}.log"));
+    let logs = replicas.chain(["load.log", "setup.log", "check.log"].map(str::to_owned));
     let body = html! {
         header {
-            p.name { b { (name) } span { (plural(options.replicas.into(), "replica")) } span { "seed " (report.plan.seed) } }
+            p.name { b { (name) } span { (plural(count, "replica")) } span { "seed " (report.plan.seed) } }
             h1 class=(page::class(verdict.outcome)) { (verdict.outcome) }
             p.meaning { (report.meaning()) }
             @if let Some(first) = verdict.first() {
                 p class={ "first " (page::class(verdict.outcome)) } { span.lines { (first) } }
             }
+            @if let Some(cause) = &report.cause { p.lines { b { "Cause: " } (cause) } }
             @for note in report.notes() { p.soft { (note) } }
         }
         h2 { "Timeline" }
-        (timeline::figure(history, options.replicas, verdict))
+        (timeline::figure(history, verdict))
         (violations(report))
         h2 { "Checks" }
         @for judgement in &verdict.judgements { (page::checker(judgement, "passed")) }
+        h2 { "Coverage" }
+        pre { (check::coverage::tested(history).join("\n")) }
         h2 { "Faults" }
         table {
             thead { tr { th.n { "from" } th.n { "to" } th { "fault" } } }

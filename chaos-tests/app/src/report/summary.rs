@@ -8,17 +8,13 @@ use chaos_tests::report::describe::{duration, plural};
 use chaos_tests::report::{repro, text, totals};
 use chaos_tests::verdict::{Outcome, Verdict};
 
-use crate::check::progress;
+use crate::check::{self, coverage, progress};
 use crate::history::{History, Hold, MILLISECOND, Nanos, SECOND};
-use crate::options::Options;
+use crate::options::{Options, SHORT_TTL};
 use crate::plan::Plan;
 
-/// The longest TTL, in seconds, that needs no advice.
-const SHORT_TTL: u64 = 5;
 /// A hold time below which acquiring and releasing can take longer than the work.
 const SHORT_HOLD: Nanos = 40 * MILLISECOND;
-/// Maximum number of resources that a note names.
-const NAMES_MAX: usize = 10;
 const UNKNOWN_ORDER: &str = "stale-token/writes of unknown order";
 
 pub struct Report<'a> {
@@ -27,6 +23,8 @@ pub struct Report<'a> {
     pub directory: &'a Path,
     pub history: &'a History,
     pub verdict: &'a Verdict,
+    /// The explanation of a failed `--check`.
+    pub cause: Option<String>,
 }
 
 impl Report<'_> {
@@ -39,8 +37,13 @@ impl Report<'_> {
                     .to_owned()
             }
             Outcome::Valid => format!(
-                "{} hit a holder, and no violation was found.",
-                plural(self.history.hits().count(), "fault")
+                "{} hit a holder, and no violation was found.{}",
+                plural(self.history.hits().count(), "fault"),
+                if self.caveats().is_empty() {
+                    ""
+                } else {
+                    " Not everything was tested: see the notes."
+                }
             ),
             Outcome::HarnessError => "The test could not be carried out.".to_owned(),
             Outcome::Invalid => "The application failed a check.".to_owned(),
@@ -50,11 +53,17 @@ impl Report<'_> {
 
     /// Returns the command line of this run, with its seed.
     pub fn command(&self) -> String {
-        let mut words: Vec<OsString> = std::env::args_os().collect();
-        if self.options.seed.is_none() {
-            words.splice(2..2, ["--seed".into(), self.plan.seed.to_string().into()]);
+        command_line(self.options, self.plan.seed, &[])
+    }
+
+    /// Returns the notes that qualify a pass.
+    fn caveats(&self) -> Vec<String> {
+        let mut notes = coverage::untested(self.history);
+        notes.extend(check::under_different_locks(self.history));
+        if !self.history.has_breakpoints {
+            notes.push("No fault was aimed between messages, which needs seccomp in Linux 5.8 or later. See the replicas' logs.".to_owned());
         }
-        shell_words(&words)
+        notes
     }
 
     fn unused_faults(&self) -> Option<String> {
@@ -72,6 +81,12 @@ impl Report<'_> {
     /// Returns the circumstances that weaken the verdict or help to explain it.
     pub fn notes(&self) -> Vec<String> {
         let (history, mut notes) = (self.history, Vec::new());
+        if history.load_failures > 0 {
+            notes.push(format!(
+                "--load failed {}: see load.log.",
+                plural(history.load_failures, "time")
+            ));
+        }
         let Some(last_hold) = history
             .holds
             .iter()
@@ -80,6 +95,7 @@ impl Report<'_> {
         else {
             return notes;
         };
+        notes.extend(self.caveats());
         let writes = self.verdict.counted("stale-token/writes")
             + self.verdict.counted("repeated-job/writes");
         if writes == 0 && self.options.check.is_none() && self.verdict.outcome == Outcome::Valid {
@@ -104,13 +120,9 @@ impl Report<'_> {
         }
         if self.verdict.outcome == Outcome::Valid {
             notes.extend(
-                [
-                    untested(history),
-                    self.unused_faults(),
-                    short_holds(history),
-                ]
-                .into_iter()
-                .flatten(),
+                [self.unused_faults(), short_holds(history)]
+                    .into_iter()
+                    .flatten(),
             );
         }
         let crashes = history.exits.iter().filter(|exit| exit.is_crash).count();
@@ -158,6 +170,9 @@ impl Report<'_> {
 
 fn short_holds(history: &History) -> Option<String> {
     let holds = history.holds.iter().filter(|hold| hold.job.is_none());
+    if history.faults.iter().any(|it| it.position.is_some()) {
+        return None;
+    }
     let mut durations: Vec<Nanos> = holds.filter_map(Hold::normal_duration).collect();
     let median = duration(totals::percentile(&mut durations, 50).filter(|it| *it < SHORT_HOLD)?);
     Some(format!(
@@ -165,22 +180,16 @@ fn short_holds(history: &History) -> Option<String> {
     ))
 }
 
-/// Names a resource of each group in which no hold was hit.
-fn untested(history: &History) -> Option<String> {
-    let used = history.resources.iter().filter(|it| !it.holds.is_empty());
-    let tested = used
-        .clone()
-        .filter(|it| history.holds_of(it).any(|hold| hold.is_hit));
-    let mut known: BTreeSet<_> = tested.map(|it| history.group_of(it)).collect();
-    let untested = used.filter(|it| known.insert(history.group_of(it)));
-    let names: Vec<String> = untested.map(ToString::to_string).collect();
-    let (shown, more) = names.split_at(names.len().min(NAMES_MAX));
-    let more = if more.is_empty() {
-        String::new()
-    } else {
-        format!(" and {} more", more.len())
-    };
-    (!names.is_empty()).then(|| format!("No fault hit a holder of {}{more}.", shown.join(", ")))
+/// Returns this process's command line with a seed, and with flags that override its own.
+pub fn command_line(options: &Options, seed: u64, flags: &[String]) -> String {
+    let mut words: Vec<OsString> = std::env::args_os().collect();
+    let end = words.len() - options.command.len();
+    let end = end - usize::from(words[end - 1] == "--");
+    words.splice(end..end, flags.iter().map(OsString::from));
+    if options.seed.is_none() {
+        words.splice(2..2, ["--seed".into(), seed.to_string().into()]);
+    }
+    shell_words(&words)
 }
 
 pub fn shell_words(words: &[OsString]) -> String {

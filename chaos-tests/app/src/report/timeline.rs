@@ -1,4 +1,4 @@
-//! The SVG timeline: the faults, and a lane for each replica with its holds, effects and exits.
+//! The SVG timeline: the faults, and a lane for each resource and each replica with its holds, effects and exits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,13 +10,46 @@ use chaos_tests::verdict::Verdict;
 use maud::{Markup, html};
 
 use crate::events::Phase;
-use crate::history::{Fault, History, Nanos};
+use crate::history::{Fault, History, Hold, Nanos};
 use crate::plan::FaultKind;
 
 const TOP: f64 = 28.0;
-const LANE: f64 = 44.0;
+const LANE: f64 = 54.0;
+/// Number of resources above which similar ones share a lane.
+const RESOURCES_MAX: usize = 24;
 
-pub fn figure(history: &History, replicas: u8, verdict: &Verdict) -> Markup {
+fn lanes(history: &History, scale: Scale) -> Vec<Markup> {
+    let groups = history.groups();
+    let size = if groups.values().flatten().count() > RESOURCES_MAX {
+        usize::MAX
+    } else {
+        1
+    };
+    let resources = groups
+        .values()
+        .flat_map(|group| group.chunks(size))
+        .map(|resources| {
+            let name = match resources.len() - 1 {
+                0 => resources[0].to_string(),
+                more => format!("{} and {more} similar", resources[0]),
+            };
+            let holds = Vec::from_iter(resources.iter().flat_map(|it| history.holds_of(it)));
+            lane(history, &name, &holds, None, scale)
+        });
+    let replicas = (1..=history.services.len() as u8).map(|number| {
+        let holds = Vec::from_iter(history.holds.iter().filter(|it| it.replica == Some(number)));
+        lane(
+            history,
+            &history.replica_name(number),
+            &holds,
+            Some(number),
+            scale,
+        )
+    });
+    resources.chain(replicas).collect()
+}
+
+pub fn figure(history: &History, verdict: &Verdict) -> Markup {
     let scale = Scale {
         end: history.now.max(1),
     };
@@ -27,8 +60,9 @@ pub fn figure(history: &History, replicas: u8, verdict: &Verdict) -> Markup {
         .map(|(index, fault)| band(index, fault, scale.end))
         .collect();
     let (faults, height) = svg::faults(&bands, scale);
-    let lane_top = |index: u8| TOP + height + LANE * f64::from(index);
-    let bottom = lane_top(replicas);
+    let lane_top = |index: usize| TOP + height + 16.0 + LANE * index as f64;
+    let lanes = lanes(history, scale);
+    let bottom = lane_top(lanes.len());
     let violations: Vec<_> = verdict
         .judgements
         .iter()
@@ -45,8 +79,8 @@ pub fn figure(history: &History, replicas: u8, verdict: &Verdict) -> Markup {
             svg viewBox={ "0 0 " (px(WIDTH)) " " (px(bottom + 22.0)) } role="img" aria-label="Timeline of the run" {
                 (svg::grid(scale, TOP, bottom))
                 g transform={ "translate(0 " (px(TOP)) ")" } { (faults) }
-                @for index in 0..replicas {
-                    g transform={ "translate(0 " (px(lane_top(index))) ")" } { (lane(history, index + 1, scale)) }
+                @for (index, lane) in lanes.iter().enumerate() {
+                    g transform={ "translate(0 " (px(lane_top(index))) ")" } { (lane) }
                 }
                 (svg::flags(&violations, &anchors::chosen(verdict), &Default::default(), scale, bottom))
             }
@@ -88,13 +122,13 @@ fn band(index: usize, fault: &Fault, end: Nanos) -> Band {
     }
 }
 
-fn lane(history: &History, replica: u8, scale: Scale) -> Markup {
-    let holds = || {
-        history
-            .holds
-            .iter()
-            .filter(|hold| hold.replica == Some(replica))
-    };
+fn lane(
+    history: &History,
+    name: &str,
+    holds: &[&Hold],
+    replica: Option<u8>,
+    scale: Scale,
+) -> Markup {
     // One bar per class and pixel bounds the size of the page.
     let mut bars = BTreeMap::new();
     let mut bar = |(y, height): (u8, u8),
@@ -110,7 +144,7 @@ fn lane(history: &History, replica: u8, scale: Scale) -> Markup {
     for fault in history
         .faults
         .iter()
-        .filter(|fault| fault.replica == Some(replica))
+        .filter(|fault| replica.is_some() && fault.replica == replica)
     {
         bar(
             (2, 3),
@@ -120,7 +154,7 @@ fn lane(history: &History, replica: u8, scale: Scale) -> Markup {
             &|| fault.what.clone(),
         );
     }
-    for hold in holds() {
+    for hold in holds {
         let class = if hold.is_hit {
             "role leader"
         } else {
@@ -128,7 +162,8 @@ fn lane(history: &History, replica: u8, scale: Scale) -> Markup {
         };
         let title = || {
             format!(
-                "acquired {} with token {}",
+                "{} acquired {} with token {}",
+                hold.holder(),
                 history.describe(hold),
                 hold.token
             )
@@ -141,7 +176,7 @@ fn lane(history: &History, replica: u8, scale: Scale) -> Markup {
             &title,
         );
     }
-    let tokens: BTreeSet<i64> = holds().map(|hold| hold.token).collect();
+    let tokens: BTreeSet<i64> = holds.iter().map(|hold| hold.token).collect();
     for line in history
         .lines
         .iter()
@@ -157,9 +192,9 @@ fn lane(history: &History, replica: u8, scale: Scale) -> Markup {
         });
     }
     html! {
-        text.lane x="0" y="18" { "replica " (replica) }
+        text.lane x="0" y="0" { (name) }
         @for bar in bars.values() { (bar) }
-        @for exit in history.exits.iter().filter(|exit| exit.replica == replica && exit.code != 0) {
+        @for exit in history.exits.iter().filter(|exit| Some(exit.replica) == replica && exit.code != 0) {
             path.end.unexpected[exit.is_crash] d={ "M" (px(scale.x(exit.at) - 4.0)) " 10l8 8m0 -8l-8 8" } {
                 title { (seconds(exit.at)) ": exited with status " (exit.code) }
             }

@@ -40,6 +40,7 @@ impl Scenario {
         for hold in &mut self.history.holds {
             hold.replica = hold.lease.try_into().ok();
         }
+        (0..self.history.holds.len()).for_each(|hold| self.history.detect_takeover(hold));
         self.revision
     }
 
@@ -88,6 +89,10 @@ impl Scenario {
             until,
             is_proved: true,
             was_asleep,
+            hold: 0,
+            fraction: 0.0,
+            position: None,
+            unwritten_since: None,
         });
     }
 

@@ -1,0 +1,116 @@
+//! Learns the positions in the holds of one group, and chooses the next one to hit.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use crate::plan::FaultKind;
+use crate::position::{Destination, Position, Stream};
+
+/// Number of recent holds from which the positions are taken.
+const SAMPLES: usize = 32;
+/// Number of messages within which the work of a long-lived holder is assumed to repeat.
+const CYCLE_MAX: usize = 16;
+/// Number of likely positions that are tried for each unlikely one.
+const UNLIKELY: usize = 4;
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Connection {
+    pub replica: u8,
+    pub service: Option<String>,
+    pub destination: Destination,
+    pub descriptor: u64,
+}
+
+/// The number of messages on each connection during one hold.
+pub type Sample = BTreeMap<Connection, usize>;
+
+#[derive(Default)]
+pub struct Sweep {
+    samples: VecDeque<Sample>,
+    /// The number of each connection's messages outside and inside the holds.
+    usage: BTreeMap<Connection, [usize; 2]>,
+    attempts: BTreeMap<(FaultKind, Position), usize>,
+    /// Number of faults to aim by time, because a trace has caught no holder.
+    pub skips: usize,
+}
+
+impl Sweep {
+    pub fn count(&mut self, connection: &Connection, is_in_hold: bool) {
+        self.usage.entry(connection.clone()).or_default()[usize::from(is_in_hold)] += 1;
+    }
+
+    pub fn learn(&mut self, sample: Sample) {
+        if !sample.is_empty() {
+            self.samples.truncate(SAMPLES - 1);
+            self.samples.push_front(sample);
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.samples.is_empty()
+    }
+
+    pub fn stream(&self, connection: &Connection) -> Stream {
+        let [outside, inside] = self.usage[connection];
+        Stream {
+            from: connection.service.clone(),
+            to: connection.destination.clone(),
+            is_shared: matches!(connection.destination, Destination::Service(_))
+                && 5 * outside > 3 * inside,
+        }
+    }
+
+    pub fn lengths(&self, sample: &Sample) -> BTreeMap<Stream, usize> {
+        let mut lengths = BTreeMap::new();
+        for (connection, count) in sample {
+            *lengths.entry(self.stream(connection)).or_default() += count;
+        }
+        lengths
+    }
+
+    /// Returns the known positions, the most promising first. A hold usually ends with its write, so the order is backwards.
+    pub fn positions(&self, is_long_lived: bool) -> Vec<Position> {
+        let mut streams = BTreeMap::<Stream, Vec<usize>>::new();
+        for (stream, length) in self.samples.iter().flat_map(|it| self.lengths(it)) {
+            streams.entry(stream).or_default().push(length);
+        }
+        let mut ranked = Vec::new();
+        for (stream, mut lengths) in streams {
+            lengths.sort_unstable();
+            let (median, longest) = (lengths[(lengths.len() - 1) / 2], lengths[lengths.len() - 1]);
+            let is_unlikely =
+                stream.is_shared || matches!(stream.to, Destination::File | Destination::Effect);
+            for number in (1..=longest).take_while(|it| !is_long_lived || *it <= CYCLE_MAX) {
+                let rank = match median.checked_sub(number) {
+                    _ if is_long_lived => number - 1,
+                    Some(distance) => distance,
+                    None => (number - median) * UNLIKELY,
+                };
+                let rank = if is_unlikely {
+                    1 + rank * UNLIKELY
+                } else {
+                    rank
+                };
+                ranked.push((
+                    rank,
+                    Position {
+                        stream: stream.clone(),
+                        number,
+                    },
+                ));
+            }
+        }
+        ranked.sort();
+        ranked.into_iter().map(|(_, position)| position).collect()
+    }
+
+    /// Returns the first of the positions that this kind of fault has tried least often.
+    pub fn next(&mut self, kind: FaultKind, is_long_lived: bool) -> Option<Position> {
+        let keys = self
+            .positions(is_long_lived)
+            .into_iter()
+            .map(|it| (kind, it));
+        let key = keys.min_by_key(|key| self.attempts.get(key).copied())?;
+        *self.attempts.entry(key.clone()).or_default() += 1;
+        Some(key.1)
+    }
+}
