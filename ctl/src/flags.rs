@@ -12,6 +12,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, Command, Parser};
 use prost::Message;
 use tonic::Status;
 
+use crate::arguments::Program;
 use crate::env_file;
 use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
@@ -408,7 +409,7 @@ type Values<'a> = BTreeMap<&'a str, String>;
 /// Returns the flags set in the environment or the env file, as arguments to insert before those of the command line.
 ///
 /// The order of precedence is: flags, the file of `--env-file`, variables, the file of `BATONCTL_ENV_FILE`. A `BATON_*`
-/// variable overrides only `ETCDCTL_*`.
+/// variable overrides only `ETCDCTL_*`, and under the name etcdctl not even that.
 ///
 /// # Errors
 /// Fails if a flag is set both with one of [`PREFIXES`] and on the command line, because one value would be silently ignored.
@@ -449,12 +450,13 @@ pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<S
         values = without_overridden(weak, |name| strong.contains_key(name));
         values.extend(strong);
     }
+    let other = values.get("endpoints").cloned();
     let values = with_shared(values, get, |name| {
         is_typed(name) || file.contains_key(name)
     });
     let values = with_shared_password(values, matches, get);
-    if let (None, Some(endpoints)) = (typed_file, values.get("endpoints")) {
-        warn_if_sdks_differ(endpoints);
+    if let (None, Some(other)) = (typed_file, other) {
+        warn_if_sdks_differ(&other, values.get("endpoints") == Some(&other));
     }
     Ok(values
         .iter()
@@ -463,13 +465,17 @@ pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<S
         .collect())
 }
 
-/// Adds the `BATON_*` variables, except where `BATONCTL_*` or the source of `is_set` overrides them.
+/// Adds the `BATON_*` variables, except where the program's own variable or the source of `is_set` overrides them.
 fn with_shared<'a>(
     values: Values<'a>,
     get: impl Fn(&str) -> Option<String>,
     is_set: impl Fn(&str) -> bool,
 ) -> Values<'a> {
-    let is_set = |name: &str| is_set(name) || variable_of(&PREFIXES[..1], name, &get).is_some();
+    let own = match Program::current() {
+        Program::Batonctl => &PREFIXES[..1],
+        _ => &PREFIXES[..],
+    };
+    let is_set = |name: &str| is_set(name) || variable_of(own, name, &get).is_some();
     let mut shared = without_overridden(values_of(&[SHARED_PREFIX], &SHARED_FLAGS, &get), is_set);
     if !shared.contains_key("user") {
         shared.remove("password");
@@ -500,7 +506,7 @@ fn with_shared_password<'a>(
 }
 
 /// The SDKs prefer `BATON_ENDPOINTS`, so a script and a service could hold the same lock on two clusters.
-fn warn_if_sdks_differ(endpoints: &str) {
+fn warn_if_sdks_differ(endpoints: &str, is_used: bool) {
     fn addresses(list: &str) -> BTreeSet<&str> {
         let addresses = list.split(',').filter_map(|it| it.rsplit("://").next());
         addresses
@@ -509,9 +515,14 @@ fn warn_if_sdks_differ(endpoints: &str) {
     }
     let shared = std::env::var("BATON_ENDPOINTS").unwrap_or_default();
     if !shared.is_empty() && addresses(&shared).is_disjoint(&addresses(endpoints)) {
-        print_stderr(
-            "Warning: ignoring BATON_ENDPOINTS, which the SDKs use, because BATONCTL_ENDPOINTS or BATONCTL_ENV_FILE names other endpoints",
-        );
+        print_stderr(match is_used {
+            true => {
+                "Warning: ignoring BATON_ENDPOINTS, which the SDKs use, because BATONCTL_* or ETCDCTL_* names other endpoints"
+            }
+            false => {
+                "Warning: ignoring ETCDCTL_ENDPOINTS, because BATON_ENDPOINTS names other endpoints"
+            }
+        });
     }
 }
 

@@ -86,3 +86,20 @@ async fn a_session_takes_its_ttl_and_label_from_the_shared_variables() {
     assert_eq!(locks[0]["label"], "mine");
     assert!(locks[0]["ttl"].as_i64() > Some(10), "{locks}");
 }
+
+#[tokio::test]
+async fn the_programs_name_decides_between_etcdctls_endpoints_and_the_shared_ones() {
+    let server = Server::start().await;
+    for (name, used, ignored) in [
+        ("etcdctl", "ETCDCTL_ENDPOINTS", "BATON_ENDPOINTS"),
+        ("batonctl", "BATON_ENDPOINTS", "ETCDCTL_ENDPOINTS"),
+    ] {
+        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_batonctl"));
+        command.arg0(name).args([LONG_TIMEOUT, "get", "k"]);
+        command.env(used, &server.address).env(ignored, UNUSED);
+        let output = command.output().await.expect("an output");
+        let err = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{err}");
+        assert!(err.contains(&format!("ignoring {ignored}")), "{err}");
+    }
+}
