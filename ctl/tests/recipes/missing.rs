@@ -13,7 +13,7 @@ async fn a_misspelled_name_gets_a_suggestion_and_keeps_its_exit_code() {
         ("latch arrive * a --count=2", "latch reset *", 0),
         ("once * -- true", "once forget *", 0),
         ("semaphore limit * 1", "semaphore limit * 2", 0),
-        ("shard set * --count=1", "shard drain * *", 1),
+        ("shard set * --count=1", "shard set * --count=2", 0),
         ("shard drain mails *", "shard undrain mails *", 0),
         ("schedule set q * --cron=@daily", "schedule pause q *", 1),
         ("guard add * l", "guard remove *", 1),
