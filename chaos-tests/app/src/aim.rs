@@ -32,6 +32,8 @@ struct Group {
     sweep: Sweep,
     /// The TTL in seconds, if the group consists of [`Kind::Key`]s and has been a target.
     ttl: Option<u64>,
+    /// Time at which the TTL was read.
+    since: Nanos,
 }
 
 /// A fault that is due now.
@@ -129,6 +131,7 @@ impl<'a> Aim<'a> {
             let resource = observer.history.holds[target.hold].resource;
             if observer.history.resources[resource].kind == Kind::Key && group.ttl.is_none() {
                 group.ttl = Some(observer.ttl(target.hold).await?);
+                group.since = observer.now();
                 continue;
             }
             if !target.is_at_message && target.kind != FaultKind::KillAfterAck {
@@ -158,19 +161,27 @@ impl<'a> Aim<'a> {
         Ok(None)
     }
 
-    /// Whether a group gets faults. A key that may not be a lock gets little time, unless the application holds nothing else.
+    /// Whether a group gets faults. A key that may not be a lock gets little time, unless there is no better target.
     fn is_eligible(&self, name: &GroupName, history: &History) -> bool {
-        let is_worthwhile = |ttl| {
-            let is_alone = || {
-                history.now > history.holds[0].from + ACTIVE_FOR
-                    && self.groups.keys().all(|it| it.0 == Kind::Key)
-            };
-            ttl <= self.options.ttl_max()
-                && (name.0 != Kind::Key
-                    || ttl <= (self.options.seconds / 4).max(SHORT_TTL)
-                    || is_alone())
+        let (group, quarter) = (&self.groups[name], self.options.seconds / 4);
+        let holders = |group: &Group| {
+            group
+                .recent
+                .iter()
+                .filter(|it| history.open.contains(it))
+                .count()
         };
-        self.plan.targets(name) && self.groups[name].ttl.is_none_or(is_worthwhile)
+        // A leader's key has one holder, whereas every replica registers. Either can appear late.
+        let is_better = |(name, other): (&GroupName, &Group)| {
+            name.0 != Kind::Key || (1..holders(group)).contains(&holders(other))
+        };
+        let is_best =
+            || history.now > group.since + quarter * SECOND && !self.groups.iter().any(is_better);
+        let is_worthwhile = |ttl| {
+            ttl <= self.options.ttl_max()
+                && (name.0 != Kind::Key || ttl <= quarter.max(SHORT_TTL) || is_best())
+        };
+        self.plan.targets(name) && group.ttl.is_none_or(is_worthwhile)
     }
 
     async fn next_hold(

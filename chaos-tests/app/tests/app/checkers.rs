@@ -55,6 +55,50 @@ fn a_pause_of_a_sleeping_replica_excuses_nothing() {
 }
 
 #[test]
+fn a_pause_before_a_write_dates_only_an_effect_that_cannot_have_committed() {
+    for (since, overlaps) in [(0, true), (SECOND, false)] {
+        let mut run = Scenario::default();
+        let (old, new) = (run.join("l", 1), run.join("l", 2));
+        run.report(old, "begin");
+        run.pause(false, |run| {
+            run.expire();
+            run.report(new, "done");
+        });
+        run.history.faults[0].unwritten_since = Some(since);
+        run.report(old, "done");
+        assert_eq!(run.effects().starts_with("overlap"), overlaps);
+    }
+}
+
+#[test]
+fn a_write_that_is_only_read_after_the_release_is_inside_its_hold() {
+    let mut run = Scenario::default();
+    let token = run.join("l", 1);
+    run.delete("l/1");
+    run.report(token, "begin done");
+    run.history.lines.iter_mut().for_each(|line| line.after = 0);
+    assert!(
+        !check::effects(&run.history, true)[0]
+            .facts
+            .contains_key("writes after their hold")
+    );
+}
+
+#[test]
+fn an_effect_under_two_locks_is_named() {
+    let mut run = Scenario::default();
+    for name in ["a", "b"] {
+        assert_eq!(check::under_different_locks(&run.history), None);
+        let token = run.join(name, 1);
+        run.report(token, "done");
+    }
+    assert_contains(
+        &check::under_different_locks(&run.history).unwrap(),
+        "`orders` (under `a`, `b`)",
+    );
+}
+
+#[test]
 fn a_write_to_baton_may_be_reported_late() {
     let mut run = Scenario::default();
     let (old, new) = (run.join("l", 1), run.join("l", 2));

@@ -109,6 +109,55 @@ fn a_kill_before_the_acknowledgement_exposes_a_repeated_effect() {
 }
 
 #[test]
+fn a_kill_lands_between_two_consecutive_writes() {
+    let only = r#"--only={"kind": "kill", "on": "l", "before": {"to": "file", "number": 2}}"#;
+    let script = r#""$CTL" lock l -- sh -c 'echo >>debits; echo >>credits'"#;
+    let mut run = Run::start(&[only, "--hits=1", "--check=cmp debits credits"], script);
+    assert_contains(&run.finish(1), "  kill before file write 2");
+}
+
+#[test]
+fn a_kill_after_the_acknowledgement_hits_a_service_and_spares_the_load() {
+    let options = [
+        "--hits=1",
+        "--faults=kill-after-ack",
+        r#"--service=worker:1=while "$CTL" queue pop q -- sleep 0.1; do :; done"#,
+        r#"--load="$CTL" lock l -- sh -c 'while sleep 0.5; do "$CTL" queue push q job; done'"#,
+    ];
+    assert_contains(
+        &Run::start(&options, "sleep 600").finish(0),
+        "replica 3 (worker), which has acknowledged job",
+    );
+}
+
+#[test]
+fn a_check_that_fails_without_faults_is_a_plain_bug() {
+    let options = [
+        "--hits=1",
+        "--faults=terminate",
+        "--setup=rm -f damage",
+        "--check=test ! -e damage",
+    ];
+    let mut run = Run::start(&options, r#"touch damage; exec "$CTL" lock l -- sleep 600"#);
+    assert_contains(&run.finish(1), "Cause: the check also fails without faults");
+}
+
+#[test]
+fn a_check_that_needs_a_fault_is_narrowed_to_it() {
+    let options = [
+        "--hits=1",
+        "--faults=kill",
+        "--setup=: >starts",
+        "--check=test $(wc -l <starts) -le 2",
+    ];
+    let mut run = Run::start(
+        &options,
+        r#"echo >>starts; exec "$CTL" lock l --ttl 5 -- sh -c 'while sleep 0.1; do echo >>work; done'"#,
+    );
+    assert_contains(&run.finish(1), r#"--only={"kind":"kill","on":"l""#);
+}
+
+#[test]
 fn a_correct_application_passes() {
     let options = [
         "--hits=3",

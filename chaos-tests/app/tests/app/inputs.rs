@@ -1,8 +1,9 @@
-//! Event lines and seeds.
+//! Event lines, options and seeds.
 
 use baton_chaos::events::parse;
 use baton_chaos::plan::Plan;
 use baton_test_cluster::inputs::inputs;
+use clap::{Args, Command};
 
 use crate::scenario::assert_contains;
 
@@ -47,4 +48,33 @@ fn a_mutated_line_is_rejected_or_round_trips() {
 fn the_seed_fixes_the_plan() {
     assert_eq!(Plan::new(1, &[]), Plan::new(1, &[]));
     assert_ne!(Plan::new(1, &[]).holds, Plan::new(2, &[]).holds);
+}
+
+fn service_error(value: &str) -> Option<String> {
+    let command = baton_chaos::Options::augment_args(Command::new("app"));
+    Some(
+        command
+            .try_get_matches_from(["app", &format!("--service={value}")])
+            .err()?
+            .to_string(),
+    )
+}
+
+#[test]
+fn an_error_names_the_defect_of_a_service() {
+    for (value, expected) in [
+        ("./api", "a name and a command"),
+        ("./api --port=1", "must consist of"),
+        ("api:0=./api", "from 1 to 32"),
+    ] {
+        assert_contains(&service_error(value).unwrap(), expected);
+    }
+}
+
+#[test]
+fn a_mutated_service_is_rejected_unless_it_has_a_command() {
+    for value in inputs(&[b"api:2=./api"], 300) {
+        let value = String::from_utf8_lossy(&value);
+        assert!(service_error(&value).is_some() || value.contains('='));
+    }
 }
