@@ -19,7 +19,7 @@ tests:
     interval: 1m
     input_series:
       - &scraped { series: 'up{job="baton", instance="a"}', values: 1x50 }
-      - { series: 'baton_cluster_voters{job="baton", instance="a"}', values: 1x9 3x19 5x19 }
+      - { series: 'baton_cluster_expected_voters{job="baton", instance="a"}', values: 1x9 3x19 5x19 }
       - { series: 'baton_cluster_failure_tolerance{job="baton", instance="a"}', values: 0x9 1x9 0x9 2x9 1x9 }
     promql_expr_test:
       - { expr: *firing, eval_time: 9m, exp_samples: [] }

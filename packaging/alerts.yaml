@@ -16,7 +16,7 @@ groups:
       - alert: BatonVoterMissing
         expr: |
           max by (job) (baton_cluster_failure_tolerance{job="baton"})
-            < floor((max by (job) (baton_cluster_voters{job="baton"}) - 1) / 2)
+            < floor((max by (job) (baton_cluster_expected_voters{job="baton"}) - 1) / 2)
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -259,7 +259,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Shard groups with unowned shards: {{ $value }}"
-          description: "Run `batonctl status`, and start or undrain workers."
+          description: "Run `batonctl status` for the cause."
 
       - alert: BatonShardsFailing
         expr: max by (job) (max_over_time(baton_problems{job="baton", kind="failing_shards"}[1m])) > 0

@@ -50,8 +50,9 @@
 Kubernetes replaces pods from the highest ordinal down, and waits only for those that it has replaced. An upgrade that begins with the
 unready members is therefore safe, such as the repair of a failed rollout.
 */}}
-{{- if not .Values.upgradeWhileDegraded }}
-  {{- $restarts := ne $state.installedTemplateHash (include "baton.templateHash" .) }}
+{{- $restarts := ne $state.installedTemplateHash (include "baton.templateHash" .) }}
+{{- $shrinks := lt (int .Values.members) (int $state.installedReplicas) }}
+{{- if and (or $restarts $shrinks) (not .Values.upgradeWhileDegraded) }}
   {{- $down := "" }}
   {{- range until (int $state.installedReplicas) }}
     {{- $name := printf "%s-%d" $.Release.Name . }}

@@ -50,12 +50,23 @@ pub struct Claims {
     /// The auth revision when the token was issued.
     #[serde(deserialize_with = "integer")]
     pub revision: u64,
+    /// The hexadecimal ID of the issuing cluster, which a restore changes. Tokens from other issuers omit it.
+    baton_cluster: Option<String>,
     /// Expiry in seconds since the Unix epoch. Tokens from other issuers may omit it.
     #[serde(default = "no_expiry")]
     exp: f64,
     /// Start of validity, in seconds since the Unix epoch.
     #[serde(default)]
     nbf: f64,
+}
+
+impl Claims {
+    /// Whether a cluster other than `cluster_id` has issued the token.
+    pub fn is_foreign(&self, cluster_id: u64) -> bool {
+        self.baton_cluster
+            .as_ref()
+            .is_some_and(|it| u64::from_str_radix(it, 16) != Ok(cluster_id))
+    }
 }
 
 /// Accepts `7.0` as well as `7`: JSON does not distinguish them, and some issuers write the former.
@@ -90,11 +101,23 @@ impl Jwt {
     /// Issues a token for a user at an auth revision. `now` is the time since the Unix epoch. Returns `None` if there is no
     /// signing key.
     pub fn sign(&self, username: &str, revision: u64, now: Duration) -> Option<String> {
+        self.sign_for(None, username, revision, now)
+    }
+
+    /// Like [`sign`](Self::sign), but can restrict the token to one cluster.
+    pub fn sign_for(
+        &self,
+        cluster_id: Option<u64>,
+        username: &str,
+        revision: u64,
+        now: Duration,
+    ) -> Option<String> {
         let exp = (now + self.ttl).as_secs();
-        self.encode(
-            &json!({ "alg": self.sign_method, "typ": "JWT" }),
-            &json!({ "username": username, "revision": revision, "exp": exp }),
-        )
+        let mut claims = json!({ "username": username, "revision": revision, "exp": exp });
+        if let Some(id) = cluster_id {
+            claims["baton_cluster"] = format!("{id:x}").into();
+        }
+        self.encode(&json!({ "alg": self.sign_method, "typ": "JWT" }), &claims)
     }
 
     fn encode(&self, header: &Value, claims: &Value) -> Option<String> {

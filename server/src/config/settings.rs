@@ -324,18 +324,22 @@ fn not_a_flag(arg: &str) -> ConfigError {
 const PREFIXES: [&str; 2] = ["ETCD_", "BATON_"];
 
 /// Variables that configure the SDKs and their test fixtures, without the `BATON_` prefix.
-const CLIENT_VARIABLES: [&str; 13] = [
+const CLIENT_VARIABLES: [&str; 17] = [
     "AUTH_JWT_TOKEN",
     "BATOND",
     "CACERT",
     "CERT",
+    "CLOSE_TIMEOUT",
     "COMMAND_TIMEOUT",
     "DIAL_TIMEOUT",
     "ENDPOINTS",
+    "ENDPOINT_ORDER",
     "INSECURE_SKIP_TLS_VERIFY",
+    "INSECURE_TRANSPORT",
     "KEY",
     "LABEL",
     "PASSWORD",
+    "STOP_MARGIN",
     "TTL",
     "USER",
 ];

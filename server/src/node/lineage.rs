@@ -33,9 +33,13 @@ pub(super) fn recover(
 ) -> io::Result<Lineage> {
     let last = log.state().last.map_or(0, |id| id.index);
     let mut next = recovered.applied.map_or(0, |id| id.index) + 1;
-    // Entry 0 is the initial membership, which each founder derives from its flags.
+    // No leader wrote the entries of term 0: each member derives them from its flags or its restored backup.
     let mut lineage = Lineage {
-        is_new: last == 0 && next == 1,
+        is_new: next == 1
+            && log
+                .state()
+                .last
+                .is_none_or(|id| id.index == 0 || id.term == 0),
         ..Lineage::default()
     };
     update(&mut lineage, identity, &recovered.state);
@@ -48,6 +52,9 @@ pub(super) fn recover(
                 && let Ok(Some(Op::Publish(publish))) = Command::decode(command).map(|it| it.op)
             {
                 lineage.served.insert(publish.member_id);
+                lineage
+                    .unapplied_names
+                    .insert(publish.member_id, publish.name);
             }
         }
     }
@@ -145,7 +152,7 @@ pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::
 ///
 /// A member that joined has no such gap, because a quorum confirmed that it had not served. Its log is empty, without entry 0.
 pub(super) fn may_have_lost_data(core: &Core) -> bool {
-    core.shared.raft.has_only_initial_membership()
+    core.shared.raft.has_only_initial_entries()
         && core.shared.peers.lineage().lock().is_new
         && !planted(Mutant::EmptyMemberVotes)
 }

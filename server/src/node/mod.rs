@@ -82,7 +82,8 @@ pub const REMOVED_MEMBER_ERROR: &str = "the member has been permanently removed 
 
 /// Advice for the operator of a removed member.
 pub const REMOVED_MEMBER_HELP: &str = "this member was removed from the cluster permanently. To rejoin, add this machine \
-     as a new member with `batonctl member add NAME --peer-urls=URL`, and start it with an empty data directory";
+     as a new member with `batonctl member add NAME --peer-urls=URL`, and start it with an empty data directory. Keep the old \
+     one until you know that the cluster has all writes";
 
 /// A member's startup options.
 #[derive(Clone, Debug)]

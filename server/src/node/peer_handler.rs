@@ -139,6 +139,9 @@ impl Acceptor {
             ));
         }
         if self.is_unknown_to_single_member(hello.from) && !planted(Mutant::JoinerFounds) {
+            if self.core.shared.peers.lineage().lock().is_forced {
+                return refused("the caller belongs to the cluster that --force-new-cluster has replaced: see docs/recovery.md#two-clusters".to_owned());
+            }
             let why = format!(
                 "member {:x} belongs to this cluster, but the local member list contains only this member: this member has lost \
                  its data and bootstrapped again, or was started from an older copy of its data. Writes to this member since \

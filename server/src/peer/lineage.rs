@@ -3,7 +3,7 @@
 //! Member and cluster IDs derive from the flags, so an emptied member returns under its old ID, without the votes and entries that
 //! it had acknowledged. Every stream therefore begins with what the caller's data says about both ends.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::peer::Hello;
 
@@ -16,6 +16,10 @@ pub struct Lineage {
     pub served: BTreeSet<u64>,
     /// This member started without data, and has not tried to publish its attributes since.
     pub is_new: bool,
+    /// This process has applied `--force-new-cluster`, so its data may not know all members of the lost cluster.
+    pub is_forced: bool,
+    /// The member names in the entries that were not applied at startup. Applying them needs a quorum.
+    pub unapplied_names: BTreeMap<u64, String>,
 }
 
 /// Why two members must not exchange Raft messages.
@@ -65,6 +69,7 @@ mod tests {
             incarnation,
             served: served.iter().copied().collect(),
             is_new: served.is_empty(),
+            ..Lineage::default()
         }
     }
 

@@ -32,9 +32,10 @@ impl Raft {
         self.last_log_id().map_or(0, |id| id.index)
     }
 
-    /// Whether the log consists of entry 0, which each founder derives from its flags.
-    pub fn has_only_initial_membership(&self) -> bool {
-        self.last_log_id().is_some_and(|id| id.index == 0)
+    /// Whether the log consists of the entries that each founder derives from its flags or its restored backup.
+    pub fn has_only_initial_entries(&self) -> bool {
+        self.last_log_id()
+            .is_some_and(|id| id.index == 0 || id.leader_id.term.0 == 0)
     }
 
     /// Returns the indexes of the last durable entry and of the last appended entry.

@@ -1,4 +1,4 @@
-//! Size limits on the client-supplied fields that are stored. `docs/quotas.md` lists them.
+//! Size limits on the client-supplied fields that are stored. `docs/limits.md` lists them.
 //!
 //! Earlier releases stored longer fields. The limits therefore apply only before a request is proposed, and only to requests that
 //! create something: reading, draining and deleting accept any name. Values and payloads are limited by the request size.

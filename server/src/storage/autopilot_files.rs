@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use super::fs_util::{ownership_hint, sync_dir, write_durably};
+use super::fs_util::{ownership_hint, sync_dir, write_atomically, write_durably};
 use super::{DataDir, Disk};
 
 /// Directory for the data of the previous identity. Earlier ones get a numeric suffix.
@@ -58,7 +58,12 @@ impl Marker {
         Self::of_member(data_dir, "restored")
     }
 
-    /// Holds the name, the peer URLs and the identity file's ID at the last start.
+    /// Holds the peer URLs that a forced or restored member knew of when it was refused, one per line.
+    pub fn refused(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "refused")
+    }
+
+    /// Holds the name, the peer URLs and its own file ID at the last start.
     pub fn placement(data_dir: &Path) -> Self {
         Self::of_member(data_dir, "placement")
     }
@@ -85,17 +90,31 @@ impl Marker {
         }
     }
 
+    pub fn path(&self) -> PathBuf {
+        self.dir.join(self.name)
+    }
+
     pub fn exists(&self) -> bool {
-        self.dir.join(self.name).exists()
+        self.path().exists()
     }
 
     pub fn read(&self) -> Option<String> {
-        fs::read_to_string(self.dir.join(self.name)).ok()
+        fs::read_to_string(self.path()).ok()
     }
 
     pub fn write(&self, content: &str) -> io::Result<()> {
+        self.write_with(|_| Ok(content.to_owned()))
+    }
+
+    /// Writes content that depends on the new file itself, whose temporary path `content` receives.
+    pub fn write_with(&self, content: impl FnOnce(&Path) -> io::Result<String>) -> io::Result<()> {
+        let temp = self.path().with_extension("new");
         fs::create_dir_all(&self.dir)
-            .and_then(|()| write_durably(&self.dir, self.name, content.as_bytes()))
+            .and_then(|()| {
+                write_atomically(&self.path(), &temp, 0o600, |out| {
+                    out.write_all(content(&temp)?.as_bytes())
+                })
+            })
             .map_err(|error| self.explain(&error))
     }
 
@@ -103,13 +122,13 @@ impl Marker {
         if !self.exists() {
             return Ok(());
         }
-        fs::remove_file(self.dir.join(self.name))
+        fs::remove_file(self.path())
             .and_then(|()| sync_dir(&self.dir))
             .map_err(|error| self.explain(&error))
     }
 
     fn explain(&self, error: &io::Error) -> io::Error {
-        let (path, hint) = (self.dir.join(self.name), ownership_hint(error));
+        let (path, hint) = (self.path(), ownership_hint(error));
         io::Error::new(
             error.kind(),
             format!("cannot change {}: {error}{hint}", path.display()),
@@ -119,7 +138,7 @@ impl Marker {
 
 /// Moves a member's data aside, next to any earlier such data, and returns its new path. The data is kept because it
 /// may have writes that a cluster from `--force-new-cluster` lacks. Can be repeated after an interruption.
-pub fn retire(data_dir: DataDir) -> io::Result<PathBuf> {
+pub fn retire(data_dir: DataDir, has_wal_dir: bool) -> io::Result<PathBuf> {
     let (member, retired) = (
         data_dir.path().join("member"),
         data_dir.path().join(RETIRED),
@@ -133,9 +152,11 @@ pub fn retire(data_dir: DataDir) -> io::Result<PathBuf> {
             names.find(|it| !it.exists()).expect("a free name"),
         )?;
     }
-    // A separate --wal-dir must be empty for the new identity.
+    // A separate --wal-dir must be empty for the new identity. Without that flag, the link may be a copy that leads to another
+    // member's WAL.
     let (log, copy) = (member.join("log"), member.join("log-copy"));
-    if log.is_symlink() {
+    let moves_log = has_wal_dir && log.is_symlink();
+    if moves_log {
         fs::create_dir_all(&copy)?;
         for name in data_dir.log_disk().list()? {
             write_durably(&copy, &name, &fs::read(log.join(&name))?)?;
@@ -146,7 +167,7 @@ pub fn retire(data_dir: DataDir) -> io::Result<PathBuf> {
     fs::create_dir(&retired)?;
     let moved = retired.join("member");
     fs::rename(&member, &moved)?;
-    if moved.join("log").is_symlink() {
+    if moves_log {
         fs::remove_file(moved.join("log"))?;
         fs::rename(moved.join("log-copy"), moved.join("log"))?;
     }

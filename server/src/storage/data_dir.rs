@@ -531,7 +531,7 @@ pub fn read_identity(data_dir: &Path) -> Result<Option<Identity>, DataDirError> 
 }
 
 /// Returns the path of the file that names the owner of a data directory.
-pub fn identity_file(data_dir: &Path) -> PathBuf {
+fn identity_file(data_dir: &Path) -> PathBuf {
     data_dir.join(META)
 }
 

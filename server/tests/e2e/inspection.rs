@@ -180,7 +180,7 @@ async fn a_member_that_is_down_reduces_the_failure_tolerance() {
         overview["has_quorum"] == true
             && overview["failure_tolerance"] == failures
             && page.contains(&format!("\nbaton_cluster_failure_tolerance {failures}\n"))
-            && page.contains("\nbaton_cluster_voters 3\n")
+            && page.contains("\nbaton_cluster_expected_voters 3\n")
     };
     until("tolerance 1", async || {
         tolerates(&cluster.members[0], 1).await

@@ -54,3 +54,20 @@ async fn a_jwt_is_valid_at_all_members_until_the_auth_revision_changes() {
     let refused = put(first, &forged).await.expect_err("an invalid signature");
     assert_eq!(refused.message(), "etcdserver: invalid auth token");
 }
+
+#[tokio::test]
+async fn a_jwt_of_another_cluster_with_the_same_key_and_users_is_rejected() {
+    let program = baton()
+        .flag("--bcrypt-cost=4")
+        .flag(format!("--auth-token=jwt,sign-method=RS256,priv-key={KEY}"));
+    let (old, new) = tokio::join!(start_cluster(&program, 1), start_cluster(&program, 1));
+    for cluster in [&old, &new] {
+        let mut auth = AuthClient::new(cluster.members[0].client().channel());
+        add_user(&mut auth, "root", Some("root")).await;
+        let enable = pb::AuthEnableRequest::default();
+        auth.auth_enable(enable).await.unwrap();
+    }
+    let token = authenticate(&old.members[0].client().channel(), "root").await;
+    let refused = put(&new.members[0], &token).await.unwrap_err();
+    assert_eq!(refused.message(), "etcdserver: invalid auth token");
+}

@@ -87,7 +87,8 @@ impl Auth {
             }
             if let Tokens::Jwt(jwt) = &auth.tokens {
                 // If the auth revision has advanced meanwhile, the token is rejected on use.
-                let token = jwt.sign(&name, auth_revision, core.clock().now());
+                let cluster = Some(core.identity().cluster_id);
+                let token = jwt.sign_for(cluster, &name, auth_revision, core.clock().now());
                 return token.ok_or(RpcError::VerifyOnly);
             }
             let token = UnindexedToken::draw();

@@ -195,6 +195,7 @@ impl Authenticator {
 
     async fn user_of_jwt(&self, jwt: &Jwt, token: &str) -> Result<String, RpcError> {
         let claims = jwt.verify(token, self.core.clock().now());
+        let claims = claims.filter(|it| !it.is_foreign(self.core.identity().cluster_id));
         let claims = claims.ok_or(RpcError::InvalidAuthToken)?;
         let revision = || self.core.lease_view().auth().revision();
         if claims.revision > revision() {

@@ -215,24 +215,35 @@ pub(super) fn write_gauges(text: &mut Text, core: &Core) {
     let tolerance = cluster.leader().map_or(0, |_| cluster.failure_tolerance());
     let help = "Number of healthy voters beyond a quorum, as this member sees them.";
     gauge("baton_cluster_failure_tolerance", help, tolerance);
-    let help = "Number of voters, healthy or not.";
-    gauge("baton_cluster_voters", help, cluster.voters().count());
+    let help = "Autopilot's expected size, or else the number of voters, healthy or not.";
+    let expected = core
+        .expected_size()
+        .unwrap_or_else(|| cluster.voters().count());
+    gauge("baton_cluster_expected_voters", help, expected);
 }
 
 fn listed_members(core: &Core) -> Vec<pb::ClusterMember> {
+    // After a crash without quorum, the applied state can lag behind Raft's membership.
+    let voters = core.shared.raft.voters();
     let state = core.state().read();
     let members = state.members().iter();
     let members = members.map(|(id, member)| pb::ClusterMember {
         id: *id,
         name: member.name.clone(),
         client_urls: member.client_ur_ls.clone(),
-        learner: member.is_learner && !member.is_observer,
+        learner: member.is_learner && !member.is_observer && !voters.contains(id),
         observer: member.is_observer,
         responding: *id == core.member_id(),
         version: Incarnation::strip(state.member_version(*id).unwrap_or_default()),
         ..pb::ClusterMember::default()
     });
-    members.collect()
+    let unapplied = voters.iter().filter(|id| !state.members().contains_key(id));
+    let unapplied = unapplied.map(|id| pb::ClusterMember {
+        id: *id,
+        responding: *id == core.member_id(),
+        ..pb::ClusterMember::default()
+    });
+    members.chain(unapplied).collect()
 }
 
 /// Returns a member's health, or `None` if the member is unreachable.

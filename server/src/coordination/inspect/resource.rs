@@ -18,11 +18,23 @@ pub(super) fn new(kind: Kind, name: impl Into<String>) -> Resource {
 
 /// Returns the resource of a member, which is named by its ID until it has started.
 pub(super) fn member(core: &Core, id: u64) -> Resource {
-    let state = core.state().read();
-    match state.members().get(&id).filter(|it| !it.name.is_empty()) {
-        Some(member) => new(Kind::Member, &member.name),
-        None => new(Kind::Member, format!("{id:x}")),
-    }
+    let applied = core
+        .state()
+        .read()
+        .members()
+        .get(&id)
+        .map(|it| it.name.clone());
+    let unapplied = || {
+        core.shared
+            .peers
+            .lineage()
+            .lock()
+            .unapplied_names
+            .get(&id)
+            .cloned()
+    };
+    let name = applied.filter(|it| !it.is_empty()).or_else(unapplied);
+    new(Kind::Member, name.unwrap_or_else(|| format!("{id:x}")))
 }
 
 /// Returns the resource for the name of a wait queue, as positions and the wait-for graph report it.

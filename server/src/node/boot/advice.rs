@@ -50,6 +50,10 @@ impl Reason {
                  one. To return to that cluster, remove any force flags; a restored member must be replaced. To replace the \
                  whole cluster, stop all its members first. See docs/recovery.md"
             }
+            Self::Rejected => {
+                "a peer is running and may have quorum, but the TLS handshake with it fails. Correct the peer certificates and \
+                 CA files, and restart this member"
+            }
             Self::Survivor => {
                 "not recovering from this member's data, because a running peer has the cluster's data, which is probably newer. \
                  Start the other members. If they are lost, see docs/recovery.md#when-quorum-is-lost"
@@ -59,8 +63,8 @@ impl Reason {
                  for how the others join it"
             }
             Self::NoMajority => {
-                "this member was restored, and waits until a majority of the hosts in --join confirms that the old cluster is \
-                 gone. Start the other members. If their hosts are lost, see docs/recovery.md#override-the-peers"
+                "this member was restored or forced, and waits until a majority of the known hosts confirms that the old cluster \
+                 is gone. Start the other members. If they are lost or stopped for good, see docs/recovery.md#override-the-peers"
             }
             Self::Clone => {
                 "this data directory is a copy: another process runs under its member ID, at that member's peer URLs. Give this \
@@ -74,6 +78,10 @@ impl Reason {
             Self::UnverifiedCopy => {
                 "this data directory is a copy, which may lack acknowledged writes, so this member waits until the other members \
                  have a leader or all respond. Start them. If they are lost, see docs/recovery.md#copies-of-a-data-directory"
+            }
+            Self::Outgrown => {
+                "this data directory is a copy that lists no other member, but another member of its cluster is running. Start \
+                 this member with its current data directory. If that is lost, see docs/recovery.md#a-member-has-lost-its-data"
             }
             Self::DataLost | Self::Stale => crate::storage::REPLACE_MEMBER_HELP,
             Self::Twin => crate::node::lineage::TWIN_HELP,

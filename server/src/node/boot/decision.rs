@@ -12,6 +12,8 @@ pub(super) struct Evidence {
     pub mode: Mode,
     /// `--force-new-cluster` is set, and no earlier start has applied it.
     pub forces: bool,
+    /// An earlier start was refused this recovery. A supervisor's retry must not succeed merely because the peers are silent.
+    pub was_refused: bool,
     /// The operator has overridden the peers.
     pub ignores_peers: bool,
     /// `None` until the peers have been asked.
@@ -72,6 +74,8 @@ pub(super) enum Cluster {
     Dormant,
     Migrating,
     NoQuorum,
+    /// A peer runs, but the TLS handshake fails, so it may have quorum.
+    Rejected,
     Live,
 }
 
@@ -83,6 +87,8 @@ pub(super) enum Listing {
     /// A quorum has reserved an ID that has never voted.
     Reserved,
     Served,
+    /// The ID in the data is an observer's or a learner's. At another address, it would join as a voter.
+    NonVoter,
 }
 
 /// The process at the peer URLs that are registered for the ID in the data.
@@ -146,12 +152,14 @@ pub(super) enum Reason {
     Migrating,
     Dormant,
     LiveCluster,
+    Rejected,
     Survivor,
     Rival,
     NoMajority,
     Clone,
     Unregistered,
     UnverifiedCopy,
+    Outgrown,
     DataLost,
     Stale,
     Twin,
@@ -186,6 +194,7 @@ pub(super) fn decide(evidence: &Evidence) -> Action {
         _ if evidence.needs_id() => bootstrap(evidence.mode, peers),
         _ if evidence.recovers() => recover(evidence, peers),
         Disk::Restored if peers.cluster == Cluster::Live => Action::Wait(Reason::LiveCluster),
+        Disk::Restored if !peers.is_complete => Action::Ask,
         // It needs the votes of a majority that was restored from the same backup.
         Disk::Restored => Action::Serve,
         _ => move_or_clone(evidence, peers),
@@ -215,6 +224,7 @@ fn without_peers(evidence: &Evidence) -> Option<Action> {
 fn join_or_create(disk: Disk, peers: Peers) -> Action {
     match (peers.cluster, disk) {
         (Cluster::Live, _) => join(peers),
+        (Cluster::Rejected, _) => Action::Wait(Reason::Rejected),
         (Cluster::NoQuorum | Cluster::Migrating, _) => Action::Wait(Reason::NoQuorum),
         (Cluster::Dormant, _) | (_, Disk::Removed | Disk::Stale) => Action::Wait(Reason::Dormant),
         _ if peers.rival != Rival::None => Action::Wait(Reason::NoFounders),
@@ -229,7 +239,7 @@ fn join_or_create(disk: Disk, peers: Peers) -> Action {
 fn join(peers: Peers) -> Action {
     match peers.listing {
         Listing::Reserved => Action::Join,
-        Listing::Absent | Listing::Served => Action::RequestId,
+        Listing::Absent | Listing::Served | Listing::NonVoter => Action::RequestId,
     }
 }
 
@@ -240,11 +250,12 @@ fn bootstrap(mode: Mode, peers: Peers) -> Action {
         (Cluster::Migrating, _) => Action::Wait(Reason::Migrating),
         // A stale member cannot tell a founder that starts late from one that has served since and lost its data.
         (Cluster::NoQuorum | Cluster::Dormant, _) => Action::Wait(Reason::NoQuorum),
+        (Cluster::Rejected, _) => Action::Wait(Reason::Rejected),
         (Cluster::Live, Listing::Reserved) => Action::Join,
         (Cluster::Live, Listing::Absent) => Action::Refuse(Reason::NotAdded),
         (Cluster::None, _) if mode == Mode::Existing => Action::Wait(Reason::NoResponse),
         (Cluster::None, _) if !peers.is_complete => Action::Ask,
-        (_, Listing::Served) => Action::Refuse(Reason::DataLost),
+        (_, Listing::Served | Listing::NonVoter) => Action::Refuse(Reason::DataLost),
         (Cluster::None, _) => Action::Create,
     }
 }
@@ -256,13 +267,16 @@ fn recover(evidence: &Evidence, peers: Peers) -> Action {
     match (peers.cluster, peers.rival) {
         (Cluster::Live, _) if is_automatic => join(peers),
         (Cluster::Live, _) => Action::Refuse(Reason::LiveCluster),
+        (Cluster::Rejected, _) => Action::Wait(Reason::Rejected),
         _ if peers.address == Address::Original => Action::Refuse(Reason::Clone),
         (Cluster::NoQuorum | Cluster::Migrating, _) if is_outdated => {
             Action::Wait(Reason::Survivor)
         }
         (_, Rival::Ahead) if !is_automatic => Action::Refuse(Reason::Rival),
         (_, Rival::Ahead | Rival::Behind) => Action::Wait(Reason::Rival),
-        _ if is_automatic && peers.consent == Consent::Minority => Action::Wait(Reason::NoMajority),
+        _ if (is_automatic || evidence.was_refused) && peers.consent == Consent::Minority => {
+            Action::Wait(Reason::NoMajority)
+        }
         _ if !peers.is_complete => Action::Ask,
         _ if evidence.forces => Action::Force,
         _ => Action::Serve,
@@ -274,19 +288,21 @@ fn move_or_clone(evidence: &Evidence, peers: Peers) -> Action {
     // A joiner replaces the member that has its peer URLs, which for a plain copy is the original.
     let can_join = evidence.mode == Mode::Autopilot
         && evidence.disk != Disk::Copied
+        && peers.listing != Listing::NonVoter
         && peers.cluster == Cluster::Live;
     match peers.address {
         _ if can_join && peers.listing == Listing::Reserved => Action::Join,
-        Address::ThisProcess | Address::Silent if evidence.disk == Disk::Readdressed => {
-            Action::Serve
-        }
-        Address::ThisProcess if evidence.is_alone || peers.is_vote_safe => Action::Serve,
+        Address::ThisProcess if evidence.disk == Disk::Readdressed => Action::Serve,
+        Address::ThisProcess if !evidence.is_alone && peers.is_vote_safe => Action::Serve,
         // The copy may be an old one.
-        Address::ThisProcess => Action::Wait(Reason::UnverifiedCopy),
+        Address::ThisProcess if !evidence.is_alone => Action::Wait(Reason::UnverifiedCopy),
         _ if can_join => Action::RequestId,
         Address::Original => Action::Refuse(Reason::Clone),
-        Address::Silent if evidence.is_alone && peers.cluster <= Cluster::Dormant => Action::Serve,
-        Address::Silent => Action::Wait(Reason::Unregistered),
+        _ if !evidence.is_alone => Action::Wait(Reason::Unregistered),
+        // A sole member needs no vote, so it would serve beside a cluster that has grown since the copy.
+        _ if peers.cluster > Cluster::Dormant => Action::Wait(Reason::Outgrown),
+        _ if !peers.is_complete => Action::Ask,
+        _ => Action::Serve,
     }
 }
 

@@ -1,6 +1,7 @@
 //! The data directory's part of the evidence: its markers, and whether it was copied or moved since the last start.
 
 use std::io;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
@@ -8,14 +9,14 @@ use super::Host;
 use super::decision::Disk;
 use crate::config::Config;
 use crate::storage::autopilot_files::Marker;
-use crate::storage::identity_file;
 
 /// The host and the files that a member runs on.
-#[derive(PartialEq, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 struct Placement {
     name: String,
     peer_urls: Vec<String>,
-    /// `None` once the files are known to be a copy.
+    /// The ID of the file that holds this record, or `None` once the files are known to be a copy. Each start replaces that
+    /// file, so that even `rsync`, which skips unchanged files, cannot put an older copy back unnoticed.
     file_id: Option<u64>,
 }
 
@@ -29,7 +30,10 @@ impl Placement {
     }
 
     fn current(config: &Config, host: &dyn Host) -> Self {
-        Self::new(config, Some(host.file_id(&identity_file(&config.data_dir))))
+        Self::new(
+            config,
+            Some(host.file_id(&Marker::placement(&config.data_dir).path())),
+        )
     }
 
     fn last(config: &Config) -> Option<Self> {
@@ -37,9 +41,9 @@ impl Placement {
     }
 
     /// Only warns of a failure, because a full disk must not prevent a start.
-    fn save(&self, config: &Config) {
-        let json = serde_json::to_string(self).map_err(io::Error::from);
-        if let Err(error) = json.and_then(|it| Marker::placement(&config.data_dir).write(&it)) {
+    fn save(config: &Config, file_id: impl FnOnce(&Path) -> Option<u64>) {
+        let json = |file: &Path| Ok(serde_json::to_string(&Self::new(config, file_id(file)))?);
+        if let Err(error) = Marker::placement(&config.data_dir).write_with(json) {
             tracing::warn!(%error, "cannot record where this member runs");
         }
     }
@@ -73,16 +77,14 @@ pub(super) fn classify(config: &Config, host: &dyn Host, registered: &[String]) 
 
 /// Makes the next start an ordinary restart, and uses up the operator's one-time permissions.
 pub(super) fn settle(config: &Config, host: &dyn Host) -> io::Result<()> {
-    let now = Placement::current(config, host);
-    if Placement::last(config).as_ref() != Some(&now) {
-        now.save(config);
-    }
+    Placement::save(config, |file| Some(host.file_id(file)));
     Marker::restored(&config.data_dir).clear()?;
+    Marker::refused(&config.data_dir).clear()?;
     Marker::create_cluster(&config.data_dir).clear()?;
     Marker::ignore_peers(&config.data_dir).clear()
 }
 
 /// Makes the next start treat the directory as a copy.
 pub(super) fn mark_copied(config: &Config) {
-    Placement::new(config, None).save(config);
+    Placement::save(config, |_| None);
 }

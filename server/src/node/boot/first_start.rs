@@ -74,7 +74,7 @@ async fn find_membership(
 ) -> Result<Membership, BootError> {
     let net = &*host.net();
     let joins = mode(config) == Mode::Existing;
-    let is_alone = other_members(bootstrap).next().is_none() && !config.force_new_cluster;
+    let is_alone = other_members(bootstrap).next().is_none();
     let own = config.advertised_peer_urls();
     // If all URLs changed since bootstrap, no ID can be derived from the flags.
     let is_its_own = |running: &MembersResponse| {
@@ -136,6 +136,7 @@ async fn find_membership(
             is_alone,
             mode: mode(config),
             forces: config.force_new_cluster,
+            was_refused: false,
             ignores_peers: false,
             peers: Some(peers),
         };

@@ -36,11 +36,13 @@ pub(super) async fn resolve(
 ) -> Result<Option<Membership>, BootError> {
     let registered = identity.and_then(|it| members.remove(&it.member_id));
     let registered = registered.unwrap_or_default();
+    let refused_by = Marker::refused(&config.data_dir).read();
     let evidence = Evidence {
         disk: identity.map_or(Disk::Empty, |_| disk::classify(config, host, &registered)),
         is_alone: members.is_empty(),
         mode: mode(config),
         forces,
+        was_refused: refused_by.is_some(),
         ignores_peers: ignores_peers(config),
         peers: None,
     };
@@ -70,7 +72,7 @@ pub(super) async fn resolve(
         host,
         evidence,
         me,
-        others: members.values().cloned().collect(),
+        others: members.clone(),
         urls: BTreeSet::new(),
         registered: BTreeSet::new(),
     };
@@ -86,6 +88,7 @@ pub(super) async fn resolve(
                 .map(Url::to_string),
         ),
     }
+    inquiry.learn(refused_by.unwrap_or_default().lines().map(str::to_owned));
     inquiry.learn_registered(registered);
     let resolved = inquiry.run(offers).await;
     stop.await;
@@ -111,8 +114,8 @@ struct Inquiry<'a> {
     host: &'a dyn Host,
     evidence: Evidence,
     me: Arc<Responder>,
-    /// The peer URLs of each other member in the data.
-    others: Vec<Vec<String>>,
+    /// The peer URLs of each other member, according to the data or any peer.
+    others: BTreeMap<u64, Vec<String>>,
     /// The peer URLs to ask. None is ever dropped, because a peer that falls silent still has its data.
     urls: BTreeSet<String>,
     /// The peer URLs of the ID in the data, according to the data or any peer.
@@ -152,6 +155,9 @@ impl Inquiry<'_> {
             if self.urls.len() > asked && survey.admission().is_none() {
                 continue;
             }
+            if self.evidence.recovers() && survey.has_tls_rejection(&*net).await {
+                peers.cluster = peers.cluster.max(Cluster::Rejected);
+            }
             peers.is_complete = has_listened && request.claims == self.evidence.recovers();
             self.evidence.peers = Some(peers);
             action = decide(&self.evidence);
@@ -166,7 +172,15 @@ impl Inquiry<'_> {
             }
             match action {
                 Action::Serve | Action::Force => return Ok(None),
-                Action::Refuse(reason) => return Err(refusal(config, reason)),
+                Action::Refuse(reason) => {
+                    if self.evidence.recovers() {
+                        let urls = Vec::from_iter(self.urls).join("\n");
+                        Marker::refused(&config.data_dir)
+                            .write(&urls)
+                            .map_err(BootError::Start)?;
+                    }
+                    return Err(refusal(config, reason));
+                }
                 Action::Create => {
                     founding.write("").map_err(BootError::Start)?;
                     return Ok(Some(self.new_cluster(id)));
@@ -255,6 +269,12 @@ impl Inquiry<'_> {
         self.learn(cluster.members.iter().flat_map(|it| it.peer_ur_ls.clone()));
         if let Some(listed) = self.listed_in(cluster) {
             self.learn_registered(listed.peer_ur_ls.clone());
+            let others = cluster
+                .members
+                .iter()
+                .filter(|it| it.id != listed.id && !it.is_observer);
+            self.others
+                .extend(others.map(|it| (it.id, it.peer_ur_ls.clone())));
             // The data directory of an earlier release does not record the name.
             let is_renamed = !listed.name.is_empty() && listed.name != self.config.name;
             if self.evidence.disk == Disk::Readdressed && is_renamed {
@@ -309,6 +329,8 @@ impl Inquiry<'_> {
             && survey
                 .clusters()
                 .any(|it| survey.is_live(it, self.listed_in(it).map(|me| me.id)));
+        let is_non_voter =
+            |it: &MembersResponse| self.listed_in(it).is_some_and(|me| me.is_learner);
         Peers {
             cluster: if completes_quorum {
                 Cluster::Live
@@ -316,9 +338,11 @@ impl Inquiry<'_> {
                 survey.cluster()
             },
             is_vote_safe: survey.is_vote_safe(&self.others),
-            listing: survey
-                .admission()
-                .map_or(Listing::Absent, |_| Listing::Reserved),
+            listing: match survey.admission() {
+                Some(_) => Listing::Reserved,
+                None if survey.clusters().any(is_non_voter) => Listing::NonVoter,
+                None => Listing::Absent,
+            },
             address,
             rival: self.rival(survey, backs_another),
             consent: survey.consent(founders(size)),

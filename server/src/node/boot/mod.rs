@@ -281,7 +281,7 @@ async fn open_data_dir(
     };
     check_migration(&new)?;
     if found.is_some() {
-        let kept = retire(data_dir).map_err(BootError::Start)?;
+        let kept = retire(data_dir, config.wal_dir.is_some()).map_err(BootError::Start)?;
         tracing::warn!(
             old_data = %kept.display(),
             "this member joins the running cluster under a new ID, and has set aside its removed, stale, copied or restored data. \
@@ -390,7 +390,8 @@ pub(super) async fn start_on(
     };
     let forced =
         force_new_cluster::apply_once(config, &mut data_dir, &*store, &log, starting).await;
-    if let Some(id) = forced.map_err(BootError::Start)? {
+    let forced = forced.map_err(BootError::Start)?;
+    if let Some(id) = forced {
         identity.member_id = id;
         // Otherwise a member that has diverged would wait for the lost members' state.
         members.retain(|id, _| *id == identity.member_id);
@@ -440,6 +441,7 @@ pub(super) async fn start_on(
     let node = Node::start(options.clone(), parts)
         .await
         .map_err(BootError::Start)?;
+    node.core().shared.peers.lineage().lock().is_forced = forced.is_some();
     // Safe to remove: the member started, so its state is complete or the WAL completes it.
     if let Err(error) = data_dir.remove_quarantined_state() {
         tracing::warn!(%error, "cannot remove the damaged state store");

@@ -6,6 +6,7 @@ use std::time::Duration;
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, MembersResponse, call, reply};
 use futures_util::StreamExt;
+use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::timeout;
 
@@ -58,6 +59,16 @@ impl Survey {
         Vec::from_iter(failures.map(|(url, why)| format!("{url}: {why}"))).join("; ")
     }
 
+    /// Whether a peer that did not respond is running, but fails the TLS handshake.
+    pub async fn has_tls_rejection(&self, net: &dyn PeerNet) -> bool {
+        let mut tests = Vec::new();
+        for url in self.failures.keys() {
+            tests.push(timeout(QUERY_TIMEOUT, net.tls_rejection(url)));
+        }
+        let results = join_all(tests).await;
+        results.iter().any(|it| matches!(it, Ok(Some(_))))
+    }
+
     /// Returns the caller's ID and cluster, if it was admitted.
     pub fn admission(&self) -> Option<(u64, &MembersResponse)> {
         let response = self.responses.values().find(|it| it.member_id != 0)?;
@@ -108,14 +119,14 @@ impl Survey {
     }
 
     /// See [`Peers::is_vote_safe`](super::decision::Peers::is_vote_safe). `others` are the peer URLs of each other member.
-    pub fn is_vote_safe(&self, others: &[Vec<String>]) -> bool {
+    pub fn is_vote_safe(&self, others: &BTreeMap<u64, Vec<String>>) -> bool {
         let has_data = |url: &String| {
             self.responses
                 .get(url)
                 .is_some_and(|it| it.phase() == Phase::Member)
         };
         self.clusters().any(has_quorum)
-            || self.cluster() != Cluster::Live && others.iter().all(|it| it.iter().any(has_data))
+            || self.cluster() != Cluster::Live && others.values().all(|it| it.iter().any(has_data))
     }
 
     /// Counts the caller and the peers that are in no cluster. A retired host says nothing about the current voters, so it

@@ -39,7 +39,7 @@ const JOB_COUNTERS: [(&str, &str); 5] = [
     ),
     (
         "baton_queue_claims_expired_total",
-        "Claims lost because the worker's lease or visibility timeout expired.",
+        "Claims lost because the worker's lease or time limit expired.",
     ),
 ];
 

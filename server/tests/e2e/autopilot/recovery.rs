@@ -100,6 +100,17 @@ async fn a_static_member_is_neither_forced_nor_restored_beside_its_cluster() {
 }
 
 #[tokio::test]
+async fn a_refused_restore_waits_when_it_is_retried_while_the_others_are_down() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    let backup = save(&cluster).await;
+    restore_alone(&mut cluster, 0, &backup);
+    startup_error(cluster.members[0].command()).await;
+    cluster.members.iter_mut().for_each(|it| it.kill());
+    cluster.members[0].start().unwrap();
+    until_logged(&cluster.members[0], "waits until a majority").await;
+}
+
+#[tokio::test]
 async fn a_static_copy_serves_only_once_the_member_has_moved_to_its_address() {
     let mut cluster = start_cluster(&baton(), 3).await;
     let id = id_of(&cluster.members[2].client()).await;
@@ -118,6 +129,22 @@ async fn a_static_copy_serves_only_once_the_member_has_moved_to_its_address() {
         .unwrap();
     assert_one_cluster(&mut cluster, 1).await;
     assert_eq!(id_of(&cluster.members[3].client()).await, id);
+}
+
+#[tokio::test]
+async fn an_older_copy_that_overwrites_the_files_in_place_waits_for_the_other_members() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    let (data, old) = (
+        cluster.members[2].data_directory(),
+        cluster.directory().join("old"),
+    );
+    cluster.members[2].terminate().await.unwrap();
+    copy(&data, &old);
+    start_member(&mut cluster, 2).await;
+    cluster.members.iter_mut().for_each(|it| it.kill());
+    copy(&old.join("."), &data);
+    cluster.members[2].start().unwrap();
+    until_logged(&cluster.members[2], "may lack acknowledged writes").await;
 }
 
 #[tokio::test]
@@ -220,4 +247,22 @@ async fn a_member_does_not_outvote_an_absent_one_by_force_or_from_a_copy() {
     cluster.members[2].start().unwrap();
     until_logged(&cluster.members[2], "may lack acknowledged writes").await;
     start_member(&mut cluster, 1).await;
+}
+
+#[tokio::test]
+async fn a_copy_from_before_the_cluster_grew_waits_for_the_added_members() {
+    let mut cluster = create(3, &[]).await;
+    let data = cluster.members[2].data_directory();
+    let old = cluster.directory().join("old");
+    cluster.members[2].terminate().await.unwrap();
+    copy(&data, &old);
+    cluster.another();
+    (2..4).for_each(|at| start(&mut cluster, at, 3, &[]));
+    until_all_serve(&mut cluster).await;
+    until_size(&cluster, 4).await;
+    cluster.members[3].kill();
+    wipe(&mut cluster, 2);
+    std::fs::rename(old, &data).unwrap();
+    start(&mut cluster, 2, 3, &[]);
+    until_logged(&cluster.members[2], "may lack acknowledged writes").await;
 }

@@ -33,7 +33,7 @@ pub(in crate::node) async fn init_on(config: &Config, settings: &Autopilot, host
         }
         if survey.is_all_empty() && survey.in_phase(Phase::Creating).next().is_none() {
             survey = Survey::take(&*net, &first, &request(true)).await;
-            outcome = "created the cluster";
+            outcome = "the cluster now exists";
         }
         let reason = match survey.cluster() {
             Cluster::Dormant => Reason::Dormant,

@@ -23,10 +23,19 @@ fn combination(mut number: usize) -> Option<Evidence> {
                 Cluster::Dormant,
                 Cluster::Migrating,
                 Cluster::NoQuorum,
+                Cluster::Rejected,
                 Cluster::Live,
             ],
         ),
-        listing: pick(n, &[Listing::Absent, Listing::Reserved, Listing::Served]),
+        listing: pick(
+            n,
+            &[
+                Listing::Absent,
+                Listing::Reserved,
+                Listing::Served,
+                Listing::NonVoter,
+            ],
+        ),
         address: pick(
             n,
             &[Address::Silent, Address::ThisProcess, Address::Original],
@@ -55,6 +64,7 @@ fn combination(mut number: usize) -> Option<Evidence> {
         is_alone: pick(n, flag),
         mode: pick(n, &[Mode::Autopilot, Mode::New, Mode::Existing]),
         forces: pick(n, flag),
+        was_refused: pick(n, flag),
         ignores_peers: pick(n, flag),
         peers: pick(n, &[None, Some(peers)]),
     };
@@ -93,9 +103,27 @@ fn only_the_override_recovers_beside_a_live_cluster_or_a_rival() {
         |it, action| action == Force && !it.ignores_peers || restores_alone(it, action),
         |it, _| {
             saw(it, |p| {
-                p.is_complete && p.cluster != Cluster::Live && p.rival == Rival::None
+                p.is_complete && p.cluster < Cluster::Rejected && p.rival == Rival::None
             })
         },
+    );
+}
+
+#[test]
+fn a_restored_member_gives_a_live_cluster_time_to_dial_in() {
+    check(
+        |it, action| it.disk == Restored && action == Serve && !it.ignores_peers,
+        |it, _| saw(it, |p| p.is_complete && p.cluster != Cluster::Live),
+    );
+}
+
+#[test]
+fn a_refused_recovery_does_not_succeed_because_the_peers_fall_silent() {
+    check(
+        |it, action| {
+            it.was_refused && (action == Force && !it.ignores_peers || restores_alone(it, action))
+        },
+        |it, _| saw(it, |p| p.consent != Consent::Minority),
     );
 }
 
@@ -148,11 +176,21 @@ fn a_copy_votes_only_at_its_registered_address_and_never_against_an_absent_membe
     check(
         |it, action| matches!(it.disk, Copied | Relocated) && action == Serve && !it.ignores_peers,
         |it, _| {
-            saw(it, |p| {
-                p.address == Address::ThisProcess && p.is_vote_safe
-                    || it.is_alone && p.address != Address::Original
+            saw(it, |p| match it.is_alone {
+                true => {
+                    p.address != Address::Original && p.is_complete && p.cluster <= Cluster::Dormant
+                }
+                false => p.address == Address::ThisProcess && p.is_vote_safe,
             })
         },
+    );
+}
+
+#[test]
+fn a_disk_image_with_other_peer_urls_votes_only_at_its_registered_address() {
+    check(
+        |it, action| it.disk == Readdressed && !it.is_alone && action == Serve && !it.ignores_peers,
+        |it, _| saw(it, |p| p.address == Address::ThisProcess),
     );
 }
 
@@ -162,14 +200,16 @@ fn a_moved_member_serves() {
         Address::ThisProcess => {
             disk == Readdressed || matches!(disk, Copied | Relocated) && p.is_vote_safe
         }
-        Address::Silent => disk == Readdressed,
-        Address::Original => false,
+        Address::Silent | Address::Original => false,
     };
     check(
         |it, _| {
             !it.forces
                 && saw(it, |p| {
-                    p.listing != Listing::Reserved && has_moved(it.disk, p)
+                    let may_have_grown = !p.is_complete || p.cluster > Cluster::Dormant;
+                    p.listing != Listing::Reserved
+                        && has_moved(it.disk, p)
+                        && !(it.is_alone && may_have_grown)
                 })
         },
         |_, action| action == Serve,
