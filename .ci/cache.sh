@@ -4,8 +4,13 @@
 # inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
 inputs() {
     local libraries=(client proto recipes snapshot trust shims Cargo.lock 'LICENSE-*')
+    local no_rust_tests=':(exclude,glob)**/tests/**/*.rs' no_app=':!chaos-tests/app'
     case $1 in
-    simulation | campaign) set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':!.ci' ':(exclude,glob)*.md' ;;
+    simulation | campaign)
+        set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':!.ci' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests"
+        ;;
+    packages) set -- . "$no_rust_tests" ;;
+    workload) set -- . ':!docs' ':!examples' ':!packaging' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests" ;;
     .ci/check-api) set -- "${libraries[@]}" ;;
     packaging/check-crates) set -- "${libraries[@]}" packaging/check-crates ;;
     generated_code) set -- proto ;;
@@ -14,7 +19,7 @@ inputs() {
     # The trials test the checkers, not the product, so only the harness and the mutants count. See also mutant_sites.
     mutant_trials)
         set -- chaos-tests server/dev-cluster server/tests/planted server/src/node/sim server/src/storage/{sim_disk,mem_store}.rs \
-            server/src/base/chaos server/state-machine/src/mutants.rs
+            server/src/base/chaos server/state-machine/src/mutants.rs "$no_app"
         ;;
     *) set -- . ;;
     esac
