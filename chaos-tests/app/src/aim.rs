@@ -171,15 +171,17 @@ impl<'a> Aim<'a> {
                 .filter(|it| history.open.contains(it))
                 .count()
         };
-        // A leader's key has one holder, whereas every replica registers. Either can appear late.
-        let is_better = |(name, other): (&GroupName, &Group)| {
-            name.0 != Kind::Key || (1..holders(group)).contains(&holders(other))
-        };
-        let is_best =
-            || history.now > group.since + quarter * SECOND && !self.groups.iter().any(is_better);
         let is_worthwhile = |ttl| {
-            ttl <= self.options.ttl_max()
-                && (name.0 != Kind::Key || ttl <= quarter.max(SHORT_TTL) || is_best())
+            let is_better = |(name, other): (&GroupName, &Group)| match name.0 {
+                // A leader's key has one holder, whereas every replica registers.
+                Kind::Key => (1..holders(group)).contains(&holders(other)),
+                _ => ttl > quarter,
+            };
+            // A better target can appear late.
+            let is_best = || {
+                history.now > group.since + quarter * SECOND && !self.groups.iter().any(is_better)
+            };
+            ttl <= self.options.ttl_max() && (name.0 != Kind::Key || ttl <= SHORT_TTL || is_best())
         };
         self.plan.targets(name) && group.ttl.is_none_or(is_worthwhile)
     }
