@@ -66,7 +66,8 @@ async fn a_learner_is_replaced_by_a_learner_and_a_misconfigured_start_is_reporte
         format!("--initial-cluster=m1={url}"),
         "--initial-cluster-state=new".to_owned(),
         "--initial-cluster-token=other".to_owned(),
-        "--force-new-cluster".to_owned(),
+        // Otherwise the cluster would reach the member, which would then join it.
+        "--listen-peer-urls=http://127.0.0.1:0".to_owned(),
     ];
     learner.start_with(&alone).expect("the server starts");
     replacing
