@@ -93,14 +93,17 @@ final class MockServer implements AutoCloseable {
                     String[] parts = line.split(": ", 2);
                     headers.put(parts[0].toLowerCase(Locale.ROOT), parts[1]);
                 }
-                StringBuilder body = new StringBuilder();
-                for (int i = Integer.parseInt(headers.get("content-length")); i > 0; i--) {
-                    body.append((char) in.read());
+                char[] body = new char[Integer.parseInt(headers.get("content-length"))];
+                int filled = 0;
+                while (filled < body.length) {
+                    int count = in.read(body, filled, body.length - filled);
+                    if (count < 0) {
+                        return null;
+                    }
+                    filled += count;
                 }
-                Request request = new Request(
-                        first.split("[ ?]")[1],
-                        headers,
-                        JsonParser.parse(body.toString().split("\n")[0]));
+                Request request =
+                        new Request(first.split("[ ?]")[1], headers, JsonParser.parse(new String(body).split("\n")[0]));
                 requests.add(request);
                 String response = script.apply(request);
                 if (response == null) {
