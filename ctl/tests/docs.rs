@@ -119,16 +119,7 @@ fn the_shell_blocks_of_every_page_succeed() {
         probe.status.success(),
         "cannot create a network namespace: {why}"
     );
-    // The dev cluster finds its leader by scraping metrics, which times out beside the servers of many other pages.
-    let (alone, others): (Vec<_>, Vec<_>) = pages()
-        .into_iter()
-        .partition(|page| page.ends_with("dev-cluster.md"));
-    run_concurrently(&others);
-    run_concurrently(&alone);
-}
-
-fn run_concurrently(pages: &[PathBuf]) {
-    let next = AtomicUsize::new(0);
+    let (pages, next) = (pages(), AtomicUsize::new(0));
     std::thread::scope(|scope| {
         for _ in 0..CONCURRENCY {
             scope.spawn(|| {

@@ -11,6 +11,8 @@ use tokio::net::TcpStream;
 
 /// A member without a leader holds a readiness check, so an attempt is abandoned after this time.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// A scrape surveys the keys in time slices, which is slow on a saturated machine.
+const SCRAPE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The ports on which one member is probed.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +24,7 @@ pub(crate) struct Monitor {
 impl Monitor {
     /// Whether the member has started its servers, with or without quorum.
     pub(crate) async fn is_up(self) -> bool {
-        self.get("/livez").await.is_ok()
+        self.get("/livez", ATTEMPT_TIMEOUT).await.is_ok()
     }
 
     /// Whether the member has published its feature level and serves clients. Until then, a connection is refused or waits in
@@ -41,18 +43,23 @@ impl Monitor {
 
     /// Whether the member serves a linearizable read.
     pub(crate) async fn is_ready(self) -> bool {
-        self.get("/readyz/linearizable_read").await.is_ok()
+        self.get("/readyz/linearizable_read", ATTEMPT_TIMEOUT)
+            .await
+            .is_ok()
     }
 
     /// Whether the member considers itself the Raft leader.
     pub(crate) async fn is_leader(self) -> bool {
-        let metrics = self.get("/metrics").await.unwrap_or_default();
+        let metrics = self
+            .get("/metrics", SCRAPE_TIMEOUT)
+            .await
+            .unwrap_or_default();
         metrics
             .lines()
             .any(|line| line == "etcd_server_is_leader 1")
     }
 
-    async fn get(self, path: &str) -> Result<String> {
+    async fn get(self, path: &str, timeout: Duration) -> Result<String> {
         let attempt = async {
             let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, self.metrics_port)).await?;
             let handshake = hyper::client::conn::http1::handshake(TokioIo::new(stream));
@@ -64,6 +71,6 @@ impl Monitor {
             let body = response.into_body().collect().await?.to_bytes();
             Ok(String::from_utf8_lossy(&body).into_owned())
         };
-        tokio::time::timeout(ATTEMPT_TIMEOUT, attempt).await?
+        tokio::time::timeout(timeout, attempt).await?
     }
 }
