@@ -159,7 +159,9 @@ impl Fleet {
 
     pub async fn force(&self, host: Member) {
         self.kill(host).await;
-        self.operate(host, "add --force-new-cluster");
+        let data_dir = self.operate(host, "add --force-new-cluster").data_dir();
+        // The manual's step for a member that has not restarted since it was last forced.
+        let _ = std::fs::remove_file(data_dir.join("member/forced"));
         self.configure(host, &FORCE_FLAGS);
     }
 
