@@ -146,8 +146,9 @@ pub enum DataDirError {
     },
     /// The WAL is not in `--wal-dir`.
     #[error(
-        "this member's WAL is in {found}, not in --wal-dir={wanted}. Start without --wal-dir to keep the current location, or \
-         move the WAL first: `mkdir -p {wanted} && cp -a {found}/. {wanted} && sync && rm -r {found} && ln -sfn {wanted} {link}`"
+        "this member's WAL is in {found}, not in --wal-dir={wanted}. If the data directory is a copy of another member's, \
+         that WAL is the original's: give this member an empty data directory. Start without --wal-dir to keep the current \
+         location, or move the WAL first: `mkdir -p {wanted} && cp -a {found}/. {wanted} && sync && rm -r {link} && ln -sfn {wanted} {link}`"
     )]
     LogElsewhere {
         /// The WAL's actual directory.
@@ -349,7 +350,7 @@ impl DataDir {
             origin,
         };
         self.save_meta(meta).map_err(|source| DataDirError::Io {
-            path: identity_file(&self.path),
+            path: self.path.join(META),
             source,
         })
     }
@@ -528,11 +529,6 @@ pub fn open_state(data_dir: &Path) -> Result<FjallStore, StateError> {
 pub fn read_identity(data_dir: &Path) -> Result<Option<Identity>, DataDirError> {
     reject_etcd_data(data_dir)?;
     Ok(read_meta(data_dir)?.map(|meta| meta.identity))
-}
-
-/// Returns the path of the file that names the owner of a data directory.
-fn identity_file(data_dir: &Path) -> PathBuf {
-    data_dir.join(META)
 }
 
 fn read_meta(data_dir: &Path) -> Result<Option<Meta>, DataDirError> {
