@@ -19,13 +19,16 @@ use super::{SCAN_BYTES, StateStore, read_position};
 /// Key of the [`Inheritance`] in a backup's settings.
 pub(super) const BACKUP_KEY: &[u8] = b"autopilot";
 
-/// The part of a membership that an operator has chosen. Stored as JSON.
+/// The part of a membership that a recovery needs. Stored as JSON.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Inheritance {
     /// Expected number of voters.
     pub expected_size: u32,
     /// The peer URLs of each observer.
     pub observers: Vec<Vec<String>>,
+    /// The peer URLs of the voters, which a restored member asks even if its `--join` omits them.
+    #[serde(default)]
+    pub voters: Vec<String>,
 }
 
 impl Inheritance {
@@ -33,9 +36,12 @@ impl Inheritance {
     pub(super) fn of(membership: &Membership) -> Option<Self> {
         let expected_size = membership.nodes.values().next()?.expected_size;
         let observers = membership.nodes.values().filter(|it| it.is_observer);
+        let voters = membership.configs.iter().flat_map(|it| &it.ids);
+        let voters = voters.filter_map(|id| membership.nodes.get(id));
         (expected_size > 0).then(|| Self {
             expected_size,
             observers: observers.map(|it| it.peer_urls.clone()).collect(),
+            voters: voters.flat_map(|it| it.peer_urls.clone()).collect(),
         })
     }
 
@@ -77,12 +83,15 @@ pub(crate) fn save_from_log(data_dir: &Path, store: &dyn StateStore, log: &Log) 
     }
 }
 
-/// Returns the saved inheritance. An observer at `own_urls` is omitted, because the recovery has made this member a voter.
+/// Returns the saved inheritance. An observer at `own_urls` is omitted, because the recovery has made this member a voter. The
+/// voters are omitted on a host that was not in their cluster, such as one that tests a backup.
 pub(crate) fn load(data_dir: &Path, own_urls: &[String]) -> Option<Inheritance> {
     let json = Marker::inheritance(data_dir).read()?;
     let mut saved: Inheritance = serde_json::from_str(&json).ok()?;
-    saved
-        .observers
-        .retain(|urls| !urls.iter().any(|url| own_urls.contains(url)));
+    let has_own = |urls: &Vec<String>| urls.iter().any(|url| own_urls.contains(url));
+    if !has_own(&saved.voters) && !saved.observers.iter().any(has_own) {
+        saved.voters.clear();
+    }
+    saved.observers.retain(|urls| !has_own(urls));
     Some(saved)
 }

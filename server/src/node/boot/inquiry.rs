@@ -24,7 +24,7 @@ use crate::config::{Config, Url};
 use crate::node::founding::founders;
 use crate::peer::{self, PeerStream};
 use crate::storage::autopilot_files::Marker;
-use crate::storage::{Identity, Origin};
+use crate::storage::{Identity, Origin, inheritance};
 
 /// Returns the member's new identity, or `None` if it starts with its data, which lists `members`.
 pub(super) async fn resolve(
@@ -89,6 +89,11 @@ pub(super) async fn resolve(
         ),
     }
     inquiry.learn(refused_by.unwrap_or_default().lines().map(str::to_owned));
+    if evidence.disk == Disk::Restored
+        && let Some(lost) = inheritance::load(&config.data_dir, &inquiry.me.peer_urls)
+    {
+        inquiry.learn(lost.voters);
+    }
     inquiry.learn_registered(registered);
     let resolved = inquiry.run(offers).await;
     stop.await;

@@ -78,6 +78,17 @@ async fn a_member_that_is_restored_while_the_others_are_down_joins_them_when_the
 }
 
 #[tokio::test]
+async fn a_restored_member_waits_for_the_voters_of_its_backup_that_join_omits() {
+    let mut cluster = create(3, &[]).await;
+    until_size(&cluster, 3).await;
+    let backup = save(&cluster).await;
+    cluster.members.iter_mut().for_each(|it| it.kill());
+    restore_alone(&mut cluster, 0, &backup);
+    start(&mut cluster, 0, 1, &[]);
+    until_logged(&cluster.members[0], "waits until a majority").await;
+}
+
+#[tokio::test]
 async fn a_restore_on_every_host_makes_one_cluster() {
     let mut cluster = start_cluster(&baton(), 3).await;
     let revision = cluster.members[0].client().put("k", "v").await.unwrap();
