@@ -38,7 +38,7 @@ enum Kind {
     Worker,
 }
 
-/// What a command does if its subject is missing.
+/// The outcome of a command whose subject does not exist.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum IfMissing {
     /// It may create the subject, so the lookup must precede it.
