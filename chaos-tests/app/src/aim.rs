@@ -19,6 +19,10 @@ const SAMPLES: usize = 64;
 const TURN_TIMEOUT: Nanos = 3 * SECOND;
 /// Time without a hold after which a group is no longer awaited.
 const ACTIVE_FOR: Nanos = 10 * SECOND;
+/// Time without a hold from which a group counts as periodic.
+const IDLE_MIN: Nanos = 2 * SECOND;
+/// The longest time between two units of work that is waited for.
+pub const IDLE_MAX: Nanos = 15 * SECOND;
 /// Number of turns that a fault costs a group of long-lived keys without contention, which are probably registrations.
 const REGISTRATION_TURNS: usize = 4;
 /// Number of misses after which a fault switches between aiming by time and at a message. Very short holds need the latter.
@@ -47,6 +51,8 @@ pub struct Target {
     pub fraction: f64,
     /// Whether the hold spans many units of work, as a leadership does.
     pub is_long_lived: bool,
+    /// The longest known time between two units of work.
+    pub idle_time: Nanos,
     is_at_message: bool,
     /// Set if the holder waits at a breakpoint, for as long as the trace exists.
     pub catch: Option<Catch>,
@@ -92,11 +98,37 @@ impl Group {
         chaos_tests::report::totals::percentile(&mut durations, 50)
     }
 
+    /// Returns the longest recent time without a hold, if the holds come periodically.
+    fn period(&self, history: &History) -> Option<Nanos> {
+        let holds = || self.recent.iter().map(|hold| &history.holds[*hold]);
+        // A lock that each process takes at its start does not come again.
+        let is_repeated = |hold: &Hold| {
+            let exit = history
+                .exits
+                .iter()
+                .rfind(|it| Some(it.replica) == hold.replica && it.code != 0 && it.at < hold.from);
+            let started = exit.map_or(0, |it| it.at);
+            holds().any(|it| it.replica == hold.replica && (started..hold.from).contains(&it.from))
+        };
+        let gaps = holds().zip(holds().skip(1)).filter_map(|(last, next)| {
+            let gap = next.from.checked_sub(last.from + last.normal_duration()?)?;
+            ((IDLE_MIN..=IDLE_MAX).contains(&gap) && next.job.is_none() && is_repeated(next))
+                .then_some(gap)
+        });
+        gaps.max()
+    }
+
+    fn idle_time(&self, history: &History) -> Nanos {
+        self.period(history)
+            .unwrap_or(0)
+            .max(self.sweep.silence.min(IDLE_MAX))
+    }
+
     fn is_active(&self, name: &GroupName, history: &History) -> bool {
         let is_recent = |hold: &usize| {
-            history.holds[*hold]
-                .until
-                .is_none_or(|until| until + ACTIVE_FOR > history.now)
+            history.holds[*hold].until.is_none_or(|until| {
+                until + ACTIVE_FOR + self.period(history).unwrap_or(0) > history.now
+            })
         };
         self.recent
             .back()
@@ -149,6 +181,7 @@ impl<'a> Aim<'a> {
                     .await?;
                 observer.history.resources[resource].positions =
                     group.sweep.positions(target.is_long_lived);
+                target.idle_time = group.idle_time(&observer.history);
             }
             if let Some(catch) = &target.catch
                 && let Some(replica) = observer.history.holds[catch.hold].replica
@@ -157,6 +190,7 @@ impl<'a> Aim<'a> {
                 return Ok(Some((target, Some(trace))));
             }
             group.sweep.skips = group.sweep.skips.max(1);
+            group.turns += usize::from(group.period(&observer.history).is_some());
         }
         Ok(None)
     }
@@ -222,6 +256,10 @@ impl<'a> Aim<'a> {
             let active = self.groups.iter().filter(|(name, group)| {
                 self.is_eligible(name, history) && group.is_active(name, history)
             });
+            // A trace can wait for the next hold of a periodic group.
+            let periodic = active
+                .clone()
+                .filter(|(_, group)| group.period(history).is_some());
             let timeouts = (history.now.saturating_sub(turn_began) / TURN_TIMEOUT) as usize;
             let turn = active
                 .map(|(_, group)| group.turns + timeouts)
@@ -230,6 +268,7 @@ impl<'a> Aim<'a> {
             let targets = history
                 .open
                 .iter()
+                .chain(periodic.filter_map(|(_, group)| group.recent.back()))
                 .filter_map(|hold| self.schedule(history, *hold, misses, began, turn));
             let mut wait = POLL_INTERVAL;
             if let Some((due, target)) = targets.min_by_key(|(due, _)| *due) {
@@ -265,7 +304,13 @@ impl<'a> Aim<'a> {
         let step = steps[group.faults.checked_rem(steps.len())?];
         let is_switched = (misses / MISSES_PER_METHOD) % 2 == 1;
         let is_fixed = step.is_at_message && self.plan.only.is_some();
+        // Periodic holds are too few to be hit by chance. They are traced unless they have no messages.
+        let period = group.period(history).filter(|_| {
+            is_fixed
+                || history.has_breakpoints && group.sweep.skips <= 1 && self.plan.only.is_none()
+        });
         let is_at_message = is_fixed
+            || period.is_some()
             || step.is_at_message != is_switched
                 && history.has_breakpoints
                 && group.sweep.skips == 0;
@@ -285,6 +330,9 @@ impl<'a> Aim<'a> {
                 (_, Some(typical)) => part(typical),
                 (_, None) => SECOND / 2 + part(SECOND),
             };
+        if let Some(until) = hold.until {
+            due = began.max(until + period? / 2);
+        }
         let is_long_lived = typical.is_none() || due < began;
         if let Some(typical) = typical.filter(|_| due < began) {
             // The moment has passed, so a later hold is better. A fault would also free a leaked lock, and hide that bug.
@@ -303,6 +351,7 @@ impl<'a> Aim<'a> {
                 typical,
                 fraction: step.fraction_after(misses),
                 is_long_lived,
+                idle_time: group.idle_time(history),
                 is_at_message,
                 catch: None,
             },

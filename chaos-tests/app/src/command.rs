@@ -26,6 +26,10 @@ pub fn run(options: &Options) -> Result<Outcome> {
         Path::new(&format!("/proc/self/task/{}/children", std::process::id())).exists(),
         "cannot list child processes: /proc must be mounted, and the kernel needs CONFIG_PROC_CHILDREN"
     );
+    // An empty command, as from an unset variable, must not count as a check that has passed.
+    let mut options = options.clone();
+    options.check.take_if(|it| it.is_empty());
+    options.load.take_if(|it| it.is_empty());
     interrupt::listen()?;
     // The proxies run on the worker, so that a long check on this thread delays no traffic.
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
@@ -33,7 +37,7 @@ pub fn run(options: &Options) -> Result<Outcome> {
         .worker_threads(1)
         .enable_all()
         .build()?
-        .block_on(test(options))
+        .block_on(test(&options))
 }
 
 async fn test(options: &Options) -> Result<Outcome> {
@@ -82,7 +86,12 @@ async fn test(options: &Options) -> Result<Outcome> {
         // The verdict survives if a CI job times out during the reruns.
         report.save()?;
         let cause = explain(options, plan.seed, &directory, &findings).await;
-        report.cause = Some(cause.unwrap_or_else(|error| format!("unknown: {error:#}")));
+        report.cause = Some(
+            cause.unwrap_or_else(|error| match interrupt::is_requested() {
+                true => "unknown: the reruns were interrupted".to_owned(),
+                false => format!("unknown: {error:#}"),
+            }),
+        );
     }
     report.print();
     report.save()?;

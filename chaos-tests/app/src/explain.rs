@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use chaos_tests::progress::say;
 use tokio::time::Instant;
 
@@ -17,6 +17,7 @@ use crate::run::{self, Findings, Scope};
 const SHORT_RUN: u64 = 10;
 /// Seconds after which no further rerun starts, unless `--seconds` is longer.
 const BUDGET: u64 = 60;
+const NOT_RESET: &str = "--check fails even before the application starts. Reset the data in --setup, or keep it in BATON_CHAOS_DIR";
 
 struct Reruns<'a> {
     seed: u64,
@@ -61,11 +62,7 @@ pub async fn explain(
         .failed_check;
     let may_reset =
         options.setup.is_some() || fs::read_dir(directory.join("data"))?.next().is_some();
-    if initial.is_some() && (initial == original.failed_check || !may_reset) {
-        bail!(
-            "--check fails even before the application starts. Reset the data in --setup, or keep it in BATON_CHAOS_DIR"
-        );
-    }
+    ensure!(initial.is_none() || may_reset, "{NOT_RESET}");
 
     let full = options.seconds.min(original.history.now.div_ceil(SECOND));
     let mut options = Options {
@@ -78,6 +75,10 @@ pub async fn explain(
         .failed_check
     {
         if initial.is_none() || options.seconds == full {
+            ensure!(
+                initial != original.failed_check,
+                "{NOT_RESET}. If you already do, look for a plain bug, because it also fails without faults"
+            );
             return Ok(format!(
                 "the check also fails without faults. Look for a plain bug, such as a read outside the lock or two names for one lock. \
                  In that run, {failure}"
@@ -93,7 +94,7 @@ pub async fn explain(
     let faults = distinct_faults(&original.history);
     // Some bugs need a fault several times. A check that requires work gets as much time as it had without faults.
     let rounds = [1, 100].into_iter().skip(usize::from(initial.is_some()));
-    let mut tried = 0;
+    let (mut tried, mut repeated) = (0, Vec::new());
     for (hits, fault) in rounds.flat_map(|hits| faults.iter().map(move |it| (hits, it))) {
         if tried > 0 && began.elapsed().as_secs() > budget {
             break;
@@ -107,6 +108,9 @@ pub async fn explain(
                 Scope::Faults,
             )
             .await?;
+        if !rerun.history.faults.is_empty() && !repeated.contains(&fault) {
+            repeated.push(fault);
+        }
         if rerun.failed_check.is_some() {
             let Some(culprit) = rerun.history.faults.first() else {
                 return Ok(
@@ -131,9 +135,9 @@ pub async fn explain(
         }
     }
     Ok(format!(
-        "{passed}, and with each of the first {} of {} faults alone. The bug is rare, or needs a later fault or several: narrow it \
+        "{passed}, and with each of the {} of {} faults that were repeated alone. The bug is rare, or needs another fault or several: narrow it \
          down with --faults.",
-        tried.min(faults.len()),
+        repeated.len(),
         faults.len()
     ))
 }

@@ -16,6 +16,8 @@ pub const MILLISECOND: Nanos = 1_000_000;
 pub const SECOND: Nanos = 1000 * MILLISECOND;
 /// A hold time that suggests a leadership.
 pub(crate) const LONG_LIVED: Nanos = 2 * SECOND;
+/// Maximum number of locks in a directory that are tested separately. More are probably named after entities.
+const SIBLINGS_MAX: usize = 8;
 /// Maximum number of names in a message.
 const NAMES_MAX: usize = 10;
 
@@ -30,6 +32,18 @@ pub(crate) fn names(all: impl IntoIterator<Item = impl fmt::Display>) -> String 
         0 => shown,
         more => format!("{shown} and {more} more"),
     }
+}
+
+/// Returns a name up to its first digit. A version, as in `shop/v1/stock`, does not count.
+fn before_id(name: &str) -> &str {
+    let is_version = |at: usize| {
+        name[..at].rsplit(['/', ':', '.']).next() == Some("v")
+            && name[at + 1..].starts_with(['/', ':', '.'])
+    };
+    let mut digits = name.match_indices(|it: char| it.is_ascii_digit());
+    digits
+        .find(|(at, _)| !is_version(*at))
+        .map_or(name, |(at, _)| &name[..at])
 }
 
 /// A kind of resource.
@@ -70,6 +84,15 @@ pub struct Resource {
 }
 
 impl Resource {
+    /// Returns the kind, and the name up to its last separator.
+    pub(crate) fn directory(&self) -> GroupName {
+        let separator = ["/:", "-_."]
+            .iter()
+            .find_map(|set| self.name.rfind(|it| set.contains(it)));
+        let end = separator.map_or(self.name.len(), |at| at + 1);
+        (self.kind, self.name[..end].to_owned())
+    }
+
     /// False for a leased key that may as well be a registration or a cache entry.
     pub fn is_understood(&self) -> bool {
         self.kind != Kind::Key || self.is_contended
@@ -222,6 +245,9 @@ pub struct Exit {
 pub struct History {
     /// The resources.
     pub resources: Vec<Resource>,
+    /// The number of resources in each directory.
+    #[serde(skip)]
+    pub directories: BTreeMap<GroupName, usize>,
     /// The holds.
     pub holds: Vec<Hold>,
     /// The holds that have not ended.
@@ -315,19 +341,27 @@ impl History {
             first.is_some_and(|it| it.until.unwrap_or(self.now) > it.from + LONG_LIVED);
         // A lock that is rarely used is probably named after an entity, as in `users/alice`.
         let is_rare = kind == Kind::Lock && resource.holds.len() < 3 && !is_long_lived;
-        let separator = ["/:", "-_."]
-            .iter()
-            .find_map(|set| resource.name.rfind(|it| set.contains(it)));
-        let end = separator
-            .filter(|_| is_rare || matches!(kind, Kind::Shard | Kind::Key))
-            .map_or(resource.name.len(), |at| at + 1);
-        (
-            kind,
-            resource.name[..end]
-                .chars()
-                .take_while(|it| !it.is_ascii_digit())
-                .collect(),
-        )
+        let directory = resource.directory();
+        let is_one_of_many = kind == Kind::Lock && self.directories[&directory] > SIBLINGS_MAX;
+        let name = match is_rare || is_one_of_many || matches!(kind, Kind::Shard | Kind::Key) {
+            true => &directory.1,
+            false => &resource.name,
+        };
+        (kind, before_id(name).to_owned())
+    }
+
+    /// Returns the next hold of the same resource or job by another running replica.
+    pub fn successor(&self, hold: usize) -> Option<usize> {
+        let lost = &self.holds[hold];
+        let holds = lost
+            .job
+            .map_or(&self.resources[lost.resource].holds, |job| {
+                &self.jobs[job].claims
+            });
+        let later = holds[holds.partition_point(|it| *it <= hold)..].iter();
+        later
+            .copied()
+            .find(|it| self.holds[*it].replica != lost.replica && !self.holds[*it].is_orphaned)
     }
 
     /// Names the object of a hold in a message.

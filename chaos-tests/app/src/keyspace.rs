@@ -62,11 +62,13 @@ impl Keyspace {
             .resources
             .entry((kind, name.to_owned()))
             .or_insert_with(|| {
-                history.resources.push(Resource {
+                let resource = Resource {
                     kind,
                     name: name.to_owned(),
                     ..Resource::default()
-                });
+                };
+                *history.directories.entry(resource.directory()).or_default() += 1;
+                history.resources.push(resource);
                 history.resources.len() - 1
             })
     }

@@ -24,6 +24,8 @@ mod replica;
 mod report;
 mod run;
 mod seccomp;
+mod service;
+pub mod statement;
 mod supervisor;
 mod sweep;
 mod trace;

@@ -6,31 +6,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 
-use memchr::memmem;
-
 use crate::events::{self, Phase};
 use crate::position::Destination;
 use crate::process_tree::{SQLITE_DATABASE_LOCKS, SQLITE_WAL_READ_LOCKS};
 use crate::seccomp::Call;
+use crate::statement::Statement;
 
 const EXAMINED_BYTES: u64 = 4096;
-const WRITES: [&str; 7] = [
-    "INSERT ", "UPDATE ", "DELETE ", "COMMIT", "POST /", "PUT /", "PATCH /",
-];
-const READS: [&str; 7] = [
-    "SELECT ",
-    "BEGIN",
-    "ROLLBACK",
-    "DISCARD ",
-    "DEALLOCATE ",
-    "RESET ",
-    "GET /",
-];
-const POSTGRES_TERMINATE: &[u8] = b"X\0\0\0\x04";
-/// The size of PostgreSQL's `COMMIT`. Shorter messages usually close a statement or a connection.
-const STATEMENT_BYTES_MIN: usize = 12;
-/// The overhead of a record in TLS 1.2 with AES-GCM, which exceeds that in TLS 1.3.
-const TLS_OVERHEAD: usize = 29;
 
 /// A message that is sent when this value is dropped.
 pub struct Message {
@@ -40,10 +22,7 @@ pub struct Message {
     pub descriptor: u64,
     /// The token of the effect that begins.
     pub token: Option<i64>,
-    /// Whether the text is that of a query or of a connection pool's housekeeping.
-    pub is_read: bool,
-    /// Whether the message can be what an effect reports.
-    pub may_write: bool,
+    pub statement: Statement,
     _call: Call,
 }
 
@@ -64,7 +43,7 @@ impl Classifier {
         let address = read(call, call.arguments[1], call.arguments[2])?;
         let internet = |ip: IpAddr| {
             let port = u16::from_be_bytes(field(&address, 2)?);
-            (!self.cluster_ports.contains(&port))
+            (!self.cluster_ports.contains(&port) && !is_udp(call))
                 .then(|| SocketAddr::new(ip.to_canonical(), port).to_string())
         };
         let peer = match u16::from_ne_bytes(field(&address, 0)?).into() {
@@ -88,32 +67,18 @@ impl Classifier {
     /// Returns the call's message. Any other call continues.
     pub fn classify(&self, call: Call) -> Option<Message> {
         let file = file_of(&call)?;
-        let (mut descriptor, mut token, mut is_read, mut may_write) =
-            (call.arguments[0], None, false, true);
+        let (mut descriptor, mut token, mut statement) =
+            (call.arguments[0], None, Statement::Write);
         let destination = if call.number == libc::SYS_fcntl {
             // One connection has several files.
             descriptor = 0;
             begins_sqlite_transaction(&call)?.then_some(Destination::Sqlite)?
         } else if let Some(peer) = self.peers.get(&file) {
-            let text = payload(&call)
-                .filter(|it| it != POSTGRES_TERMINATE)?
-                .to_ascii_uppercase();
-            let has_any = |words: &[&str]| {
-                words
-                    .iter()
-                    .any(|it| memmem::find(&text, it.as_bytes()).is_some())
-            };
-            is_read = has_any(&READS) && !has_any(&WRITES);
-            may_write = match text[..] {
-                [0x15..=0x17, 3, ..] => text.len() >= STATEMENT_BYTES_MIN + TLS_OVERHEAD,
-                // PostgreSQL's Close.
-                [b'C', 0, ..] => false,
-                _ => !is_read && (text.len() >= STATEMENT_BYTES_MIN || !text.contains(&0)),
-            };
+            statement = Statement::classify(&payload(&call)?)?;
             Destination::Service(peer.clone())
         } else if file == self.events {
             let event = events::parse(&payload(&call)?).ok()??;
-            (token, may_write) = (Some(event.token), false);
+            (token, statement) = (Some(event.token), Statement::Other);
             (event.phase == Phase::Begin).then_some(Destination::Effect)?
         } else {
             (file.is_absolute() && file != self.log && file.is_file())
@@ -124,15 +89,25 @@ impl Classifier {
             destination,
             descriptor,
             token,
-            is_read,
-            may_write,
+            statement,
             _call: call,
         })
     }
 }
 
+fn link_of(call: &Call) -> String {
+    format!("/proc/{}/fd/{}", call.thread, call.arguments[0])
+}
+
 fn file_of(call: &Call) -> Option<PathBuf> {
-    fs::read_link(format!("/proc/{}/fd/{}", call.thread, call.arguments[0])).ok()
+    fs::read_link(link_of(call)).ok()
+}
+
+/// UDP carries metrics and DNS queries, not the application's writes.
+fn is_udp(call: &Call) -> bool {
+    let mut protocol = [0u8; 32];
+    rustix::fs::getxattr(link_of(call), "system.sockprotoname", &mut protocol[..]).is_ok()
+        && protocol.starts_with(b"UDP")
 }
 
 fn read(call: &Call, address: u64, length: u64) -> Option<Vec<u8>> {

@@ -7,9 +7,9 @@ use baton_dev_cluster::Cluster;
 use baton_dev_cluster::proxy::Mode;
 use rustix::process::Signal;
 
-use crate::aim::Target;
+use crate::aim::{IDLE_MAX, Target};
 use crate::events::Phase;
-use crate::history::{Fault, History, Hold, MILLISECOND, Nanos, SECOND};
+use crate::history::{Fault, History, Hold, Kind, MILLISECOND, Nanos, SECOND};
 use crate::observer::Observer;
 use crate::options::Options;
 use crate::plan::FaultKind::{
@@ -84,7 +84,7 @@ impl Nemesis<'_> {
             what += &format!(", before {}", position.stream.describe(position.number));
         }
         let is_job = held.job.is_some();
-        self.begin(Some(replica), what, from)?;
+        self.begin(Some(replica), hold, what, from)?;
         self.observer.history.holds[hold].is_hit = true;
         let expiry_timeout = self.expiry_timeout(hold).await?;
         // Another replica can overwrite a plain key.
@@ -148,9 +148,14 @@ impl Nemesis<'_> {
 
     /// Returns a generous estimate of the time that a holder needs for one unit of work.
     fn work_time(&self) -> Nanos {
-        self.target
+        let target = self.target;
+        let time = target
             .typical
-            .map_or(2 * SECOND, |typical| 2 * typical + 300 * MILLISECOND)
+            .map_or(2 * SECOND, |typical| 2 * typical + 300 * MILLISECOND);
+        match target.is_long_lived {
+            true => time.max(target.idle_time + SECOND),
+            false => time,
+        }
     }
 
     /// Stops all processes of the victim. Returns whether they were asleep.
@@ -242,30 +247,19 @@ impl Nemesis<'_> {
     }
 
     async fn let_successor_work(&mut self, hold: usize) -> Result<()> {
-        let successor = |history: &History| {
-            let lost = &history.holds[hold];
-            let holds = lost
-                .job
-                .map_or(&history.resources[lost.resource].holds, |job| {
-                    &history.jobs[job].claims
-                });
-            let later = holds[holds.partition_point(|it| *it <= hold)..].iter();
-            later.copied().find(|it| {
-                history.holds[*it].replica != lost.replica && !history.holds[*it].is_orphaned
-            })
-        };
         let history = &self.observer.history;
-        // If each waiter has a key of its own, the successor is at work but cannot be seen.
-        let is_understood = history.resources[history.holds[hold].resource].is_understood();
-        let timeout = if is_understood || self.target.is_long_lived {
-            SUCCESSOR_TIMEOUT
-        } else {
-            self.work_time()
+        let resource = &history.resources[history.holds[hold].resource];
+        let timeout = match resource.kind {
+            // The contenders for a single key may poll it.
+            Kind::Key if resource.is_contended => IDLE_MAX,
+            // If each waiter has a key of its own, the successor is at work but cannot be seen.
+            Kind::Key if !self.target.is_long_lived => self.work_time(),
+            _ => SUCCESSOR_TIMEOUT + self.target.idle_time,
         };
         self.observer
-            .wait_until(timeout, |it| successor(&it.history).is_some())
+            .wait_until(timeout, |it| it.history.successor(hold).is_some())
             .await?;
-        match successor(&self.observer.history) {
+        match self.observer.history.successor(hold) {
             Some(successor) => self.let_work(successor).await,
             None => Ok(()),
         }
@@ -327,6 +321,7 @@ impl Nemesis<'_> {
         }
         self.begin(
             None,
+            self.target.hold,
             format!("m{}, the Raft leader, is killed and restarted", leader[0]),
             self.observer.now(),
         )?;
@@ -338,7 +333,7 @@ impl Nemesis<'_> {
         self.end(true, false, None)
     }
 
-    fn begin(&mut self, replica: Option<u8>, what: String, from: Nanos) -> Result<()> {
+    fn begin(&mut self, replica: Option<u8>, hold: usize, what: String, from: Nanos) -> Result<()> {
         let (kind, observer) = (self.target.kind, &mut *self.observer);
         let what = format!("{} {what}", kind.name());
         let victims = replica.map_or(observer.application(), |number| number..=number);
@@ -360,7 +355,7 @@ impl Nemesis<'_> {
             until: Nanos::MAX,
             is_proved: false,
             was_asleep: false,
-            hold: self.target.hold,
+            hold,
             fraction: self.target.fraction,
             position: self
                 .target

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use clap::{Args, value_parser};
 
 use crate::plan::{FaultKind, SingleFault};
+use crate::service::{self, REPLICAS_MAX, Service};
 
 const SECONDS_MAX: u64 = 86_400;
-const REPLICAS_MAX: u8 = 32;
 /// A TTL up to this many seconds is waited for even if it exceeds `--seconds`. etcd's default is 60.
 const TTL_AWAITED: u64 = 120;
 /// The longest TTL, in seconds, that leaves time for many faults.
@@ -35,7 +35,7 @@ pub struct Options {
     #[arg(long, default_value_t = 3, value_name = "N", value_parser = value_parser!(u8).range(1..=i64::from(REPLICAS_MAX)))]
     pub(crate) replicas: u8,
     /// A service with N replicas (default: --replicas) that run a shell command. Can be repeated.
-    #[arg(long, value_name = "NAME[:N]=COMMAND", value_parser = service)]
+    #[arg(long, value_name = "NAME[:N]=COMMAND", value_parser = service::parse)]
     pub(crate) service: Vec<Service>,
     /// Shell command that generates load. It gets no faults, and is restarted when it exits.
     #[arg(long, value_name = "COMMAND")]
@@ -125,45 +125,4 @@ impl Options {
 
 pub fn shell(script: impl Into<OsString>) -> Vec<OsString> {
     vec!["/bin/sh".into(), "-c".into(), script.into()]
-}
-
-#[derive(Clone, Debug)]
-pub struct Service {
-    name: String,
-    replicas: Option<u8>,
-    script: String,
-}
-
-fn service(text: &str) -> Result<Service, String> {
-    let parts = text
-        .split_once('=')
-        .filter(|(_, script)| !script.trim().is_empty());
-    let (head, script) =
-        parts.ok_or("expected a name and a command, such as 'worker:2=python worker.py'")?;
-    let (name, count) = head
-        .split_once(':')
-        .map_or((head, None), |(name, count)| (name, Some(count)));
-    if name.is_empty()
-        || !name
-            .chars()
-            .all(|it| it.is_alphanumeric() || "-_".contains(it))
-    {
-        return Err(format!(
-            "name {name:?} must consist of letters, digits, \"-\" and \"_\""
-        ));
-    }
-    let parse = |count: &str| {
-        let valid = count
-            .parse()
-            .ok()
-            .filter(|it| (1..=REPLICAS_MAX).contains(it));
-        valid.ok_or(format!(
-            "replica count {count:?} must be from 1 to {REPLICAS_MAX}"
-        ))
-    };
-    Ok(Service {
-        name: name.to_owned(),
-        replicas: count.map(parse).transpose()?,
-        script: script.to_owned(),
-    })
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::history::Nanos;
 use crate::plan::FaultKind;
 use crate::position::{Destination, Position, Stream};
 
@@ -11,6 +12,8 @@ const SAMPLES: usize = 32;
 const CYCLE_MAX: usize = 16;
 /// Number of likely positions that are tried for each unlikely one.
 const UNLIKELY: usize = 4;
+/// Number of positions at the end of a hold that are tried before any at its start.
+const TAIL: usize = 3;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Connection {
@@ -31,6 +34,8 @@ pub struct Sweep {
     attempts: BTreeMap<(FaultKind, Position), usize>,
     /// Number of faults to aim by time, because a trace has caught no holder.
     pub skips: usize,
+    /// The longest time that a long-lived holder has gone without a message.
+    pub silence: Nanos,
 }
 
 impl Sweep {
@@ -67,7 +72,8 @@ impl Sweep {
         lengths
     }
 
-    /// Returns the known positions, the most promising first. A hold usually ends with its write, so the order is backwards.
+    /// Returns the known positions, the most promising first. A hold usually ends with its write and begins with its check,
+    /// so the order is from both ends inwards.
     pub fn positions(&self, is_long_lived: bool) -> Vec<Position> {
         let mut streams = BTreeMap::<Stream, Vec<usize>>::new();
         for (stream, length) in self.samples.iter().flat_map(|it| self.lengths(it)) {
@@ -82,7 +88,7 @@ impl Sweep {
             for number in (1..=longest).take_while(|it| !is_long_lived || *it <= CYCLE_MAX) {
                 let rank = match median.checked_sub(number) {
                     _ if is_long_lived => number - 1,
-                    Some(distance) => distance,
+                    Some(distance) => distance.min(TAIL + number - 1),
                     None => (number - median) * UNLIKELY,
                 };
                 let rank = if is_unlikely {
@@ -101,6 +107,20 @@ impl Sweep {
         }
         ranked.sort();
         ranked.into_iter().map(|(_, position)| position).collect()
+    }
+
+    /// Returns the position that corresponds to one of another run, in which a server can have had another port.
+    pub fn equivalent(&self, wanted: &Position) -> Position {
+        let known = self.positions(false);
+        let is_service = |it: &Position| matches!(it.stream.to, Destination::Service(_));
+        let has_moved =
+            is_service(wanted) && known.iter().all(|it| it.stream.to != wanted.stream.to);
+        let similar = known.iter().find(|it| {
+            has_moved
+                && is_service(it)
+                && (it.number, &it.stream.from) == (wanted.number, &wanted.stream.from)
+        });
+        similar.unwrap_or(wanted).clone()
     }
 
     /// Returns the first of the positions that this kind of fault has tried least often.

@@ -15,13 +15,14 @@ use crate::history::{History, JobState, MILLISECOND, Nanos, SECOND};
 use crate::message::Message;
 use crate::observer::{Observer, POLL_INTERVAL};
 use crate::position::{Destination, Position};
+use crate::statement::Statement;
 use crate::sweep::{Connection, Sample, Sweep};
 
-/// Time that a trace may take, in addition to `HOLDS` typical holds.
+/// Time that a trace may take, in addition to `HOLDS` typical holds and the group's idle time.
 const TIMEOUT: Nanos = 6 * SECOND;
-/// Number of holds that are sampled before a position is chosen, and after which an unreached position is given up.
+/// Number of holds after which a trace gives up a position that none has reached, or a group without messages.
 const HOLDS: u64 = 3;
-/// Time after which fewer samples suffice. Also the length of a long-lived hold's sample.
+/// Time for which messages are counted before the first position is chosen, and the minimum time that a position is awaited.
 const SAMPLING: Nanos = SECOND;
 /// Number of faults that are aimed by time after a trace without any message.
 const SKIPS: usize = 6;
@@ -93,7 +94,7 @@ impl Trace {
     }
 
     fn deadline(&self, target: &Target) -> Nanos {
-        self.began + TIMEOUT + HOLDS * target.typical.unwrap_or(0)
+        self.began + TIMEOUT + HOLDS * target.typical.unwrap_or(0) + target.idle_time
     }
 
     /// Runs until a worker of the target's group has acknowledged a job.
@@ -155,7 +156,8 @@ impl Trace {
             observer.history.holds.len()
         };
         let mut samples = BTreeMap::<usize, Sample>::new();
-        let (mut goal, mut ended, mut first_message) = (None, 0, None::<Nanos>);
+        let (mut goal, mut ended, mut first_message) = (None::<Position>, 0, None::<Nanos>);
+        let (mut last_message, mut chosen_at) = (self.began, self.began);
         // Each later trace samples a little, to find rare branches.
         let sampling = if sweep.is_empty() {
             SAMPLING
@@ -179,7 +181,13 @@ impl Trace {
                 if has_ended || is_long_lived && is_sampled {
                     sweep.learn(std::mem::take(sample));
                 }
-                ended += u64::from(has_ended && !is_long_lived);
+                let service = history.holds[*hold]
+                    .replica
+                    .and_then(|it| history.service(it));
+                let could_reach_goal = goal
+                    .as_ref()
+                    .is_none_or(|it| it.stream.from.as_deref() == service);
+                ended += u64::from(has_ended && !is_long_lived && could_reach_goal);
                 !has_ended
             });
             let is_due = now > self.began + sampling;
@@ -187,10 +195,13 @@ impl Trace {
                 if ended >= HOLDS && is_due {
                     break;
                 }
-            } else if ended >= HOLDS || goal.is_none() && (is_due || is_long_lived) {
+            } else if ended >= HOLDS && now > chosen_at + SAMPLING
+                || goal.is_none() && (is_due || is_long_lived)
+            {
+                chosen_at = now;
                 (goal, ended) = (
                     fixed
-                        .cloned()
+                        .map(|it| sweep.equivalent(it))
                         .or_else(|| sweep.next(target.kind, is_long_lived)),
                     0,
                 );
@@ -218,6 +229,11 @@ impl Trace {
                 );
                 for (hold, sample) in samples.iter_mut().filter(|(hold, _)| is_sender(**hold)) {
                     first_message.get_or_insert(now);
+                    if is_long_lived {
+                        sweep.silence = sweep
+                            .silence
+                            .max(now - std::mem::replace(&mut last_message, now));
+                    }
                     *sample.entry(connection.clone()).or_default() += 1;
                     let stream = sweep.stream(&connection);
                     if goal
@@ -226,8 +242,7 @@ impl Trace {
                             stream,
                         })
                     {
-                        let unwritten_since = message
-                            .may_write
+                        let unwritten_since = (message.statement == Statement::Write)
                             .then(|| self.sole_writer_since(&connection));
                         self.waiting.push_front(message);
                         return Ok(Some(Catch {
@@ -237,10 +252,11 @@ impl Trace {
                         }));
                     }
                 }
-                self.sent.insert((connection, message.is_read), now);
+                self.sent
+                    .insert((connection, message.statement == Statement::Read), now);
             }
         }
-        if sweep.is_empty() {
+        if sweep.is_empty() && (is_long_lived || ended > 0) {
             sweep.skips = SKIPS;
         }
         Ok(None)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chaos_tests::verdict::Judgement;
 
 use super::checker::COVERAGE;
-use crate::history::{History, Hold, Kind, LONG_LIVED, Resource, names};
+use crate::history::{Fault, GroupName, History, Hold, Kind, LONG_LIVED, Resource, names};
 use crate::plan::{FaultKind, Plan};
 use crate::position::{Position, Stream};
 
@@ -15,6 +15,36 @@ fn holds<'a>(history: &'a History, group: &'a [&Resource]) -> impl Iterator<Item
 
 fn is_hit(history: &History, group: &[&Resource]) -> bool {
     holds(history, group).any(|hold| hold.is_hit)
+}
+
+fn hits_on<'a>(history: &'a History, name: &'a GroupName) -> impl Iterator<Item = &'a Fault> {
+    history.hits().filter(move |it| {
+        history.group_of(&history.resources[history.holds[it.hold].resource]) == *name
+    })
+}
+
+/// Whether a pause has ended without a successor, and so could not have made a write stale.
+fn lacks_successor(history: &History, fault: &Fault) -> bool {
+    fault.kind == FaultKind::Pause
+        && history.resources[history.holds[fault.hold].resource].is_understood()
+        && history
+            .successor(fault.hold)
+            .is_none_or(|it| history.holds[it].from > fault.until)
+}
+
+/// Returns the positions of a group that one kind of fault has tested, and the others.
+fn positions<'a>(
+    history: &'a History,
+    name: &'a GroupName,
+    group: &[&'a Resource],
+    kind: FaultKind,
+) -> [BTreeSet<&'a Position>; 2] {
+    let effective =
+        hits_on(history, name).filter(|it| it.kind == kind && !lacks_successor(history, it));
+    let tested: BTreeSet<&Position> = effective.flat_map(|it| &it.position).collect();
+    let known = group.iter().flat_map(|it| &it.positions);
+    let untested = known.filter(|it| !tested.contains(it)).collect();
+    [tested, untested]
 }
 
 /// Counts the faults. A run in which none hit a holder is inconclusive.
@@ -32,12 +62,21 @@ pub fn coverage(history: &History) -> Judgement {
                 .nth(2)
                 .is_some()
     };
+    let pauses = || history.hits().filter(|it| it.kind == FaultKind::Pause);
     if history.hits().next().is_none() {
         let why = "no fault hit a holder: give the application more or longer work, raise --seconds, or allow more --faults. \
             If the logs show lost sessions, the machine is overloaded: raise the TTL, or use fewer replicas";
         judgement.inconclusive.push(why.to_owned());
     } else if !groups.is_empty() && !groups.values().any(|it| is_lock(it) && is_hit(history, it)) {
         let why = "the faults hit only leased keys that no other replica took over, which may not be locks: give the application work";
+        judgement.inconclusive.push(why.to_owned());
+    } else if history.services.len() > 1
+        && history.jobs.is_empty()
+        && pauses().next().is_some()
+        && pauses().all(|it| lacks_successor(history, it))
+    {
+        let why = "no other replica took over from a paused holder, so no write could be stale: make the replicas contend, for \
+            example with fewer lock names or more work";
         judgement.inconclusive.push(why.to_owned());
     }
     judgement
@@ -76,17 +115,13 @@ pub fn tested(history: &History) -> Vec<String> {
         .into_iter()
         .filter(|(_, it)| is_hit(history, it))
     {
-        let mut kinds = BTreeMap::<FaultKind, (usize, BTreeSet<&Position>)>::new();
-        for fault in history.hits().filter(|it| {
-            history.group_of(&history.resources[history.holds[it.hold].resource]) == name
-        }) {
-            let (count, positions) = kinds.entry(fault.kind).or_default();
-            *count += 1;
-            positions.extend(&fault.position);
+        let mut kinds = BTreeMap::<FaultKind, usize>::new();
+        for fault in hits_on(history, &name) {
+            *kinds.entry(fault.kind).or_default() += 1;
         }
         let counts: Vec<String> = kinds
             .iter()
-            .map(|(kind, (count, _))| format!("{} {count}", kind.name()))
+            .map(|(kind, count)| format!("{} {count}", kind.name()))
             .collect();
         let counts = if counts.is_empty() {
             "only faults that were aimed at other resources".to_owned()
@@ -96,16 +131,17 @@ pub fn tested(history: &History) -> Vec<String> {
         let (hit, spared): (Vec<&Resource>, Vec<&Resource>) =
             group.iter().partition(|it| is_hit(history, &[it]));
         let mut line = format!("{}: {counts}", names(hit));
-        let known: BTreeSet<&Position> = group.iter().flat_map(|it| &it.positions).collect();
         for kind in [FaultKind::Pause, FaultKind::Kill] {
-            let (_, hit) = kinds.remove(&kind).unwrap_or_default();
-            for (prefix, positions) in [("", &hit), ("no ", &(&known - &hit))] {
+            for (prefix, positions) in ["", "no "]
+                .iter()
+                .zip(&positions(history, &name, &group, kind))
+            {
                 if !positions.is_empty() {
                     line += &format!("\n  {prefix}{} before {}", kind.name(), describe(positions));
                 }
             }
         }
-        if known.is_empty() {
+        if group.iter().all(|it| it.positions.is_empty()) {
             line += "\n  no fault between messages: none was traced";
         }
         if !spared.is_empty() {
@@ -139,15 +175,29 @@ fn describe(positions: &BTreeSet<&Position>) -> String {
     .join("; ")
 }
 
-/// Names the groups and services that no fault has hit, and the keys that were not understood.
+/// Names the resources and services that the faults have not fully tested, and the keys that were not understood.
 pub fn untested(history: &History) -> Vec<String> {
     let groups = history.groups();
-    let spared = names(
-        groups
-            .values()
-            .filter(|it| !is_hit(history, it))
-            .map(|it| it[0]),
-    );
+    let (mut spared, mut uncontested, mut unfinished) = (Vec::new(), Vec::new(), Vec::new());
+    for (name, group) in &groups {
+        let mut pauses = hits_on(history, name)
+            .filter(|it| it.kind == FaultKind::Pause)
+            .peekable();
+        let [tested, untested] = positions(history, name, group, FaultKind::Pause);
+        if !is_hit(history, group) {
+            spared.push(group[0]);
+            continue;
+        } else if pauses.peek().is_some() && pauses.all(|it| lacks_successor(history, it)) {
+            uncontested.push(group[0]);
+        } else if history.has_breakpoints && (tested.is_empty() || !untested.is_empty()) {
+            unfinished.push(group[0]);
+        }
+        spared.extend(
+            group
+                .iter()
+                .filter(|it| it.is_contended && !is_hit(history, &[it])),
+        );
+    }
     let unknown = names(
         groups
             .values()
@@ -163,7 +213,15 @@ pub fn untested(history: &History) -> Vec<String> {
         history.services.iter().flatten().filter(is_spared),
     ));
     let notes = [
-        ("No fault hit a holder of", spared),
+        ("No fault hit a holder of", names(spared)),
+        (
+            "No other replica took over from a paused holder of",
+            names(uncontested),
+        ),
+        (
+            "Pauses did not reach every position in the holds of",
+            names(unfinished),
+        ),
         (
             "Not recognized as a lock, because no second replica acquired it:",
             unknown,

@@ -2,6 +2,7 @@
 
 use baton_chaos::check::{self, coverage};
 use baton_chaos::plan::Plan;
+use serde_json::json;
 
 use crate::scenario::{Scenario, assert_contains};
 
@@ -45,5 +46,72 @@ fn a_contended_lock_without_a_hit_is_a_gap_unless_it_is_only_taken_at_startup() 
         run.commit(&[("counter", Some(replica))]);
         run.delete("counter");
         assert_eq!(coverage::gaps(&run.history, &Plan::new(1, &[])).len(), gaps);
+    }
+}
+
+#[test]
+fn pauses_are_inconclusive_unless_another_replica_takes_over() {
+    for has_waiter in [false, true] {
+        let mut run = Scenario::default();
+        run.history.services = vec![None; 2];
+        run.join("l", 1);
+        if has_waiter {
+            run.join("l", 2);
+        }
+        run.pause(true, Scenario::expire);
+        assert_eq!(
+            check::coverage(&run.history).inconclusive.is_empty(),
+            has_waiter
+        );
+    }
+}
+
+#[test]
+fn a_position_without_a_pause_qualifies_the_pass() {
+    let position =
+        |number| serde_json::from_value(json!({"to": "sqlite", "number": number})).unwrap();
+    let mut run = Scenario::default();
+    run.history.has_breakpoints = true;
+    run.join("l", 1);
+    run.join("l", 2);
+    run.pause(true, Scenario::expire);
+    run.history.faults[0].position = Some(position(1));
+    for number in [1, 2] {
+        assert!(coverage::untested(&run.history).is_empty());
+        run.history.resources[0].positions.push(position(number));
+    }
+    assert_contains(
+        &coverage::untested(&run.history)[0],
+        "did not reach every position",
+    );
+}
+
+#[test]
+fn a_contended_lock_is_named_even_if_a_similar_one_was_hit() {
+    let mut run = Scenario::default();
+    for name in ["orders/1", "orders/2"] {
+        run.join(name, 1);
+        run.join(name, 2);
+    }
+    run.expire();
+    assert_eq!(
+        coverage::untested(&run.history),
+        ["No fault hit a holder of `orders/1`."]
+    );
+}
+
+#[test]
+fn busy_locks_form_a_group_only_if_they_are_numbered_or_many() {
+    for (names, groups) in [
+        ("s/v1/stock s/v1/billing", 2),
+        ("s/1/a s/2/a", 1),
+        ("t/a t/b t/c t/d t/e t/f t/g t/h t/i", 1),
+    ] {
+        let mut run = Scenario::default();
+        for name in names.split(' ').flat_map(|it| [it; 3]) {
+            run.join(name, 1);
+            run.delete(&format!("{name}/1"));
+        }
+        assert_eq!(run.history.groups().len(), groups, "{names}");
     }
 }

@@ -101,6 +101,16 @@ fn a_pause_lands_between_a_check_and_the_write() {
 }
 
 #[test]
+fn a_pause_lasts_until_a_slow_successor_has_written() {
+    let script = r#""$CTL" lock l --ttl 2 -- sh -c "while sleep 3; do $WRITE; done""#;
+    let only = r#"--only={"kind": "pause", "on": "l", "before": {"to": "effect", "number": 1}}"#;
+    assert_contains(
+        &Run::start(&[only], script).finish(1),
+        "to `<orders>` with token",
+    );
+}
+
+#[test]
 fn a_kill_before_the_acknowledgement_exposes_a_repeated_effect() {
     let script =
         r#""$CTL" queue push q job; "$CTL" queue pop q --ttl 2 -- sh -c "sleep 0.1; $WRITE""#;

@@ -1,7 +1,8 @@
-//! Event lines, options and seeds.
+//! Event lines, messages, options and seeds.
 
 use baton_chaos::events::parse;
 use baton_chaos::plan::Plan;
+use baton_chaos::statement::Statement;
 use baton_test_cluster::inputs::inputs;
 use clap::{Args, Command};
 
@@ -76,5 +77,25 @@ fn a_mutated_service_is_rejected_unless_it_has_a_command() {
     for value in inputs(&[b"api:2=./api"], 300) {
         let value = String::from_utf8_lossy(&value);
         assert!(service_error(&value).is_some() || value.contains('='));
+    }
+}
+
+#[test]
+fn a_message_is_classified_by_its_text_and_framing() {
+    for (bytes, expected) in [
+        (&b"Q\0\0\0\x0bCOMMIT\0"[..], Statement::Write),
+        (b"select token from fences", Statement::Read),
+        (b"select fenced_insert(17)", Statement::Other),
+        (b"\0\0\x08\x06\x01\0\0\0\0pingdata", Statement::Other),
+    ] {
+        assert_eq!(Statement::classify(bytes), Some(expected), "{bytes:?}");
+    }
+}
+
+#[test]
+fn a_mutated_query_that_ends_in_a_write_is_never_a_read() {
+    for mut bytes in inputs(&[b"SELECT token FROM fences"], 2000) {
+        bytes.extend(b"; insert into t");
+        assert_ne!(Statement::classify(&bytes), Some(Statement::Read));
     }
 }
