@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::history::{History, SECOND};
 use crate::options::Options;
-use crate::plan::{Plan, SingleFault};
+use crate::plan::{FaultKind, Plan, SingleFault};
 use crate::report::command_line;
 use crate::run::{self, Findings, Scope};
 
@@ -162,5 +162,9 @@ fn distinct_faults(history: &History) -> Vec<SingleFault> {
             });
         }
     }
+    // A pause or a kill at a position repeats more reliably than one at a time.
+    faults.sort_by_key(|it| {
+        it.before.is_none() && matches!(it.kind, FaultKind::Pause | FaultKind::Kill)
+    });
     faults
 }

@@ -22,6 +22,9 @@ use crate::supervisor::{CANNOT_RUN, Launcher};
 
 /// Minimum ratio of the time between two checks during the faults to the duration of a check.
 const CHECK_SPACING: u64 = 20;
+/// A fault is skipped after both this many misses and this time, so that one that cannot hit does not hold up the plan.
+const STEP_MISSES: u32 = 5;
+const STEP_TIMEOUT: u64 = 6 * SECOND;
 /// A backlog is waited for if its rate lets it drain within this multiple of `--timeout`.
 const DRAIN_TIMEOUTS: f64 = 4.0;
 
@@ -233,7 +236,9 @@ impl Run<'_> {
             };
             if !nemesis.inject(trace).await? {
                 misses += 1;
-                continue;
+                if misses < STEP_MISSES || observer.now() < turn_began + STEP_TIMEOUT {
+                    continue;
+                }
             }
             (misses, retries) = (0, 0);
             aim.advance(target);

@@ -107,7 +107,9 @@ impl Trace {
         let acknowledged = |history: &History| {
             (target.hold..history.holds.len()).rfind(|index| {
                 let hold = &history.holds[*index];
-                let removal = hold.until.filter(|it| *it > began).map(JobState::Removed);
+                // A job that was almost done has sent its last message before the trace.
+                let is_traced = |until: &Nanos| hold.from > began || *until > began + SECOND / 2;
+                let removal = hold.until.filter(is_traced).map(JobState::Removed);
                 hold.job
                     .is_some_and(|job| Some(history.jobs[job].state) == removal)
                     && target.includes(history, *index)
