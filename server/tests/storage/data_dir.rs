@@ -74,7 +74,7 @@ fn an_external_wal_is_tracked_and_never_abandoned() {
     let moved = Command::new("sh").args(["-c", command]).status();
     assert!(moved.expect("sh can be run").success(), "{command}");
     open(&other).expect("the WAL was moved");
-    assert!(!wal.exists());
+    fs::remove_dir_all(&wal).expect("the old WAL is kept, because it may be another member's");
 
     fs::rename(&other, &wal).expect("rename");
     let error = DataDir::open(&data).expect_err("the WAL directory is missing");
