@@ -27,6 +27,8 @@ pub const IDLE_MAX: Nanos = 15 * SECOND;
 const REGISTRATION_TURNS: usize = 4;
 /// Number of misses after which a fault switches between aiming by time and at a message. Very short holds need the latter.
 const MISSES_PER_METHOD: u32 = 5;
+/// Minimum time for which a fault that misses is aimed again.
+const STEP_TIMEOUT: Nanos = 6 * SECOND;
 
 #[derive(Default)]
 struct Group {
@@ -62,7 +64,7 @@ impl Target {
     /// Whether a hold can take the place of the targeted one.
     pub fn includes(&self, history: &History, index: usize) -> bool {
         let is_similar = history.holds[index].resource == history.holds[self.hold].resource
-            || group_name(history, index) == self.group;
+            || history.group_of_hold(index) == self.group;
         is_similar && is_suitable(history, &history.holds[index])
     }
 }
@@ -85,8 +87,14 @@ fn is_suitable(history: &History, hold: &Hold) -> bool {
     hold.replica.is_some() && !hold.is_orphaned && !is_redelivery
 }
 
-fn group_name(history: &History, hold: usize) -> GroupName {
-    history.group_of(&history.resources[history.holds[hold].resource])
+/// Whether a fault is now aimed by the method that its step does not name.
+fn is_switched(misses: u32) -> bool {
+    (misses / MISSES_PER_METHOD) % 2 == 1
+}
+
+/// Whether to skip a fault that has missed for `elapsed`, so that it does not hold up the plan.
+pub fn should_skip(misses: u32, elapsed: Nanos) -> bool {
+    misses > MISSES_PER_METHOD + 1 && elapsed >= STEP_TIMEOUT
 }
 
 impl Group {
@@ -132,7 +140,7 @@ impl Group {
         };
         self.recent
             .back()
-            .is_some_and(|hold| is_recent(hold) && group_name(history, *hold) == *name)
+            .is_some_and(|hold| is_recent(hold) && history.group_of_hold(*hold) == *name)
     }
 }
 
@@ -243,7 +251,7 @@ impl<'a> Aim<'a> {
             for hold in new.chain(history.open.iter().copied()) {
                 let recent = &mut self
                     .groups
-                    .entry(group_name(history, hold))
+                    .entry(history.group_of_hold(hold))
                     .or_default()
                     .recent;
                 if recent.back() < Some(&hold) {
@@ -292,7 +300,7 @@ impl<'a> Aim<'a> {
         began: Nanos,
         turn: Option<usize>,
     ) -> Option<(Nanos, Target)> {
-        let name = group_name(history, index);
+        let name = history.group_of_hold(index);
         let (hold, group) = (&history.holds[index], &self.groups[&name]);
         if !is_suitable(history, hold)
             || !self.is_eligible(&name, history)
@@ -302,7 +310,6 @@ impl<'a> Aim<'a> {
         }
         let steps = self.plan.steps(hold.job.is_some());
         let step = steps[group.faults.checked_rem(steps.len())?];
-        let is_switched = (misses / MISSES_PER_METHOD) % 2 == 1;
         let is_fixed = step.is_at_message && self.plan.only.is_some();
         // Periodic holds are too few to be hit by chance. They are traced unless they have no messages.
         let period = group.period(history).filter(|_| {
@@ -311,7 +318,7 @@ impl<'a> Aim<'a> {
         });
         let is_at_message = is_fixed
             || period.is_some()
-            || step.is_at_message != is_switched
+            || step.is_at_message != is_switched(misses)
                 && history.has_breakpoints
                 && group.sweep.skips == 0;
         // Holds that end before their fault is due count as misses too.
@@ -369,5 +376,16 @@ impl<'a> Aim<'a> {
             1
         };
         group.sweep.skips = group.sweep.skips.saturating_sub(1);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_fault_is_skipped_only_after_both_methods_have_missed() {
+        let misses = (0..100).find(|misses| should_skip(*misses, Nanos::MAX));
+        assert!((0..misses.unwrap()).any(is_switched));
     }
 }

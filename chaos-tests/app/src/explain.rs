@@ -145,7 +145,7 @@ pub async fn explain(
 fn distinct_faults(history: &History) -> Vec<SingleFault> {
     let mut faults = Vec::<SingleFault>::new();
     for fault in &history.faults {
-        let (_, on) = history.group_of(&history.resources[history.holds[fault.hold].resource]);
+        let (_, on) = history.group_of_hold(fault.hold);
         if !faults
             .iter()
             .any(|it| (it.kind, &it.on, &it.before) == (fault.kind, &on, &fault.position))

@@ -350,6 +350,11 @@ impl History {
         (kind, before_id(name).to_owned())
     }
 
+    /// Returns the [group](Self::group_of) of a hold's resource.
+    pub fn group_of_hold(&self, hold: usize) -> GroupName {
+        self.group_of(&self.resources[self.holds[hold].resource])
+    }
+
     /// Returns the next hold of the same resource or job by another running replica.
     pub fn successor(&self, hold: usize) -> Option<usize> {
         let lost = &self.holds[hold];

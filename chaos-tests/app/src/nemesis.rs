@@ -310,15 +310,7 @@ impl Nemesis<'_> {
     }
 
     async fn fail_member(&mut self) -> Result<()> {
-        // `Cluster::leader` reads the members' metrics, which time out if the application saturates the machine.
-        let mut leader = [0];
-        for (index, address) in self.cluster.member_addresses().iter().enumerate() {
-            let client = self.observer.client.at(address)?;
-            let status = self.observer.during(client.status()).await??;
-            if status.leader == status.header.unwrap_or_default().member_id {
-                leader = [index];
-            }
-        }
+        let leader = [self.observer.during(self.cluster.leader()).await??];
         self.begin(
             None,
             self.target.hold,

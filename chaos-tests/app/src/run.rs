@@ -10,7 +10,7 @@ use baton_dev_cluster::member::Program;
 use chaos_tests::real::{episode, interrupt};
 use chaos_tests::verdict::{Judgement, Verdict, Violation};
 
-use crate::aim::Aim;
+use crate::aim::{self, Aim};
 use crate::check::{self, coverage, progress};
 use crate::history::{History, SECOND};
 use crate::logs;
@@ -22,9 +22,6 @@ use crate::supervisor::{CANNOT_RUN, Launcher};
 
 /// Minimum ratio of the time between two checks during the faults to the duration of a check.
 const CHECK_SPACING: u64 = 20;
-/// A fault is skipped after both this many misses and this time, so that one that cannot hit does not hold up the plan.
-const STEP_MISSES: u32 = 5;
-const STEP_TIMEOUT: u64 = 6 * SECOND;
 /// A backlog is waited for if its rate lets it drain within this multiple of `--timeout`.
 const DRAIN_TIMEOUTS: f64 = 4.0;
 
@@ -236,7 +233,7 @@ impl Run<'_> {
             };
             if !nemesis.inject(trace).await? {
                 misses += 1;
-                if misses < STEP_MISSES || observer.now() < turn_began + STEP_TIMEOUT {
+                if !aim::should_skip(misses, observer.now() - turn_began) {
                     continue;
                 }
             }

@@ -18,9 +18,9 @@ fn is_hit(history: &History, group: &[&Resource]) -> bool {
 }
 
 fn hits_on<'a>(history: &'a History, name: &'a GroupName) -> impl Iterator<Item = &'a Fault> {
-    history.hits().filter(move |it| {
-        history.group_of(&history.resources[history.holds[it.hold].resource]) == *name
-    })
+    history
+        .hits()
+        .filter(move |it| history.group_of_hold(it.hold) == *name)
 }
 
 /// Whether a pause has ended without a successor, and so could not have made a write stale.
@@ -30,6 +30,12 @@ fn lacks_successor(history: &History, fault: &Fault) -> bool {
         && history
             .successor(fault.hold)
             .is_none_or(|it| history.holds[it].from > fault.until)
+}
+
+/// Whether `faults` include pauses, and all of those [lack a successor](lacks_successor).
+fn is_uncontested<'a>(history: &History, faults: impl Iterator<Item = &'a Fault>) -> bool {
+    let mut pauses = faults.filter(|it| it.kind == FaultKind::Pause).peekable();
+    pauses.peek().is_some() && pauses.all(|it| lacks_successor(history, it))
 }
 
 /// Returns the positions of a group that one kind of fault has tested, and the others.
@@ -62,7 +68,6 @@ pub fn coverage(history: &History) -> Judgement {
                 .nth(2)
                 .is_some()
     };
-    let pauses = || history.hits().filter(|it| it.kind == FaultKind::Pause);
     if history.hits().next().is_none() {
         let why = "no fault hit a holder: give the application more or longer work, raise --seconds, or allow more --faults. \
             If the logs show lost sessions, the machine is overloaded: raise the TTL, or use fewer replicas";
@@ -72,8 +77,7 @@ pub fn coverage(history: &History) -> Judgement {
         judgement.inconclusive.push(why.to_owned());
     } else if history.services.len() > 1
         && history.jobs.is_empty()
-        && pauses().next().is_some()
-        && pauses().all(|it| lacks_successor(history, it))
+        && is_uncontested(history, history.hits())
     {
         let why = "no other replica took over from a paused holder, so no write could be stale: make the replicas contend, for \
             example with fewer lock names or more work";
@@ -180,14 +184,11 @@ pub fn untested(history: &History) -> Vec<String> {
     let groups = history.groups();
     let (mut spared, mut uncontested, mut unfinished) = (Vec::new(), Vec::new(), Vec::new());
     for (name, group) in &groups {
-        let mut pauses = hits_on(history, name)
-            .filter(|it| it.kind == FaultKind::Pause)
-            .peekable();
         let [tested, untested] = positions(history, name, group, FaultKind::Pause);
         if !is_hit(history, group) {
             spared.push(group[0]);
             continue;
-        } else if pauses.peek().is_some() && pauses.all(|it| lacks_successor(history, it)) {
+        } else if is_uncontested(history, hits_on(history, name)) {
             uncontested.push(group[0]);
         } else if history.has_breakpoints && (tested.is_empty() || !untested.is_empty()) {
             unfinished.push(group[0]);
