@@ -7,7 +7,6 @@
 use std::borrow::Cow;
 
 use futures_util::future::join_all;
-use http::header::CONTENT_TYPE;
 use http::{HeaderValue, StatusCode, request};
 use serde::Deserialize;
 use serde_json::value::RawValue;
@@ -48,7 +47,7 @@ pub(super) async fn serve(
     request: &request::Parts,
     body: RequestBody,
 ) -> Result<HttpResponse, CallError> {
-    let mut metadata = super::metadata(&request.headers)?;
+    let metadata = super::metadata(&request.headers)?;
     if metadata.contains_key(REQUEST_ID) {
         let why = "a batch must not have a request ID header: set `request_id` in each call";
         return Err(Status::invalid_argument(why).into());
@@ -61,9 +60,8 @@ pub(super) async fn serve(
     if is_reversed {
         calls.reverse();
     }
-    // Each call copies the metadata, and only the gRPC layer needs this.
-    metadata.remove(CONTENT_TYPE);
-    let direct = &pausable(gateway.direct.open(rpc.path.path(), metadata)).await;
+    let direct = rpc.direct.expect("every batchable RPC is direct");
+    let direct = &pausable(gateway.direct.open(direct, metadata)).await;
     let calls = calls.iter().map(|call| async move {
         let mut warnings = Warnings::default();
         let response = async {

@@ -1,7 +1,8 @@
 //! etcd's JSON gateway: the gRPC services over plain HTTP.
 //!
 //! Routes come from the HTTP annotations in the `.proto` files. Each request becomes an in-process gRPC call, which is
-//! authorized, measured and handled like a remote one; only the message encoding differs. A [`batch`] takes a shorter path.
+//! authorized, measured and handled like a remote one; only the message encoding differs. A [`DirectRpc`] takes a shorter path,
+//! alone or in a [`batch`].
 
 mod batch;
 mod field_error;
@@ -25,7 +26,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
-use http_body_util::{BodyExt, StreamBody};
+use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use prost_reflect::MethodDescriptor;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -35,9 +36,10 @@ use tonic::codec::{EncodeBody, Streaming};
 use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
-use super::grpc::{Direct, descriptor_at};
+use super::grpc::{Direct, DirectRpc, descriptor_at};
 use super::http::{CallError, HttpResponse, MountedHandler, RequestBody, disable_proxy_buffering};
 use crate::base::ack_timeout::AckTimeout;
+use crate::base::core_thread::pausable;
 use crate::core::overload::Reservation;
 use crate::rpc::metadata::parse_timeout;
 use crate::rpc::reason::with_reason;
@@ -52,6 +54,9 @@ const OLD_PREFIXES: [&str; 2] = ["/v3beta/", "/v3alpha/"];
 
 /// Prefix of the request and response headers that carry gRPC metadata.
 const METADATA: &str = "grpc-metadata-";
+const METADATA_CONTENT_TYPE: HeaderName = HeaderName::from_static("grpc-metadata-content-type");
+const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
+const JSON: HeaderValue = HeaderValue::from_static("application/json");
 const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// An in-process service that handles gRPC calls as if they came from the network.
@@ -130,11 +135,8 @@ impl Gateway {
         }
         let is_stream = method.descriptor.is_server_streaming();
         let mut warnings = Warnings::default();
-        let mut response = match self.call_method(method, request, body, &mut warnings).await {
-            Ok(responses) if is_stream => responses.into_lines(),
-            Ok(responses) => responses.into_unary(),
-            Err(refusal) => refusal.into_response(is_stream),
-        };
+        let served = self.call_method(method, request, body, &mut warnings).await;
+        let mut response = served.unwrap_or_else(|refusal| refusal.into_response(is_stream));
         warnings.add_to(response.headers_mut());
         response
     }
@@ -151,8 +153,7 @@ impl Gateway {
     /// Returns the RPC whose batches are served at `path`.
     fn batched_method(&self, path: &str) -> Option<&Arc<Rpc>> {
         let method = self.methods.get(path.strip_suffix(batch::SUFFIX)?)?;
-        let row = table::method_at(method.path.path());
-        row.is_batchable.then_some(method)
+        method.direct?.method.is_batchable.then_some(method)
     }
 
     async fn call_method(
@@ -161,7 +162,7 @@ impl Gateway {
         request: http::request::Parts,
         body: RequestBody,
         warnings: &mut Warnings,
-    ) -> Result<Responses, CallError> {
+    ) -> Result<HttpResponse, CallError> {
         let metadata = metadata(&request.headers)?;
         let validation = Validation::of(&request.uri)?;
         // The head shares an 8 KiB read buffer, which a waiting call should not keep allocated.
@@ -175,13 +176,38 @@ impl Gateway {
             let chunks = body.into_chunks();
             let chunks = chunks.map_err(|unread| Status::invalid_argument(unread.reason));
             let messages = requests::parse_stream(chunks, self.json_bytes_max, parse);
-            return Ok(self.call(method, origin, metadata, messages).await?);
+            let responses = self.call(method, origin, metadata, messages).await?;
+            return Ok(responses.into_response(method));
         }
         let text = body.read(self.json_bytes_max).await?;
         let message = method.parse(&text, validation, warnings)?;
-        Ok(self
-            .call(method, origin, metadata, stream::iter([Ok(message)]))
-            .await?)
+        if let Some(direct) = method.direct {
+            let response = self.call_direct(direct, metadata, message.into()).await?;
+            let mut response = Response::new(Full::new(method.format(&response)?).boxed_unsync());
+            response.headers_mut().insert(METADATA_CONTENT_TYPE, GRPC);
+            response.headers_mut().insert(CONTENT_TYPE, JSON);
+            return Ok(response);
+        }
+        let messages = stream::iter([Ok(message)]);
+        let responses = self.call(method, origin, metadata, messages).await?;
+        Ok(responses.into_response(method))
+    }
+
+    async fn call_direct(
+        &self,
+        rpc: DirectRpc,
+        metadata: HeaderMap,
+        message: Bytes,
+    ) -> Result<Vec<u8>, Status> {
+        let _permit = self.permits.acquire().await;
+        let call = std::pin::pin!(async move {
+            let calls = self.direct.open(rpc, metadata).await;
+            calls.call(None, message).await
+        });
+        match rpc.method.is_urgent {
+            true => call.await,
+            false => pausable(call).await,
+        }
     }
 
     /// Starts a call and waits for its first response.
@@ -199,6 +225,7 @@ impl Gateway {
         *call.version_mut() = Version::HTTP_2;
         *call.uri_mut() = method.path.clone();
         *call.headers_mut() = metadata;
+        call.headers_mut().insert(CONTENT_TYPE, GRPC);
         // The audit log records the origin, and a watch chooses its progress interval by it.
         if method.descriptor.is_client_streaming()
             || table::method_at(call.uri().path()).audit != Audit::Never
@@ -225,6 +252,13 @@ impl Gateway {
 }
 
 impl Responses {
+    fn into_response(self, rpc: &Rpc) -> HttpResponse {
+        match rpc.descriptor.is_server_streaming() {
+            true => self.into_lines(),
+            false => self.into_unary(),
+        }
+    }
+
     /// Builds the HTTP response of a unary call.
     fn into_unary(self) -> HttpResponse {
         let Self {
@@ -297,7 +331,7 @@ fn build_response(
             headers.append(name, value.clone());
         }
     }
-    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(CONTENT_TYPE, JSON);
     response
 }
 
@@ -326,7 +360,6 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
             )));
         }
     }
-    metadata.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     Ok(metadata)
 }
 

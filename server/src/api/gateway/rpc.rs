@@ -12,10 +12,12 @@ use tonic::codec::{self, BufferSettings, DecodeBuf, EncodeBuf};
 use super::json;
 use super::transcode::Schema;
 use super::validation::{Validation, Warnings};
+use crate::api::grpc::DirectRpc;
 
 pub(super) struct Rpc {
     pub(super) descriptor: MethodDescriptor,
     pub(super) path: Uri,
+    pub(super) direct: Option<DirectRpc>,
     request: OnceLock<Schema>,
     response: OnceLock<Schema>,
 }
@@ -25,6 +27,7 @@ impl Rpc {
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
         Self {
             descriptor: method,
+            direct: DirectRpc::at(&path),
             path: Uri::try_from(path).expect("service and method names form a valid URI path"),
             request: OnceLock::new(),
             response: OnceLock::new(),

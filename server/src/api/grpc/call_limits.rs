@@ -1,10 +1,15 @@
 //! The reports of a call that exceeds a limit on time or size, whether it came through the transport or [directly](super::direct).
 
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use tonic::Status;
 
+use crate::base::log_throttle::LogThrottle;
 use crate::telemetry::metrics::Call;
+
+/// Renewals are slow all at once, and a line for each would add to the overload.
+static SLOW_RENEWALS: LazyLock<LogThrottle<()>> = LazyLock::new(LogThrottle::default);
 
 /// Returns grpc-go's error for an expired `grpc-timeout`.
 pub(crate) fn too_late() -> Status {
@@ -18,16 +23,11 @@ pub(crate) fn too_large(found: u64, limit: u64) -> Status {
     ))
 }
 
-/// Logs a unary call that took longer than `limit`, if `should_log` agrees.
-pub(crate) fn log_if_slow(
-    call: &Call,
-    code: usize,
-    limit: Option<Duration>,
-    should_log: impl FnOnce() -> bool,
-) {
+/// Logs a unary call that took longer than `limit`. The lines of urgent calls are throttled.
+pub(crate) fn log_if_slow(call: &Call, code: usize, limit: Option<Duration>, is_urgent: bool) {
     if let (Some(limit), Some(took)) = (limit, call.unary_time())
         && took > limit
-        && should_log()
+        && (!is_urgent || SLOW_RENEWALS.should_log(()))
     {
         tracing::warn!(
             method = call.path(),

@@ -1,5 +1,5 @@
-//! Passes the calls of an HTTP batch straight to their handler. They are routed and authenticated once, and otherwise limited
-//! and measured like gRPC calls.
+//! Passes the SDKs' most frequent HTTP calls straight to their handler, without gRPC's framing. The calls of a batch are
+//! authenticated once. Otherwise each is limited and measured like a gRPC call.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +21,7 @@ use crate::base::core_thread;
 use crate::core::Core;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::{CLIENT_API_VERSION, REQUEST_ID, is_out_of_service_for, parse_timeout};
+use crate::rpc::row::Method;
 use crate::rpc::table;
 use crate::telemetry::metrics::{Call, Calls};
 
@@ -28,7 +29,7 @@ use crate::telemetry::metrics::{Call, Calls};
 type Running<'a> = BoxFuture<'a, Result<Vec<u8>, Status>>;
 type Handler = for<'a> fn(&'a Baton, Request<Bytes>) -> Result<Running<'a>, Status>;
 
-/// Returns the handler of the batchable RPC at a gRPC path.
+/// Returns the handler of the RPC at a gRPC path. Its response must be small, and have no metadata or receipt.
 fn handler_at(path: &str) -> Option<Handler> {
     Some(match path.strip_prefix("/baton.v1.Baton/")? {
         "Count" => |it, request| Ok(encoded(it.count(decode(request)?))),
@@ -38,8 +39,28 @@ fn handler_at(path: &str) -> Option<Handler> {
         "ReturnJob" => |it, request| Ok(encoded(it.return_job(decode(request)?))),
         "Acquire" => |it, request| Ok(encoded(it.acquire(decode(request)?))),
         "ReleaseHold" => |it, request| Ok(encoded(it.release_hold(decode(request)?))),
+        "RenewSession" => |it, request| Ok(encoded(it.renew_session(decode(request)?))),
         _ => return None,
     })
+}
+
+/// An RPC that can be called directly.
+#[derive(Clone, Copy)]
+pub(crate) struct DirectRpc {
+    path: &'static str,
+    pub(crate) method: Method,
+    handler: Handler,
+}
+
+impl DirectRpc {
+    /// Looks up the RPC at a gRPC path.
+    pub(crate) fn at(path: &str) -> Option<Self> {
+        Some(Self {
+            handler: handler_at(path)?,
+            method: table::method_at(path),
+            path: baton_proto::RPCS.iter().copied().find(|it| *it == path)?,
+        })
+    }
 }
 
 fn decode<T: Message + Default>(request: Request<Bytes>) -> Result<Request<T>, Status> {
@@ -53,7 +74,7 @@ fn encoded<T: Message + 'static>(call: BoxFuture<'_, Result<Response<T>, Status>
         .boxed()
 }
 
-/// The batchable RPCs of a member.
+/// Serves the [`DirectRpc`]s of a member.
 pub struct Direct {
     pub(crate) core: Core,
     service: Baton,
@@ -63,11 +84,10 @@ pub struct Direct {
     slow_call: Option<Duration>,
 }
 
-/// The part that all calls of a batch have in common.
+/// The part that all calls of an HTTP request have in common.
 pub(crate) struct DirectCalls<'a> {
     direct: &'a Direct,
-    path: &'a str,
-    handler: Handler,
+    rpc: DirectRpc,
     metadata: HeaderMap,
     deadline: Option<Instant>,
     /// The caller and its token, or the error with which every call fails.
@@ -92,9 +112,9 @@ impl Direct {
         }
     }
 
-    /// Authenticates the calls of the batchable RPC at a gRPC path.
-    pub(crate) async fn open<'a>(&'a self, path: &'a str, metadata: HeaderMap) -> DirectCalls<'a> {
-        let method = table::method_at(path);
+    /// Authenticates the calls of an HTTP request.
+    pub(crate) async fn open(&self, rpc: DirectRpc, metadata: HeaderMap) -> DirectCalls<'_> {
+        let DirectRpc { path, method, .. } = rpc;
         let timeout = text(&metadata, "grpc-timeout").and_then(parse_timeout);
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let (mut head, ()) = http::Request::new(()).into_parts();
@@ -111,8 +131,7 @@ impl Direct {
         let authorized = until(deadline, Box::pin(authorize)).await;
         DirectCalls {
             direct: self,
-            path,
-            handler: handler_at(path).expect("every batchable RPC has a handler"),
+            rpc,
             metadata: head.headers,
             deadline,
             identity: authorized.map(|()| head.extensions),
@@ -128,7 +147,7 @@ impl DirectCalls<'_> {
         message: Bytes,
     ) -> Result<Vec<u8>, Status> {
         let version = text(&self.metadata, CLIENT_API_VERSION);
-        let call = self.direct.metrics.start(self.path, version);
+        let call = self.direct.metrics.start(self.rpc.path, version);
         let mut call = call.expect("every RPC has metrics");
         if message.len() as u64 > core_thread::BRIEF_BYTES {
             core_thread::leave().await;
@@ -142,7 +161,12 @@ impl DirectCalls<'_> {
         }
         let code = response.as_ref().map_or_else(Status::code, |_| Code::Ok) as usize;
         call.finish(code);
-        call_limits::log_if_slow(&call, code, self.direct.slow_call, || true);
+        call_limits::log_if_slow(
+            &call,
+            code,
+            self.direct.slow_call,
+            self.rpc.method.is_urgent,
+        );
         response
     }
 
@@ -166,7 +190,7 @@ impl DirectCalls<'_> {
             metadata.insert(const { http::HeaderName::from_static(REQUEST_ID) }, id);
         }
         let request = Request::from_parts(MetadataMap::from_headers(metadata), identity, message);
-        (self.handler)(&self.direct.service, request)
+        (self.rpc.handler)(&self.direct.service, request)
     }
 }
 
@@ -192,14 +216,17 @@ mod tests {
     use crate::rpc::row::Audit;
 
     #[test]
-    fn every_batchable_rpc_has_a_handler_and_needs_no_audit_record() {
+    fn every_batchable_rpc_is_direct() {
         for path in baton_proto::RPCS {
-            let method = table::method_at(path);
-            assert_eq!(handler_at(path).is_some(), method.is_batchable, "{path}");
-            assert!(
-                !method.is_batchable || method.audit == Audit::Never,
-                "{path}"
-            );
+            let is_batchable = table::method_at(path).is_batchable;
+            assert!(!is_batchable || DirectRpc::at(path).is_some(), "{path}");
+        }
+    }
+
+    #[test]
+    fn no_direct_rpc_needs_an_audit_record() {
+        for rpc in baton_proto::RPCS.iter().copied().filter_map(DirectRpc::at) {
+            assert!(rpc.method.audit == Audit::Never, "{}", rpc.path);
         }
     }
 }

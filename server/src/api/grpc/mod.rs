@@ -46,6 +46,7 @@ use crate::rpc::{Context, Limits};
 pub(crate) use auth_interceptor::Route;
 pub use auth_interceptor::{AuthInterceptor, Authenticator};
 pub use direct::Direct;
+pub(crate) use direct::DirectRpc;
 pub use routes::Routes;
 
 /// Returns the descriptor of the RPC at a gRPC path.

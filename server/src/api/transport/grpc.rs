@@ -1,7 +1,6 @@
 //! Per-call gRPC middleware: dispatch, metrics and deadline enforcement.
 
 use std::pin::Pin;
-use std::sync::LazyLock;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -16,7 +15,6 @@ use tower::BoxError;
 use super::header;
 use crate::api::grpc::{AuthInterceptor, Route, call_limits};
 use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
-use crate::base::log_throttle::LogThrottle;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
 use crate::rpc::reason::{self, default_reason};
@@ -27,9 +25,6 @@ const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
 const UNIMPLEMENTED: &str = "12";
-
-/// Renewals are slow all at once, and a line for each would add to the overload.
-static SLOW_RENEWALS: LazyLock<LogThrottle<()>> = LazyLock::new(LogThrottle::default);
 
 /// Dispatches a call to its service.
 ///
@@ -275,8 +270,7 @@ impl Counted {
             return;
         };
         call.finish(code);
-        let should_log = || !self.is_urgent || SLOW_RENEWALS.should_log(());
-        call_limits::log_if_slow(&call, code, self.slow_call, should_log);
+        call_limits::log_if_slow(&call, code, self.slow_call, self.is_urgent);
     }
 }
 
