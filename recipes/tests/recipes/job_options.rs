@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use baton_client::{Delete, Refusal, v1};
 use baton_recipes::{
-    Error, Failed, Job, JobQuery, JobState, LossReason, NewJob, OnDuplicate, Queue, WaitError,
+    Error, Failed, Job, JobQuery, JobState, LossReason, NewJob, OnDuplicate, Queue, QueueView,
+    WaitError,
 };
 use baton_test_cluster::grpc_proxy::Action;
 
 use crate::queue_support::{JOBS, ROOT, mail};
 use crate::server_pool::run_test;
-use crate::support::{Server, baton};
+use crate::support::{Server, baton, scans};
 
 const HOUR: Duration = Duration::from_secs(3600);
 
@@ -249,5 +250,26 @@ fn without_the_capability_each_feature_is_refused() {
             let is_refused = matches!(&result, Err(Error::Client(it)) if it.refusal().is_some_and(Refusal::is_unimplemented));
             assert!(is_refused, "{result:?}");
         }
+    });
+}
+
+#[test]
+fn delayed_and_blocked_jobs_are_changed_without_a_scan() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        queue.push(NewJob::new("head").group("g")).await.unwrap();
+        let blocked = [queue.push(NewJob::new("a").group("g")).await.unwrap()];
+        let delayed = [queue.push(NewJob::new("b").delay(HOUR)).await.unwrap()];
+        let (proxy, client) = server.proxy().await;
+        proxy.rule(|path, message| {
+            let scans_dir = |dir: &str| scans(path, message, &format!("{ROOT}{dir}/"));
+            match scans_dir("later") || scans_dir("group") {
+                true => Action::Deny,
+                false => Action::Pass,
+            }
+        });
+        let view = QueueView::new(&client, "mail").unwrap();
+        assert_eq!(view.cancel(&blocked).await.unwrap(), blocked);
+        assert_eq!(view.run_now(&delayed).await.unwrap(), delayed);
     });
 }

@@ -42,7 +42,7 @@ pub(super) async fn locate<R: Reader>(
                 Lookup::Missing => {}
             }
         }
-        if !search.by_index().await? {
+        if !search.wanted.is_empty() && !search.by_index().await? {
             search.delayed_by_revision().await?;
             search.scan(Dir::Group, Created::WithPayload).await?;
             search.scan(Dir::Later, Created::AnyTime).await?;
@@ -74,12 +74,12 @@ struct Search<'a, R> {
 impl<R: Reader> Search<'_, R> {
     /// Returns false if the store has no index.
     async fn by_index(&mut self) -> Result<bool, R::Error> {
-        for dir in [Dir::Later, Dir::Group] {
-            let look_up = |id: &String| self.reader.indexed_keys(self.keys, dir, id);
-            let found: Option<Vec<_>> = self.wanted.keys().map(look_up).collect();
-            let Some(found) = found else { return Ok(false) };
-            self.take(dir, found.concat()).await?;
-        }
+        let ids: Vec<String> = self.wanted.keys().cloned().collect();
+        let Some(found) = self.reader.indexed_keys(self.keys, &ids).await? else {
+            return Ok(false);
+        };
+        self.take(Dir::Later, found.clone()).await?;
+        self.take(Dir::Group, found).await?;
         Ok(true)
     }
 

@@ -5,7 +5,7 @@ use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResp
 use bytes::Bytes;
 
 use super::ManageError;
-use crate::job_queue::{Dir, Keys};
+use crate::job_queue::Keys;
 use crate::txn::{range, when};
 
 /// Maximum number of ranges in one read. A server allows 128 operations by default.
@@ -22,10 +22,12 @@ pub trait Reader: Sync {
         txn: TxnRequest,
     ) -> impl Future<Output = Result<(TxnResponse, i64), Self::Error>> + Send;
 
-    /// Returns a job's keys in [`Dir::Later`] or [`Dir::Group`], or `None` if the store has no index of them.
-    fn indexed_keys(&self, _keys: &Keys, _dir: Dir, _id: &str) -> Option<Vec<Bytes>> {
-        None
-    }
+    /// Returns the keys of these jobs in `later/` and `group/`, or `None` if the store has no index of them. The keys may be stale.
+    fn indexed_keys(
+        &self,
+        keys: &Keys,
+        ids: &[String],
+    ) -> impl Future<Output = Result<Option<Vec<Bytes>>, Self::Error>> + Send;
 
     /// Converts an error of the operation itself.
     fn error(error: ManageError) -> Self::Error;

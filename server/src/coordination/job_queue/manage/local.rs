@@ -50,8 +50,18 @@ impl Reader for Local<'_> {
         Ok(scan::txn_with(core, caller, &txn, &mut ticket, false).await?)
     }
 
-    fn indexed_keys(&self, keys: &Keys, dir: Dir, id: &str) -> Option<Vec<Bytes>> {
-        Some(self.core.state().read().job_keys(keys, dir, id).collect())
+    async fn indexed_keys(
+        &self,
+        keys: &Keys,
+        ids: &[String],
+    ) -> Result<Option<Vec<Bytes>>, RpcError> {
+        let mut found = Vec::new();
+        for id in ids {
+            let state = self.core.state().read();
+            found.extend(state.job_keys(keys, Dir::Later, id));
+            found.extend(state.job_keys(keys, Dir::Group, id));
+        }
+        Ok(Some(found))
     }
 
     fn error(error: ManageError) -> RpcError {

@@ -134,10 +134,17 @@ impl Reader for Store {
         Ok((response, shared.world.state.revision()))
     }
 
-    fn indexed_keys(&self, keys: &Keys, dir: Dir, id: &str) -> Option<Vec<Bytes>> {
-        let shared = self.shared();
-        let found = shared.world.state.job_keys(keys, dir, id);
-        shared.has_index.then(|| found.collect())
+    async fn indexed_keys(
+        &self,
+        keys: &Keys,
+        ids: &[String],
+    ) -> Result<Option<Vec<Bytes>>, Self::Error> {
+        let (shared, mut found) = (self.shared(), Vec::new());
+        for id in ids {
+            found.extend(shared.world.state.job_keys(keys, Dir::Later, id));
+            found.extend(shared.world.state.job_keys(keys, Dir::Group, id));
+        }
+        Ok(shared.has_index.then_some(found))
     }
 
     fn error(error: ManageError) -> ManageError {
