@@ -114,19 +114,11 @@ impl Queue {
         let mut number = 0;
         while all.len < acks.len() {
             let (caller, rest) = (part(caller, number), &acks[all.len..]);
-            let work = async {
-                let len = fitting(self.room(coordinator, &caller), rest).max(1);
-                let step = QueueStep {
-                    finish: rest[..len].to_vec(),
-                    ..self.empty_step(coordinator)
-                };
-                let outcome = self.step(coordinator, &caller, step, &()).await?;
-                Ok(Acknowledged::of(rest, &outcome.result))
-            };
-            let replay = |first| Some(Acknowledged::of(rest, &step_result(first)?));
-            let done = match coordinator.deduplicate_with(&caller, replay, work).await {
+            let len = fitting(self.room(coordinator, &caller), rest).max(1);
+            let result = self.finish(coordinator, &caller, rest[..len].to_vec());
+            let done = match result.await {
                 Err(error) if all.revision > 0 => return Err(after_partial_effect(error)),
-                done => done?,
+                result => Acknowledged::of(rest, &result?),
             };
             all.len += done.len;
             all.lost.extend(done.lost);
@@ -153,12 +145,11 @@ impl Queue {
             stack_trace: shorten_stack_trace(request.stack_trace),
             ..QueueFinish::default()
         };
-        let response = |finished: &QueueFinished| pb::FailJobResponse {
+        let finished = self.finish_one(coordinator, caller, failure).await?;
+        Ok(pb::FailJobResponse {
             dead: finished.is_dead,
             retry_ms: finished.retry_ms,
-        };
-        self.finish_one(coordinator, caller, failure, response)
-            .await
+        })
     }
 
     /// Puts a job back at its old position or postpones it, without counting the attempt.
@@ -178,9 +169,8 @@ impl Queue {
             retry_ms: Some(request.delay_ms).filter(|delay| *delay > 0),
             ..QueueFinish::default()
         };
-        let response = |_: &QueueFinished| pb::ReturnJobResponse {};
-        self.finish_one(coordinator, caller, release, response)
-            .await
+        self.finish_one(coordinator, caller, release).await?;
+        Ok(pb::ReturnJobResponse {})
     }
 
     /// Starts the attempt of an isolated job.
@@ -196,8 +186,8 @@ impl Queue {
             action: Action::Start.into(),
             ..QueueFinish::default()
         };
-        let response = |_: &QueueFinished| pb::StartJobResponse {};
-        self.finish_one(coordinator, caller, start, response).await
+        self.finish_one(coordinator, caller, start).await?;
+        Ok(pb::StartJobResponse {})
     }
 
     /// Stores the progress of a running job.
@@ -219,35 +209,40 @@ impl Queue {
             reason: message.chars().take(ERROR_MAX).collect(),
             ..QueueFinish::default()
         };
-        let response = |_: &QueueFinished| pb::ReportProgressResponse {};
-        self.finish_one(coordinator, caller, progress, response)
-            .await
+        self.finish_one(coordinator, caller, progress).await?;
+        Ok(pb::ReportProgressResponse {})
     }
 
     /// Ends or updates one claim, or fails if the claim is lost.
-    pub(super) async fn finish_one<A>(
+    pub(super) async fn finish_one(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         finish: QueueFinish,
-        response: impl Fn(&QueueFinished) -> A,
-    ) -> Result<A, RpcError> {
+    ) -> Result<QueueFinished, RpcError> {
         self.authorize(coordinator, caller)?;
-        let respond = |result: &QueueStepResult| {
-            let finished = result.finished.first().filter(|it| !it.is_lost);
-            finished.map(&response)
-        };
+        let mut result = self.finish(coordinator, caller, vec![finish]).await?;
+        let finished = result.finished.pop().filter(|it| !it.is_lost);
+        finished.ok_or(RpcError::JobNotHeld)
+    }
+
+    /// Commits a step that only finishes jobs. A retry gets the result of the first attempt.
+    async fn finish(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        finish: Vec<QueueFinish>,
+    ) -> Result<QueueStepResult, RpcError> {
         let work = async {
             let step = QueueStep {
-                finish: vec![finish],
+                finish,
                 ..self.empty_step(coordinator)
             };
-            let outcome = self.step(coordinator, caller, step, &()).await?;
-            Ok(respond(&outcome.result))
+            Ok(self.step(coordinator, caller, step, &()).await?.result)
         };
-        let replay = |first| Some(respond(&step_result(first)?));
-        let response = coordinator.deduplicate_with(caller, replay, work).await?;
-        response.ok_or(RpcError::JobNotHeld)
+        coordinator
+            .deduplicate_with(caller, step_result, work)
+            .await
     }
 }
 

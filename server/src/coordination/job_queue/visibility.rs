@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{Caller, QueueDelivery, QueueFinish, QueueFinished};
+use baton_proto::log::{Caller, QueueDelivery, QueueFinish};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::DEFAULT_TIME_LIMIT_MS;
 use baton_recipes_core::job_queue::{Dir, id};
@@ -244,11 +244,7 @@ pub(crate) async fn extend_job(
             retry_ms: (time_limit_ms > 0).then_some(time_limit_ms.into()),
             ..QueueFinish::default()
         };
-        let response = move |extended: &QueueFinished| pb::ExtendJobResponse {
-            session: lease,
-            safe_ms: u32::try_from(extended.retry_ms).unwrap_or(u32::MAX),
-        };
-        queue.finish_one(coordinator, caller, extension, response)
+        queue.finish_one(coordinator, caller, extension)
     };
     // Such a worker would take a claim that leaves its lease for lost.
     if (is_session || run.client_renews) && has_job_options(coordinator) {
@@ -257,7 +253,11 @@ pub(crate) async fn extend_job(
                 .rpc
                 .check_hold_ttl("time_limit_ms", request.time_limit_ms)?;
         }
-        return extend_deadline(request.time_limit_ms).await;
+        let extended = extend_deadline(request.time_limit_ms).await?;
+        return Ok(pb::ExtendJobResponse {
+            session: lease,
+            safe_ms: u32::try_from(extended.retry_ms).unwrap_or(u32::MAX),
+        });
     }
     let session = queue
         .grant(coordinator, caller, request.time_limit_ms)
