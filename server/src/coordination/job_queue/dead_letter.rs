@@ -4,6 +4,7 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
+use baton_recipes_core::job_queue::manage::Bulk;
 use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive};
 
 use super::manage;
@@ -60,9 +61,8 @@ impl Queue {
         all: bool,
     ) -> Result<u32, RpcError> {
         if selects_all(ids, all)? {
-            return manage::revive_all(coordinator, caller, self)
-                .await
-                .map(saturate);
+            let revived = manage::bulk(coordinator, caller, self, Bulk::revive).await?;
+            return Ok(saturate(revived));
         }
         self.for_each_dead(coordinator, caller, ids, revive).await
     }
@@ -76,9 +76,9 @@ impl Queue {
         all: bool,
     ) -> Result<u32, RpcError> {
         if selects_all(ids, all)? {
-            return manage::discard_all(coordinator, caller, self)
-                .await
-                .map(saturate);
+            let start = |keys, until| Bulk::purge(keys, &[pb::JobState::Dead], until);
+            let discarded = manage::bulk(coordinator, caller, self, start).await?;
+            return Ok(saturate(discarded));
         }
         self.for_each_dead(coordinator, caller, ids, discard).await
     }

@@ -32,11 +32,8 @@ impl Queue {
         coordinator: &Coordinator,
         caller: &Caller,
     ) -> Result<(), RpcError> {
-        Ok(self.may_write(&coordinator.core().state().read(), caller)?)
-    }
-
-    pub(super) fn may_write(&self, state: &State, caller: &Caller) -> Result<(), ApplyError> {
-        state.may_write(Some(caller), &self.line().into())
+        let state = coordinator.core().state().read();
+        Ok(state.may_write(Some(caller), &self.line().into())?)
     }
 
     /// Rejects a caller that may not claim jobs. A handoff and a resumed claim reveal a job without any other check.
@@ -55,10 +52,6 @@ impl Queue {
         permissions.check(Access::Write, &queue)
     }
 
-    pub(super) fn range(&self, dir: Dir) -> KeyRange {
-        KeyRange::in_queue(&self.keys, dir)
-    }
-
     /// Returns the range of all the queue's keys.
     pub(super) fn all_keys(&self) -> KeyRange {
         KeyRange::directory(self.keys.root().trim_end_matches('/').as_bytes())
@@ -66,16 +59,13 @@ impl Queue {
 
     /// Counts the keys of a directory, in this member's state.
     pub(super) fn count(&self, coordinator: &Coordinator, dir: Dir) -> usize {
-        coordinator
-            .core()
-            .state()
-            .read()
-            .count_keys(&self.range(dir))
+        let state = coordinator.core().state().read();
+        state.count_keys(&KeyRange::in_queue(&self.keys, dir))
     }
 
     /// Returns the keys of all claims.
     pub(crate) fn claims(&self) -> KeyRange {
-        self.range(Dir::Claim)
+        KeyRange::in_queue(&self.keys, Dir::Claim)
     }
 
     /// Whether the job that the key `claim` is for is still in the queue, in any state.

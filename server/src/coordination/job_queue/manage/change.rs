@@ -5,13 +5,12 @@ use baton_proto::log::Caller;
 use baton_proto::v1::{self as pb, JobState};
 use baton_recipes_core::job_queue::Keys;
 use baton_recipes_core::job_queue::manage::{Action, Bulk, ById, ManageError, Reader};
-use bytes::Bytes;
 use prost::Message;
 
 use super::local::Local;
 use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
-use crate::coordination::common::dedup::{after_partial_effect, part, with_note};
+use crate::coordination::common::dedup::{after_partial_effect, part, with_note, without_id};
 use crate::coordination::job_queue::Queue;
 use crate::rpc::error::RpcError;
 
@@ -108,28 +107,11 @@ pub(crate) async fn purge(
     Ok(pb::PurgeQueueResponse { purged })
 }
 
-pub(crate) async fn revive_all(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    queue: &Queue,
-) -> Result<u64, RpcError> {
-    bulk(coordinator, caller, queue, Bulk::revive).await
-}
-
-pub(crate) async fn discard_all(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    queue: &Queue,
-) -> Result<u64, RpcError> {
-    let start = |keys, until| Bulk::purge(keys, &[JobState::Dead], until);
-    bulk(coordinator, caller, queue, start).await
-}
-
 /// Runs a bulk operation and returns the number of jobs that it changed.
 ///
 /// Its transactions are too many to remember, but idempotent. Only the starting revision and the final count are remembered, so a
 /// retry completes the first attempt and spares the jobs that have arrived since.
-async fn bulk(
+pub(crate) async fn bulk(
     coordinator: &Coordinator,
     caller: &Caller,
     queue: &Queue,
@@ -137,11 +119,7 @@ async fn bulk(
 ) -> Result<u64, RpcError> {
     queue.authorize(coordinator, caller)?;
     coordinator.core().read_barrier().await?;
-    let anonymous = Caller {
-        retry_id: Bytes::new(),
-        call: None,
-        ..coordinator.established(caller)?
-    };
+    let anonymous = without_id(&coordinator.established(caller)?);
     let local = Local::new(coordinator, &anonymous);
     let mut count = 0;
     let run = async {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1::QueueInfo;
 use baton_recipes_core::job_queue::{Dir, Keys, Run};
 use baton_recipes_core::txn::{self, response::pairs};
 
@@ -16,19 +17,14 @@ use crate::rpc::error::RpcError;
 /// How long a claim may outlast its time limit. This covers the server's own enforcement, even across a failover.
 const GRACE: Duration = Duration::from_secs(15);
 
-pub(super) struct Counts {
-    /// Claims that have outlasted their time limit.
-    pub overdue: u64,
-    /// Suspects that wait to start, or are the only job of their session in this queue.
-    pub isolated: u64,
-}
-
-/// Counts the claims of a queue whose policy has the time limit `time_limit_ms`.
+/// Sets `info.overdue`, the claims that have outlasted their time limit, and `info.isolated`, the suspects that wait to start or are
+/// the only job of their session in this queue.
 pub(super) async fn count(
     coordinator: &Coordinator,
     keys: &Keys,
-    time_limit_ms: Option<u32>,
-) -> Result<Counts, RpcError> {
+    info: &mut QueueInfo,
+) -> Result<(), RpcError> {
+    let time_limit_ms = info.policy.and_then(|policy| policy.time_limit_ms);
     let reads = [Dir::Claim, Dir::Run].map(|dir| txn::range(keys.all(dir)));
     let request = txn::when(Vec::new(), reads.to_vec());
     let (found, _) = scan::internal_txn(coordinator.core(), &request).await?;
@@ -57,10 +53,9 @@ pub(super) async fn count(
         let is_alone = per_lease[&claim.lease] == 1;
         run_of(claim).is_some_and(|run| run.is_isolated && (run.is_pending || is_alone))
     };
-    Ok(Counts {
-        overdue: claims.iter().filter(is_overdue).count() as u64,
-        isolated: claims.iter().filter(is_isolated).count() as u64,
-    })
+    info.overdue = claims.iter().filter(is_overdue).count() as u64;
+    info.isolated = claims.iter().filter(is_isolated).count() as u64;
+    Ok(())
 }
 
 /// Whether an enforced deadline has clearly passed. Both times are Unix milliseconds.

@@ -29,9 +29,7 @@ async fn info(
         info.oldest_age_ms = oldest_available(coordinator, keys);
     }
     if stats.taken > 0 {
-        let time_limit_ms = info.policy.and_then(|policy| policy.time_limit_ms);
-        let counts = claims::count(coordinator, keys, time_limit_ms).await?;
-        (info.overdue, info.isolated) = (counts.overdue, counts.isolated);
+        claims::count(coordinator, keys, &mut info).await?;
     }
     Ok(info)
 }

@@ -11,7 +11,7 @@ mod retention;
 mod settings;
 mod wait;
 
-pub(crate) use change::{cancel, discard_all, purge, revive_all, run_now};
+pub(crate) use change::{bulk, cancel, purge, run_now};
 pub(crate) use inspect::{all_queues, get_job, get_queue, list_jobs, list_queues};
 pub(crate) use names::queues;
 pub(crate) use settings::{pause, resume, set_policy};

@@ -34,10 +34,6 @@ impl Poll<'_> {
         Ok(())
     }
 
-    pub(super) fn recall(&self, number: usize) -> Result<Option<Record>, RpcError> {
-        Record::recall(self.coordinator, &self.identified, number)
-    }
-
     /// Commits the next part, or replays it if another attempt has committed it.
     pub(super) async fn step(
         &mut self,

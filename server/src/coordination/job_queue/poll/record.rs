@@ -1,9 +1,9 @@
 //! Deduplication records of a NextJobs or TakeJobs call, one per committed part. The first part's note is the call's lease.
 
-use baton_proto::log::{Caller, QueueStepResult};
+use baton_proto::log::QueueStepResult;
 use prost::Message;
 
-use crate::coordination::Coordinator;
+use super::state::Poll;
 use crate::coordination::common::dedup::{part, step_result};
 use crate::rpc::error::RpcError;
 
@@ -19,29 +19,22 @@ pub(super) enum Record {
     Abandoned,
 }
 
-impl Record {
+impl Poll<'_> {
     /// Returns the part with this number, if this member has applied it.
-    pub(super) fn recall(
-        coordinator: &Coordinator,
-        caller: &Caller,
-        number: usize,
-    ) -> Result<Option<Self>, RpcError> {
-        if caller.call.is_none() {
+    pub(super) fn recall(&self, number: usize) -> Result<Option<Record>, RpcError> {
+        if self.identified.call.is_none() {
             return Ok(None);
         }
-        let first = coordinator
-            .core()
-            .state()
-            .read()
-            .recall(&part(caller, number))?;
+        let caller = part(&self.identified, number);
+        let first = self.coordinator.core().state().read().recall(&caller)?;
         let Some(first) = first else { return Ok(None) };
         let lease = i64::decode(first.note.clone()).map_err(|_| RpcError::ResponseTooLong)?;
         match step_result(first) {
             Some(result) => {
                 let lease = result.deliveries.first().map_or(lease, |it| it.lease);
-                Ok(Some(Self::Step { lease, result }))
+                Ok(Some(Record::Step { lease, result }))
             }
-            None if lease == ABANDONED => Ok(Some(Self::Abandoned)),
+            None if lease == ABANDONED => Ok(Some(Record::Abandoned)),
             None => Err(RpcError::ResponseTooLong),
         }
     }
