@@ -15,7 +15,7 @@ impl Poll<'_> {
     /// Replays the call's parts, and fills the next one so that no attempt can commit it. Returns the jobs that the call claims.
     pub(super) async fn abandon(
         &mut self,
-        mut acks: &[QueueFinish],
+        acks: &[QueueFinish],
     ) -> Result<Vec<ClaimedJob>, RpcError> {
         let rpc = &self.coordinator.rpc;
         if self.identified.call.is_none() {
@@ -23,10 +23,7 @@ impl Poll<'_> {
                 "`abandon` needs the baton-request-id of the call to abandon".into(),
             ));
         }
-        if !self.can_combine(acks) {
-            self.acknowledge_separately(std::mem::take(&mut acks))
-                .await?;
-        }
+        let mut acks = self.commit_oversized(acks).await?;
         let mut jobs = Vec::new();
         loop {
             let Some(record) = self.recall(self.number)? else {

@@ -113,11 +113,8 @@ pub(crate) async fn next(
 }
 
 impl Poll<'_> {
-    async fn run(&mut self, mut acks: &[QueueFinish]) -> Result<Vec<ClaimedJob>, RpcError> {
-        if !self.can_combine(acks) {
-            self.acknowledge_separately(std::mem::take(&mut acks))
-                .await?;
-        }
+    async fn run(&mut self, acks: &[QueueFinish]) -> Result<Vec<ClaimedJob>, RpcError> {
+        let acks = self.commit_oversized(acks).await?;
         let mut jobs = Vec::new();
         if self.has_lost_first_part()? {
             (self.number, self.is_retry, self.may_find_more) = (1, true, true);

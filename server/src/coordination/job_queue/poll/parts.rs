@@ -18,20 +18,19 @@ use crate::rpc::error::RpcError;
 const SEPARATE_ACKS: usize = usize::MAX;
 
 impl Poll<'_> {
-    /// Whether `acks` can share a step with the claim.
-    pub(super) fn can_combine(&self, acks: &[QueueFinish]) -> bool {
-        let mut room = self.queue.room(self.coordinator, &self.identified);
-        room.take(&self.own_claim(), 0) && fitting(room, acks) == acks.len()
-    }
-
-    pub(super) async fn acknowledge_separately(
+    /// Commits `acks` if they cannot share a step with the claim. Returns the acknowledgements that are left for that step.
+    pub(super) async fn commit_oversized<'a>(
         &mut self,
-        acks: &[QueueFinish],
-    ) -> Result<(), RpcError> {
+        acks: &'a [QueueFinish],
+    ) -> Result<&'a [QueueFinish], RpcError> {
+        let mut room = self.queue.room(self.coordinator, &self.identified);
+        if room.take(&self.own_claim(), 0) && fitting(room, acks) == acks.len() {
+            return Ok(acks);
+        }
         let caller = part(&self.identified, SEPARATE_ACKS);
         self.acknowledged =
             Box::pin(self.queue.commit_acks(self.coordinator, &caller, acks)).await?;
-        Ok(())
+        Ok(&[])
     }
 
     /// Commits the next part, or replays it if another attempt has committed it.
