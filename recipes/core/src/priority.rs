@@ -300,7 +300,6 @@ mod tests {
             key: keys.key(Dir::Job, id),
             create_revision: 2,
             is_plain: true,
-            claimed_at: 0,
         };
         let worker = Claimant {
             lease: 7,

@@ -179,7 +179,6 @@ impl Inner {
                         key: entry.key.clone(),
                         create_revision: entry.create_revision,
                         is_plain: dir == Dir::Job,
-                        claimed_at: 0,
                     }),
             );
             let claimed = match available.len() - before {
@@ -189,7 +188,7 @@ impl Inner {
             hints.skip[index].store(claimed + waiting, Relaxed);
         }
         available.retain(|job| job.create_revision <= horizon);
-        available.sort();
+        available.sort_by(|a, b| a.order().cmp(&b.order()));
         let (policy, policy_revision) = stored_policy(pairs(&response, 7));
         Ok(PriorityScan {
             scan: Scan {

@@ -1,12 +1,9 @@
 //! Claiming jobs: delivery order, the claim transaction, and promotion of delayed jobs.
 
-use std::cmp::Ordering;
-
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::response_op::Response;
 use baton_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, TxnResponse};
 use baton_proto::mvccpb::KeyValue;
-use baton_proto::v1 as pb;
 use bytes::Bytes;
 
 use super::finish::{Disposition, HeldJob};
@@ -16,9 +13,8 @@ use super::stored_policy::Policy;
 use crate::txn::response::pairs;
 use crate::txn::{delete, get, if_created, nested, op, put, when};
 
-/// A job with an entry in one of [`Candidate::DIRS`], as last seen. Candidates compare in delivery order: by priority, then
-/// create revision, then id.
-#[derive(Clone, Debug)]
+/// An available job, with an entry in one of [`Candidate::DIRS`], as last seen.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// The job's id.
     pub id: String,
@@ -28,8 +24,6 @@ pub struct Candidate {
     pub create_revision: i64,
     /// Whether the entry is in [`Dir::Job`].
     pub is_plain: bool,
-    /// Fencing token of the current claim, or 0 if there is none.
-    pub claimed_at: i64,
 }
 
 /// The worker that makes a claim.
@@ -45,33 +39,23 @@ impl Candidate {
     /// The directories whose jobs can be claimed.
     pub const DIRS: [Dir; 2] = [Dir::Job, Dir::Item];
 
-    /// Whether the job is unclaimed.
-    pub fn is_available(&self) -> bool {
-        self.claimed_at == 0
-    }
-
-    /// Returns the transaction that claims the job, or resumes its current claim, provided that neither has changed since.
+    /// Returns the transaction that claims the job, provided that it is still available.
     pub fn claim(&self, keys: &Keys, worker: Claimant<'_>) -> TxnRequest {
         assert_ne!(worker.lease, 0, "a claim without a lease never expires");
         let claim = keys.key(Dir::Claim, &self.id);
-        let attempt = keys.key(Dir::Attempt, &self.id);
-        let attempt = match self.is_available() {
-            true => op(Request::RequestPut(PutRequest {
-                key: attempt,
-                value: worker.label.clone(),
-                prev_kv: true,
-                ..PutRequest::default()
-            })),
-            false => get(&attempt),
-        };
+        let attempt = op(Request::RequestPut(PutRequest {
+            key: keys.key(Dir::Attempt, &self.id),
+            value: worker.label.clone(),
+            prev_kv: true,
+            ..PutRequest::default()
+        }));
         let acquire = put(&claim, worker.label.clone(), worker.lease);
         let mut ops = vec![acquire, attempt, get(&self.key)];
         if !self.is_plain {
             ops.push(get(&keys.key(Dir::Body, &self.id)));
         }
         let entry_unchanged = if_created(&self.key, self.create_revision);
-        let claim_unchanged = if_created(&claim, self.claimed_at);
-        when(vec![entry_unchanged, claim_unchanged], ops)
+        when(vec![entry_unchanged, if_created(&claim, 0)], ops)
     }
 
     /// Parses the response to a [`claim`](Self::claim) that committed at `revision`. Returns `None` if it lost the race.
@@ -79,13 +63,13 @@ impl Candidate {
         if !response.succeeded {
             return None;
         }
-        let (is_recorded, attempt) = match response.responses.get(1)?.response.as_ref()? {
-            Response::ResponsePut(put) => (true, put.prev_kv.as_ref()),
-            _ => (false, pairs(response, 1).first()),
+        let Response::ResponsePut(recorded) = response.responses.get(1)?.response.as_ref()? else {
+            return None;
         };
+        let attempt = recorded.prev_kv.as_ref();
         let (entry, body) = (pairs(response, 2).first()?, pairs(response, 3).first());
         let mut claimed = self.claimed_from_keys(revision, entry, body, attempt);
-        claimed.job.has_attempt_key |= is_recorded;
+        claimed.job.has_attempt_key = true;
         claimed.last_worker = attempt.map(|key| key.value.clone()).unwrap_or_default();
         Some(claimed)
     }
@@ -98,10 +82,6 @@ impl Candidate {
         body: Option<&KeyValue>,
         attempt: Option<&KeyValue>,
     ) -> Claimed {
-        let token = match self.claimed_at {
-            0 => revision,
-            resumed => resumed,
-        };
         let (payload, metadata) = match self.is_plain {
             true => (Some(entry), JobMetadata::default()),
             false => (body, JobMetadata::decode(&entry.value)),
@@ -109,37 +89,18 @@ impl Candidate {
         let payload = payload.map(|key| key.value.clone()).unwrap_or_default();
         let plain_payload = self.is_plain.then(|| payload.clone());
         Claimed {
-            job: HeldJob::new(self.id.clone(), token, plain_payload, metadata, attempt),
+            job: HeldJob::new(self.id.clone(), revision, plain_payload, metadata, attempt),
             payload,
             last_worker: Bytes::new(),
         }
     }
 
-    fn order(&self) -> (&str, i64, &str) {
+    /// The sort key of delivery: priority, then create revision, then id.
+    pub fn order(&self) -> (&str, i64, &str) {
         let priority = self.id.split('/').next().unwrap_or_default();
         (priority, self.create_revision, &self.id)
     }
 }
-
-impl Ord for Candidate {
-    fn cmp(&self, other: &Self) -> Ordering {
-        self.order().cmp(&other.order())
-    }
-}
-
-impl PartialOrd for Candidate {
-    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
-        Some(self.cmp(other))
-    }
-}
-
-impl PartialEq for Candidate {
-    fn eq(&self, other: &Self) -> bool {
-        self.order() == other.order()
-    }
-}
-
-impl Eq for Candidate {}
 
 /// The result of a successful claim.
 #[derive(Debug)]
@@ -157,15 +118,6 @@ impl Claimed {
     pub fn overdue(&self, policy: &Policy, now: u64, random: u64) -> Option<Disposition> {
         self.job
             .overdue(policy, || self.last_worker.clone(), now, random)
-    }
-
-    /// Returns the job's `baton.v1` form.
-    pub fn into_proto(self) -> pb::Job {
-        pb::Job {
-            fencing_token: self.job.token,
-            attempt: self.job.attempt,
-            ..self.job.metadata.into_proto(self.job.id, self.payload)
-        }
     }
 }
 

@@ -59,7 +59,6 @@ impl Position {
             id: self.id,
             create_revision: self.create_revision,
             is_plain: self.is_plain,
-            claimed_at: 0,
         }
     }
 }
