@@ -196,8 +196,7 @@ mod tests {
     use super::Priority::{Acquire, Bulk, Release};
     use super::*;
     use crate::job_queue::{
-        Candidate, Claimant, Disposition, Finish, HeldJob, JobMetadata, Keys, Shape, finish,
-        promote,
+        Candidate, Claimant, Disposition, Finish, HeldJob, JobMetadata, Keys, finish, promote,
     };
     use crate::txn::{delete, if_created, if_modified, nested, put, when};
     use crate::wait_queue::{election, keys, semaphore};
@@ -309,10 +308,13 @@ mod tests {
 
         let job = HeldJob::new(id.into(), 3, Some(large()), JobMetadata::default(), None);
         let result = |value| vec![put(&"result".into(), value, 0)];
-        for shape in [Shape::Server, Shape::Library] {
+        for count in [1, 2] {
             let end = |disposition, results| {
-                let job = Finish::new(job.clone(), disposition, results);
-                Priority::of_txn(&finish(&keys, &[job], shape))
+                let mut jobs = vec![Finish::new(job.clone(), disposition, results)];
+                jobs.resize_with(count, || {
+                    Finish::new(job.clone(), Disposition::Ack, Vec::new())
+                });
+                Priority::of_txn(&finish(&keys, &jobs))
             };
             assert_eq!(end(job.retry("failed", 1), Vec::new()), Release);
             assert_eq!(end(job.dead_letter("failed", 1), Vec::new()), Release);

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use baton_client::simulation::chance;
 use baton_client::{Get, RequestId, Txn, pb, v1};
 use baton_recipes_core::job_queue::{
-    Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, JobOptions, Policy, Shape, finish,
+    Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, JobOptions, Policy, finish,
 };
 use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
@@ -354,7 +354,7 @@ impl Inner {
     pub(super) async fn finish(&self, jobs: &mut [Finish]) -> Result<Finished, Error> {
         loop {
             self.read_successors(jobs).await?;
-            let request = finish(&self.keys, jobs, Shape::Library);
+            let request = finish(&self.keys, jobs);
             let response = match self
                 .lanes
                 .run(self.session(), Txn { request }, true)

@@ -155,14 +155,11 @@ impl HeldJob {
     /// Returns the transaction that puts the job back at its old position without counting the attempt.
     pub fn release(&self, keys: &Keys) -> TxnRequest {
         let claim = keys.key(Dir::Claim, &self.id);
-        when(
-            vec![if_created(&claim, self.token)],
-            self.unclaim(keys, &claim),
-        )
+        when(vec![if_created(&claim, self.token)], self.unclaim(keys))
     }
 
-    fn unclaim(&self, keys: &Keys, claim: &Bytes) -> Vec<RequestOp> {
-        let mut ops = vec![delete(claim)];
+    fn unclaim(&self, keys: &Keys) -> Vec<RequestOp> {
+        let mut ops = vec![delete(&keys.key(Dir::Claim, &self.id))];
         if self.has_attempt_key {
             ops.push(delete(&keys.key(Dir::Attempt, &self.id)));
         }
@@ -271,20 +268,16 @@ impl Finish {
         claim.is_none_or(|claim| claim.create_revision != self.job.token)
     }
 
-    /// The condition under which the recorded successor is still accurate, if the job leaves a group.
-    fn successor_unchanged(&self) -> Option<Compare> {
-        Some(self.successor.as_ref()?.unchanged.clone())
-    }
-
-    /// Returns the job's operations, for a caller that has checked its claim.
+    /// Returns the job's operations in a step, which has checked its claim.
     pub(super) fn unguarded_ops(&self, keys: &Keys) -> Vec<RequestOp> {
-        self.ops(keys, &keys.key(Dir::Claim, &self.job.id), Shape::Server)
+        self.ops(keys, &self.results)
     }
 
-    fn ops(&self, keys: &Keys, claim: &Bytes, shape: Shape) -> Vec<RequestOp> {
+    /// Returns the operations that end the claim, with `results` directly after the removal of the job's entry.
+    fn ops(&self, keys: &Keys, results: &[RequestOp]) -> Vec<RequestOp> {
         let (job, id) = (&self.job, self.job.id.as_str());
         let key = |dir| keys.key(dir, id);
-        let mut ops = job.unclaim(keys, claim);
+        let mut ops = job.unclaim(keys);
         match (&job.plain_payload, &self.disposition) {
             (Some(_), Disposition::Ack) => ops.push(delete(&key(Dir::Job))),
             (Some(payload), _) => {
@@ -298,9 +291,7 @@ impl Finish {
             }
             (None, _) => ops.push(delete(&key(Dir::Item))),
         }
-        if shape == Shape::Server {
-            ops.extend_from_slice(&self.results);
-        }
+        ops.extend_from_slice(results);
         match &self.disposition {
             Disposition::Ack => {}
             Disposition::Retry(due, metadata) => {
@@ -324,34 +315,22 @@ impl Finish {
                 ops.push(put(&keys.key(Dir::Item, id), member.value.clone(), 0));
             }
         }
-        if shape == Shape::Library {
-            ops.extend_from_slice(&self.results);
-        }
         ops
     }
-}
-
-/// The arrangement of operations in a [`finish`] transaction. The effect is the same, but the arrangement determines the order
-/// of watch events and how many results `--max-txn-ops` allows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
-    /// Each job is a nested transaction, and its results follow the removal of its entry.
-    Server,
-    /// A single job is not nested, and a job's results come last.
-    Library,
 }
 
 /// Returns the transaction that finishes all of these jobs or none.
 ///
 /// If it fails, the caller drops the jobs that are [lost](Finish::is_lost) and tries again. If none is lost, a group has changed.
-pub fn finish(keys: &Keys, jobs: &[Finish], shape: Shape) -> TxnRequest {
+pub fn finish(keys: &Keys, jobs: &[Finish]) -> TxnRequest {
     assert!(jobs.len() <= BATCH_MAX, "finishing {} jobs", jobs.len());
     let mut txn = TxnRequest::default();
     for finish in jobs {
         let claim = keys.key(Dir::Claim, &finish.job.id);
-        let ops = finish.ops(keys, &claim, shape);
-        match (shape, jobs.len()) {
-            (Shape::Library, 1) => txn.success = ops,
+        let mut ops = finish.ops(keys, &[]);
+        ops.extend_from_slice(&finish.results);
+        match jobs.len() {
+            1 => txn.success = ops,
             // A nested transaction counts as one operation of its parent.
             _ => txn.success.push(nested(when(Vec::new(), ops))),
         }
@@ -362,7 +341,8 @@ pub fn finish(keys: &Keys, jobs: &[Finish], shape: Shape) -> TxnRequest {
             ..RangeRequest::default()
         }));
     }
+    let successors = jobs.iter().filter_map(|job| job.successor.as_ref());
     txn.compare
-        .extend(jobs.iter().filter_map(Finish::successor_unchanged));
+        .extend(successors.map(|it| it.unchanged.clone()));
     txn
 }

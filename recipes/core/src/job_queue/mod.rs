@@ -37,7 +37,7 @@ mod stored_policy;
 pub use claim::{Candidate, Claimant, Claimed, promote};
 pub use dead_letter::{dead_letters, discard, revive};
 pub use event::JobEvent;
-pub use finish::{Disposition, Finish, HeldJob, Shape, finish};
+pub use finish::{Disposition, Finish, HeldJob, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob};
 pub use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};

@@ -79,7 +79,7 @@ fn dead_lettering_frees_the_dedup_key_and_unblocks_the_group() {
         "-group/g/00007-x-1",
         "item/00007/y={}",
     ];
-    let txn = finish(&keys, &[dead], Shape::Server);
+    let txn = finish(&keys, &[dead]);
     assert_eq!(writes(&txn.success), expected);
 }
 

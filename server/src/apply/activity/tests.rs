@@ -7,7 +7,7 @@ use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Command, Expire, QueueFinish, QueueStep};
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::{
-    Dir, Disposition, Finish, HeldJob, JobMetadata, Keys, NewJob, Shape, finish,
+    Dir, Disposition, Finish, HeldJob, JobMetadata, Keys, NewJob, finish,
 };
 use baton_recipes_core::txn::{delete, delete_prefix, put, when};
 use baton_recipes_core::wait_queue::{Position, keys, semaphore};
@@ -244,18 +244,12 @@ async fn every_outcome_of_every_form_of_job_is_counted_once() {
         (Disposition::Retry(5, metadata()), [1, 0, 1, 0, 0]),
         (Disposition::Dead(metadata()), [1, 0, 1, 1, 0]),
     ] {
-        for shape in [Shape::Server, Shape::Library] {
-            for is_plain in [true, false] {
-                let mut member = Member::new();
-                let job = member.claimed_job("00100/a", is_plain);
-                let jobs = [Finish::new(job, disposition.clone(), Vec::new())];
-                member.apply(Op::Txn(finish(&queue(), &jobs, shape)));
-                assert_eq!(
-                    member.jobs(),
-                    counts,
-                    "{disposition:?} {shape:?} {is_plain}"
-                );
-            }
+        for is_plain in [true, false] {
+            let mut member = Member::new();
+            let job = member.claimed_job("00100/a", is_plain);
+            let jobs = [Finish::new(job, disposition.clone(), Vec::new())];
+            member.apply(Op::Txn(finish(&queue(), &jobs)));
+            assert_eq!(member.jobs(), counts, "{disposition:?} {is_plain}");
         }
     }
 }
