@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use baton_client::simulation::chance;
 use baton_client::{Code, Get, Op, Refusal, Txn, v1};
-use baton_recipes_core::job_queue::{Batch, Dir, duplicate_of, stats};
+use baton_recipes_core::job_queue::policy::BATCH_MAX;
+use baton_recipes_core::job_queue::{Dir, duplicate_of, independent_len, stats};
 use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
@@ -228,11 +229,8 @@ fn fitting(queue: &str, jobs: &[NewJob], limit: usize) -> usize {
 
 /// Returns how many of the first jobs go in one portable transaction.
 fn transaction_len(queue: &str, jobs: &[NewJob]) -> usize {
-    let mut batch = Batch::default();
-    let compatible = jobs
-        .iter()
-        .take_while(|NewJob(job)| batch.add(job) == Some(false));
-    fitting(queue, jobs, compatible.count())
+    let first = jobs.iter().take(BATCH_MAX).map(|job| &job.0.metadata);
+    fitting(queue, jobs, independent_len(first))
 }
 
 impl Inner {
@@ -299,16 +297,15 @@ impl Inner {
 
 #[cfg(test)]
 mod tests {
-    use baton_recipes_core::job_queue::policy::BATCH_MAX;
-
     use super::*;
 
     #[test]
-    fn a_batch_is_limited_by_count_size_and_one_job_per_group() {
+    fn a_batch_is_limited_by_count_size_and_one_job_per_group_and_key() {
         let batch_len = |jobs: &[NewJob]| transaction_len("mail", jobs);
         assert_eq!(batch_len(&vec![NewJob::new("a"); 200]), BATCH_MAX);
         let grouped = ["a", "b", "a"].map(|group| NewJob::new("x").group(group));
         assert_eq!(batch_len(&grouped), 2);
+        assert_eq!(batch_len(&vec![NewJob::new("x").key("k"); 2]), 1);
         assert_eq!(batch_len(&vec![NewJob::new(vec![0; BYTES_MAX + 1]); 2]), 1);
         let long_key = |key: &str| NewJob::new("").key(key.repeat(BYTES_MAX / 8));
         assert_eq!(batch_len(&["a", "b"].map(long_key)), 1);

@@ -2,6 +2,8 @@
 //!
 //! To add a field, add it to [`JobMetadata`] and to the conversions in this file. Every transition of the job then preserves it.
 
+use std::collections::BTreeSet;
+
 use baton_proto::v1 as pb;
 use baton_proto::v1::job::Content;
 use bytes::Bytes;
@@ -240,4 +242,15 @@ impl JobMetadata {
             exclusive: false,
         }
     }
+}
+
+/// Returns how many of the first jobs one transaction can enqueue. A transaction cannot write a key twice, and its conditions see
+/// only the state before it, so no group or deduplication key may repeat.
+pub fn independent_len<'a>(jobs: impl Iterator<Item = &'a JobMetadata>) -> usize {
+    let (mut groups, mut dedup_keys) = (BTreeSet::new(), BTreeSet::new());
+    let independent = jobs.take_while(|job| {
+        job.group.clone().is_none_or(|group| groups.insert(group))
+            && job.key.clone().is_none_or(|key| dedup_keys.insert(key))
+    });
+    independent.count()
 }

@@ -38,11 +38,11 @@ pub use claim::{Candidate, Claimant, Claimed, promote};
 pub use dead_letter::{dead_letters, discard, revive};
 pub use event::JobEvent;
 pub use finish::{Disposition, Finish, HeldJob, finish};
-pub use job::{InvalidJob, JobMetadata, NewJob};
+pub use job::{InvalidJob, JobMetadata, NewJob, independent_len};
 pub use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};
 pub use options::{JobOptions, shorten_stack_trace};
-pub use push::{Batch, duplicate_of};
+pub use push::duplicate_of;
 pub use run::Run;
 pub use stored_policy::{InvalidPolicy, Policy};
 

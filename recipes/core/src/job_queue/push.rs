@@ -1,17 +1,15 @@
-//! Pushing jobs: batching and the push transaction.
-
-use std::collections::{BTreeMap, BTreeSet};
+//! Pushing jobs: the push transaction.
 
 use baton_proto::etcdserverpb::{RequestOp, TxnRequest, TxnResponse};
 use bytes::Bytes;
 
 use super::job::{JobMetadata, NewJob};
 use super::keys::{Dir, Keys};
-use super::policy::BATCH_MAX;
 use crate::txn::{get, if_created, nested, over, put, response, when};
 
 impl NewJob {
-    /// Returns the operation that pushes the job unless its deduplication key is in use. `is_blocked` comes from [`Batch::add`].
+    /// Returns the operation that pushes the job unless its deduplication key is in use. `is_blocked` says that the same
+    /// transaction pushes an earlier job of its group.
     pub fn push(&self, keys: &Keys, id: &str, is_blocked: bool) -> RequestOp {
         assert_eq!(self.validate(), Ok(()), "pushing an invalid job");
         let metadata = &self.metadata;
@@ -73,35 +71,4 @@ pub(super) fn enqueue(keys: &Keys, id: &str, metadata: &JobMetadata) -> RequestO
         success: vec![member.clone(), entry],
         failure: vec![member],
     })
-}
-
-/// Decides which jobs can share a push transaction.
-///
-/// A transaction cannot write a key twice, and its conditions see only the state before it.
-#[derive(Debug, Default)]
-pub struct Batch<'a> {
-    len: usize,
-    /// The first job of each group.
-    groups: BTreeMap<&'a str, &'a NewJob>,
-    dedup_keys: BTreeSet<&'a str>,
-}
-
-impl<'a> Batch<'a> {
-    /// Adds a job and returns whether an earlier job of the batch blocks it. `None` ends the batch before this job.
-    pub fn add(&mut self, job: &'a NewJob) -> Option<bool> {
-        let JobMetadata { group, key, .. } = &job.metadata;
-        self.len += 1;
-        if self.len > BATCH_MAX || key.as_ref().is_some_and(|key| !self.dedup_keys.insert(key)) {
-            return None;
-        }
-        let Some(group) = group else {
-            return Some(false);
-        };
-        let Some(first) = self.groups.get(group.as_str()) else {
-            self.groups.insert(group, job);
-            return Some(false);
-        };
-        // The first job must be certain to exist, and keys of one revision sort by priority before batch position.
-        (first.metadata.key.is_none() && first.priority == job.priority).then_some(true)
-    }
 }

@@ -1,11 +1,10 @@
-//! Tests that pin the job queue's stored format and batching rules.
+//! Tests that pin the job queue's stored format.
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 
-use super::policy::BATCH_MAX;
 use super::*;
 
 const ID: &str = "00007/x-1";
@@ -111,23 +110,6 @@ fn the_wake_range_covers_entries_and_claims_but_not_the_wait_queue() {
             .all(covers)
     );
     assert!(![Dir::Line, Dir::Attempt, Dir::Body].into_iter().any(covers));
-}
-
-#[test]
-fn a_batch_ends_where_deduplication_or_group_order_would_break() {
-    let last = |jobs: &[NewJob]| {
-        let mut batch = Batch::default();
-        jobs.iter().fold(None, |_, job| batch.add(job))
-    };
-    assert_eq!(last(&[job(7, 0, "a", ""), job(7, 0, "a", "k")]), Some(true));
-    assert_eq!(
-        last(&[job(7, 0, "a", ""), job(7, 0, "b", "a")]),
-        Some(false)
-    );
-    assert_eq!(last(&[job(7, 0, "a", "k"), job(7, 0, "a", "")]), None);
-    assert_eq!(last(&[job(7, 0, "a", ""), job(6, 0, "a", "")]), None);
-    assert_eq!(last(&[job(7, 0, "", "k"), job(7, 0, "", "k")]), None);
-    assert_eq!(last(&vec![job(7, 0, "", ""); BATCH_MAX + 1]), None);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Purging jobs, and reviving all dead jobs.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 
 use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
 use baton_proto::v1::JobState;
@@ -9,7 +9,7 @@ use super::entry::{Entry, sort_for_removal};
 use super::reader::{Reader, key_only, read_each};
 use super::remove::{removals, take_batch};
 use super::walk::{DeliveryOrder, Walk};
-use crate::job_queue::{Dir, Keys, revive};
+use crate::job_queue::{Dir, Keys, independent_len, revive};
 use crate::txn::{nested, response, when};
 
 /// Jobs per read.
@@ -129,26 +129,9 @@ impl Bulk {
         changed as u64
     }
 
-    /// The conditions of a transaction see only the state before it, so a batch ends before it repeats a group or a
-    /// deduplication key.
     fn revivals(&mut self) -> Vec<TxnRequest> {
-        let (mut groups, mut dedup_keys) = (BTreeSet::new(), BTreeSet::new());
-        let is_independent = |Entry { metadata, .. }: &&Entry| {
-            metadata
-                .group
-                .clone()
-                .is_none_or(|group| groups.insert(group))
-                && metadata
-                    .key
-                    .clone()
-                    .is_none_or(|key| dedup_keys.insert(key))
-        };
-        let independent = self
-            .page
-            .iter()
-            .take(BATCH_JOBS)
-            .take_while(is_independent)
-            .count();
+        let first = self.page.iter().take(BATCH_JOBS);
+        let independent = independent_len(first.map(|job| &job.metadata));
         let batch = take_batch(&mut self.page, independent).into_iter();
         batch
             .map(|job| revive(&self.keys, &job.id, &job.pair))
