@@ -1,4 +1,4 @@
-//! Limits and timing of the job queue: batch size, retry backoff, standby polling and contention avoidance.
+//! Limits and timing of the job queue: batch size, standby polling and contention avoidance.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -35,44 +35,6 @@ pub const START_TIMEOUT_MS: u64 = 5000;
 
 /// Visibility timeout of a worker that polls, unless it or the policy sets one.
 pub const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
-
-/// Variation of the retry backoff in either direction, unless a policy sets it.
-pub const DEFAULT_JITTER_PERCENT: u32 = 25;
-
-/// Exponential retry backoff with jitter.
-#[derive(Clone, Copy, Debug)]
-pub struct Backoff {
-    /// Delay after the first failure.
-    pub first: Duration,
-    /// Maximum delay, before jitter.
-    pub max: Duration,
-}
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self {
-            first: Duration::from_secs(1),
-            max: Duration::from_secs(600),
-        }
-    }
-}
-
-impl Backoff {
-    /// Returns the delay after attempt number `attempt`. Jitter keeps jobs that failed together from retrying together.
-    pub fn delay(self, attempt: u32, random: u64) -> Duration {
-        self.delay_with_jitter(attempt, DEFAULT_JITTER_PERCENT, random)
-    }
-
-    /// Like [`delay`](Self::delay), with a jitter of up to `percent` in either direction.
-    pub fn delay_with_jitter(self, attempt: u32, percent: u32, random: u64) -> Duration {
-        assert!(attempt > 0, "attempts are numbered from 1");
-        let doubled = self.first.saturating_mul(1 << (attempt - 1).min(30));
-        // In 1024ths of the delay.
-        let spread = percent.min(100) * 1024 / 100;
-        let jitter = 1024 - spread + (random % u64::from(2 * spread).max(1)) as u32;
-        doubled.min(self.max).saturating_mul(jitter) / 1024
-    }
-}
 
 /// Returns how often a standby worker polls.
 ///

@@ -6,7 +6,6 @@ use baton_proto::v1 as pb;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::policy::{Backoff, DEFAULT_JITTER_PERCENT};
 use crate::rate_limiter::{self, Rate, RateError};
 
 /// Defines [`Policy`] and everything that treats all of its fields alike.
@@ -94,6 +93,9 @@ struct Added {
     rate_period_ms: Option<u64>,
 }
 
+const DEFAULT_BACKOFF_MS: u64 = 1000;
+const DEFAULT_BACKOFF_MAX_MS: u64 = 600_000;
+const DEFAULT_JITTER_PERCENT: u32 = 25;
 const DEFAULT_RATE_PERIOD_MS: u64 = 1000;
 const RATE_PERIOD_MS_MAX: u64 = 365 * 86_400_000;
 
@@ -216,14 +218,19 @@ impl Policy {
         }
     }
 
-    /// Returns the backoff after attempt number `attempt`. The default maximum does not shorten a longer first backoff.
+    /// Returns the backoff after attempt number `attempt`. The default maximum does not shorten a longer first backoff. Jitter
+    /// keeps jobs that failed together from retrying together.
     pub fn retry_delay(&self, attempt: u32, random: u64) -> Duration {
-        let default = Backoff::default();
-        let first = self.backoff_ms.map_or(default.first, Duration::from_millis);
-        let max = self.backoff_max_ms.map(Duration::from_millis);
-        let max = max.unwrap_or(default.max.max(first));
-        let jitter = self.jitter_percent.unwrap_or(DEFAULT_JITTER_PERCENT);
-        Backoff { first, max }.delay_with_jitter(attempt, jitter, random)
+        assert!(attempt > 0, "attempts are numbered from 1");
+        let first = self.backoff_ms.unwrap_or(DEFAULT_BACKOFF_MS);
+        let default_max = DEFAULT_BACKOFF_MAX_MS.max(first);
+        let max = Duration::from_millis(self.backoff_max_ms.unwrap_or(default_max));
+        let doubled = Duration::from_millis(first).saturating_mul(1 << (attempt - 1).min(30));
+        let percent = self.jitter_percent.unwrap_or(DEFAULT_JITTER_PERCENT);
+        // In 1024ths of the delay.
+        let spread = percent.min(100) * 1024 / 100;
+        let jitter = 1024 - spread + (random % u64::from(2 * spread).max(1)) as u32;
+        doubled.min(max).saturating_mul(jitter) / 1024
     }
 
     /// Like [`retry_delay`](Self::retry_delay), in milliseconds.
