@@ -5,6 +5,7 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 use baton_recipes_core::job_queue::id;
+use baton_recipes_core::job_queue::manage::ManageError;
 
 use crate::Error;
 use crate::wall_clock::system_time;
@@ -58,10 +59,7 @@ impl FromStr for JobId {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        Self::parse(text).ok_or_else(|| {
-            Error::Invalid(format!(
-                "invalid job ID {text:?}: expected an ID such as \"01000/694d7b1c\""
-            ))
-        })
+        let invalid = || Error::Invalid(ManageError::InvalidId(text.to_owned()).to_string());
+        Self::parse(text).ok_or_else(invalid)
     }
 }

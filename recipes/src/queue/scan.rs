@@ -138,9 +138,8 @@ impl Inner {
             .each_ref()
             .map(|skip| skip.load(Relaxed) + limit + 1);
         let first = |dir| keys_only(keys.first(dir, 1));
-        let oldest = |index: usize| {
-            keys_only(keys.oldest(Candidate::DIRS[index], &id::prefix(priority), limits[index]))
-        };
+        let prefix = id::prefix(priority.into());
+        let oldest = |at: usize| keys_only(keys.oldest(Candidate::DIRS[at], &prefix, limits[at]));
         let txn = Txn::new()
             .then(keys_only(keys.all(Dir::Claim)))
             .then(Get::prefix(keys.path(Dir::Line, "")).count_only())

@@ -49,7 +49,7 @@ pub fn enqueued_ms(id: &str) -> Option<u64> {
 }
 
 /// Returns the prefix of all ids with this priority.
-pub fn prefix(priority: u16) -> String {
+pub fn prefix(priority: u32) -> String {
     format!("{priority:05}/")
 }
 

@@ -9,9 +9,9 @@ use super::entry::Entry;
 use super::queues::stored_policy;
 use super::reader::{Reader, read_each, read_one, with_value};
 use super::remove::take_batch;
-use super::walk::{next_priority, subdirectory};
+use super::walk::next_priority;
 use crate::job_queue::policy::BATCH_MAX;
-use crate::job_queue::{Dir, Keys, discard};
+use crate::job_queue::{Dir, Keys, discard, id};
 use crate::txn::{delete, if_modified, nested, when};
 
 /// A pass over the expired dead or completed jobs of one queue. The executor runs each [`next`](Self::next) transaction.
@@ -31,22 +31,14 @@ impl Expiry {
     /// The directories whose jobs expire.
     pub const DIRS: [Dir; 2] = [Dir::Dead, Dir::Done];
 
-    /// Starts a pass over one of [`DIRS`](Self::DIRS).
-    pub fn new(keys: Keys, dir: Dir) -> Self {
+    /// Starts a pass over one of [`DIRS`](Self::DIRS). With a `batch` of more than [`BATCH_MAX`] jobs, a transaction may have more
+    /// operations than a server accepts from a client.
+    pub fn new(keys: Keys, dir: Dir, batch: usize) -> Self {
         Self {
             keys,
             dir,
             priority: 0,
-            batch: BATCH_MAX,
-        }
-    }
-
-    /// Lets each transaction delete up to `jobs` jobs. It may then have more operations than a server accepts from a client.
-    #[must_use]
-    pub fn with_batch(self, jobs: usize) -> Self {
-        Self {
-            batch: jobs.max(1),
-            ..self
+            batch: batch.max(1),
         }
     }
 
@@ -86,7 +78,7 @@ impl Expiry {
         priority: u32,
         cutoff: u64,
     ) -> Result<Vec<RequestOp>, R::Error> {
-        let oldest = |limit| self.keys.oldest(self.dir, &subdirectory(priority), limit);
+        let oldest = |limit| self.keys.oldest(self.dir, &id::prefix(priority), limit);
         // Completed jobs can be large, and most passes find none that has expired.
         if self.dir == Dir::Done
             && expired_completed(read_one(reader, oldest(1)).await?.kvs, cutoff).is_empty()

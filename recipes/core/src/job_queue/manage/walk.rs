@@ -49,7 +49,7 @@ pub(super) async fn next_priority<R: Reader>(
     min: u32,
 ) -> Result<Option<u32>, R::Error> {
     let mut pages = Pages::new(RangeRequest {
-        key: keys.key(dir, &subdirectory(min)),
+        key: keys.key(dir, &id::prefix(min)),
         keys_only: true,
         ..keys.all(dir)
     });
@@ -62,10 +62,6 @@ pub(super) async fn next_priority<R: Reader>(
         }
     }
     Ok(None)
-}
-
-pub(super) fn subdirectory(priority: u32) -> String {
-    format!("{priority:05}/")
 }
 
 /// Reads directories in delivery order: by priority, then create revision, then id.
@@ -112,7 +108,7 @@ impl DeliveryOrder {
             }
             let stem = sample
                 .stem(revision)
-                .unwrap_or_else(|| subdirectory(priority).into());
+                .unwrap_or_else(|| id::prefix(priority).into());
             return self
                 .by_key(reader, keys, revision, &stem, limit)
                 .await
@@ -144,7 +140,7 @@ impl DeliveryOrder {
         let range = |dir| RangeRequest {
             min_create_revision: self.after.0,
             max_create_revision: self.until,
-            ..keys.oldest(dir, &subdirectory(priority), limit)
+            ..keys.oldest(dir, &id::prefix(priority), limit)
         };
         self.read(reader, keys, range).await
     }

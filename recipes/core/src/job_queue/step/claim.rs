@@ -12,7 +12,7 @@ use super::rate::RateLimit;
 use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
 use crate::job_queue::policy::BATCH_MAX;
 use crate::job_queue::{
-    Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Policy, promote,
+    Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, promote,
 };
 use crate::txn::{delete, put};
 use crate::wait_queue;
@@ -42,8 +42,6 @@ pub struct Outlook {
     pub next_slot: Option<u64>,
     /// Due time of the first delayed job, as Unix time in milliseconds.
     pub next_due: Option<u64>,
-    /// The stored policy.
-    pub policy: Policy,
 }
 
 /// Describes the work that a claim at `now` would find, counting up to `limit` jobs.
@@ -56,7 +54,6 @@ pub fn outlook(view: &impl View, keys: &Keys, now: u64, limit: usize) -> Outlook
         slots: slots(view, rate.as_ref()),
         next_slot: rate.and_then(|rate| Some(now.saturating_add(rate.wait_ms()?))),
         next_due: delayed(view, keys).next().map(|(due, ..)| due),
-        policy: view.policy(),
     }
 }
 

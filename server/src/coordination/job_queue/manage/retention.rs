@@ -64,7 +64,7 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
         return Ok(false);
     }
     let local = Local::internal(coordinator);
-    let mut expiry = Expiry::new(keys.clone(), dir).with_batch(batch_len(coordinator, queue));
+    let mut expiry = Expiry::new(keys.clone(), dir, batch_len(coordinator, queue));
     for _ in 0..ROUND_TXNS {
         let Some(txn) = expiry.next(&local, now(coordinator)).await? else {
             return Ok(false);

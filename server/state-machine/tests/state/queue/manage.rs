@@ -12,6 +12,7 @@ use baton_proto::v1::{self as pb, JobState};
 use baton_recipes_core::job_queue::manage::{
     self, Action, Bulk, ById, Expiry, ManageError, Names, Reader,
 };
+use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 use baton_state_machine::{KeyRange, Response, State};
 use bytes::Bytes;
@@ -237,7 +238,7 @@ impl Store {
     }
 
     fn expire(&self, time: u64) {
-        let mut expiry = Expiry::new(keys(), Dir::Dead);
+        let mut expiry = Expiry::new(keys(), Dir::Dead, BATCH_MAX);
         while let Some(txn) = now(expiry.next(self, time)).unwrap() {
             self.write(txn);
         }
@@ -565,7 +566,7 @@ fn retention_deletes_the_expired_dead_jobs_of_every_priority() {
 fn an_expiry_that_was_planned_under_an_older_policy_deletes_nothing() {
     let store = Store::with_dead([1], |_| job("x"));
     store.shared().world.set_policy(retention(1));
-    let txn = now(Expiry::new(keys(), Dir::Dead).next(&store, 10))
+    let txn = now(Expiry::new(keys(), Dir::Dead, BATCH_MAX).next(&store, 10))
         .unwrap()
         .unwrap();
     store.shared().world.set_policy(retention(1000));
@@ -623,7 +624,7 @@ fn completed_jobs_are_listed_until_their_retention_has_passed() {
         world.step_after(after, super::finish(&jobs, Ending::Acknowledge));
     }
     let listed = [99, 100, 110].map(|after| {
-        let mut expiry = Expiry::new(keys(), Dir::Done);
+        let mut expiry = Expiry::new(keys(), Dir::Done, BATCH_MAX);
         while let Some(txn) = now(expiry.next(&store, NOW + after)).unwrap() {
             store.write(txn);
         }
