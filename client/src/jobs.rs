@@ -325,7 +325,8 @@ impl Client {
         result
     }
 
-    pub(crate) fn is_namespaced(&self) -> bool {
+    /// Whether the client prepends a [namespace](Self::namespaced) to its keys.
+    pub fn is_namespaced(&self) -> bool {
         !self.namespace.with(b"").is_empty()
     }
 

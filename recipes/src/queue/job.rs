@@ -121,7 +121,7 @@ impl Job {
 
     /// The maximum number of attempts: the job's own, or else that of the handle or of the queue's policy.
     pub fn max_attempts(&self) -> Option<u32> {
-        let own = self.claim.metadata.options.attempts;
+        let own = self.claim.metadata.options.max_attempts();
         own.or(self.claim.policy.attempts)
     }
 

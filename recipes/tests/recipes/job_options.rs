@@ -273,3 +273,14 @@ fn delayed_and_blocked_jobs_are_changed_without_a_scan() {
         assert_eq!(view.run_now(&delayed).await.unwrap(), delayed);
     });
 }
+
+#[test]
+fn a_namespaced_client_lists_no_queue_outside_its_namespace() {
+    run_test(baton(), async |server| {
+        mail(&server).await.push(NewJob::new("a")).await.unwrap();
+        let (_proxy, client) = server.proxy().await;
+        assert_eq!(QueueView::list(&client).await.unwrap().len(), 1);
+        let listed = QueueView::list(&client.namespaced("tenant/")).await;
+        assert!(listed.unwrap().is_empty());
+    });
+}

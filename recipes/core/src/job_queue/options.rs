@@ -69,7 +69,7 @@ pub(super) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl JobOptions {
     /// Returns the job's own limit on attempts, if it has one.
-    pub(super) fn max_attempts(&self) -> Option<u32> {
+    pub fn max_attempts(&self) -> Option<u32> {
         self.superseded_at.or(self.attempts)
     }
 

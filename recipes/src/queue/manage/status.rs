@@ -39,12 +39,15 @@ impl QueueStatus {
 }
 
 impl QueueView {
-    /// Lists the queues that have jobs, idle workers, settings or schedules, and that the user may read. On etcd, the user must
-    /// be able to read all queues.
+    /// Lists the queues that have jobs, idle workers, settings or schedules, and that the user may read. On etcd or in a
+    /// namespace, the user must be able to read all queues.
     ///
     /// # Errors
     /// A read failed.
     pub async fn list(client: &Client) -> Result<Vec<QueueStatus>, Error> {
+        if client.is_namespaced() {
+            return Self::list_by_keys(client).await;
+        }
         let (mut queues, mut after) = (Vec::new(), String::new());
         loop {
             let request = pb::ListQueuesRequest {
@@ -65,7 +68,7 @@ impl QueueView {
         }
     }
 
-    /// Lists the queues on a server without the ListQueues RPC.
+    /// Lists the queues without the ListQueues RPC, which etcd lacks and which ignores a namespace.
     async fn list_by_keys(client: &Client) -> Result<Vec<QueueStatus>, Error> {
         let (reader, mut names, mut queues) = (Remote(client), Names::after(None), Vec::new());
         while let Some(keys) = manage::next_queue(&reader, &mut names).await? {
