@@ -9,6 +9,9 @@ use std::time::Duration;
 pub(super) const INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of batches. Keeps a whole shutdown within systemd's default timeout of 90 s, which the chart uses too.
 const BATCHES_MAX: u32 = 375;
+/// Number of batches over which the minimum rate rises from 0. In a rolling restart, the clients of the previous member fail back
+/// during the first 45 s, and nothing can slow those down.
+const FAILBACK_BATCHES: f64 = 225.0;
 /// Size of the first batch.
 const FIRST_BATCH: f64 = 20.0;
 /// Growth of a batch, as a share of all connections. Without congestion, a drain then fits Kubernetes' default of 30 s.
@@ -39,8 +42,10 @@ impl DrainPace {
             return open;
         }
         // Meets the deadline at an even rate, because an SDK closes its second connection by itself.
-        let needed = open as f64 / f64::from(2 * self.batches_left);
+        let even = open as f64 / f64::from(2 * self.batches_left);
         self.batches_left -= 1;
+        let elapsed = f64::from(BATCHES_MAX - self.batches_left);
+        let needed = even * (elapsed / FAILBACK_BATCHES).min(1.0);
         self.batch = needed.max(match is_congested {
             true => self.batch * DECREASE,
             false => self.batch + self.increase,
@@ -73,8 +78,16 @@ mod tests {
     }
 
     #[test]
-    fn under_congestion_sessions_move_evenly_until_the_deadline() {
+    fn under_congestion_a_drain_meets_its_deadline_without_a_burst() {
         let batches = batches(100 * BATCHES_MAX as usize, 2, true);
-        assert_eq!(batches, [100; BATCHES_MAX as usize]);
+        assert_eq!(batches.len(), BATCHES_MAX as usize);
+        assert!(batches.iter().all(|batch| *batch < 150), "{batches:?}");
+    }
+
+    #[test]
+    fn under_congestion_a_drain_first_leaves_room_for_failbacks() {
+        let clients = 100 * BATCHES_MAX as usize;
+        let first_fifth = &batches(clients, 2, true)[..BATCHES_MAX as usize / 5];
+        assert!(first_fifth.iter().sum::<usize>() < clients / 20);
     }
 }
