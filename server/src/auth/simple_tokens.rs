@@ -10,8 +10,8 @@ use tokio::time::Instant;
 
 /// Number of random letters in a token, enough to make guessing infeasible.
 const LETTERS: usize = 16;
-/// Minimum interval between sweeps for expired tokens.
-const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+/// Minimum interval between sweeps for expired tokens. A sweep only frees memory, and every call waits for it.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 type Hash = [u8; 32];
 
