@@ -35,6 +35,9 @@ const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(40);
 /// exited.
 const REOPEN_INTERVAL: Duration = Duration::from_millis(50);
 
+/// Time within which a running peer normally accepts a connection that replaces a closed one.
+const RECONNECT_TIME: Duration = Duration::from_millis(100);
+
 /// Delay before the next route is tried concurrently.
 const HEAD_START: Duration = Duration::from_millis(500);
 
@@ -87,7 +90,7 @@ pub(super) struct Router {
     members: watch::Sender<BTreeMap<u64, Vec<String>>>,
     /// Whether this member was removed from the cluster.
     removed: watch::Sender<bool>,
-    /// Reports peers whose process has exited, as shown by a refused connection or a new start ID.
+    /// Reports peers whose process has probably exited, as shown by a refused connection, a failed reconnect or a new start ID.
     ended: broadcast::Sender<u64>,
     pub(super) lineage: Mutex<Lineage>,
 }
@@ -452,7 +455,22 @@ impl Router {
         }
     }
 
+    /// Replaces a closed connection, and reports an exit unless that succeeds promptly. The attempt is not always refused: a dying
+    /// process can close its listener last, which resets the attempt, and a restarted process listens before it responds.
+    async fn reconnect(&self, to: u64, hello: Hello) -> io::Result<PeerStream> {
+        let mut opening = std::pin::pin!(self.connect(to, hello));
+        let prompt = tokio::time::timeout(RECONNECT_TIME, &mut opening).await;
+        if !matches!(prompt, Ok(Ok(_))) {
+            let _ = self.ended.send(to);
+        }
+        match prompt {
+            Ok(opened) => opened,
+            Err(_) => opening.await,
+        }
+    }
+
     async fn offer(&self, to: u64, accept: &Accept) {
+        let mut has_closed = false;
         let mut reported_at = None;
         let mut logged = None;
         loop {
@@ -460,7 +478,11 @@ impl Router {
                 return;
             };
             let started = self.first_offer(to);
-            let opened = self.connect(to, self.hello(to, Purpose::Offer)).await;
+            let hello = self.hello(to, Purpose::Offer);
+            let opened = match std::mem::take(&mut has_closed) {
+                true => self.reconnect(to, hello).await,
+                false => self.connect(to, hello).await,
+            };
             log_contact(to, opened.as_ref().err(), &mut logged);
             let is_reachable = opened.is_ok();
             let is_refused =
@@ -498,6 +520,7 @@ impl Router {
                     peer.spare = None;
                     peer.set_reachable(false);
                 });
+                has_closed = true;
                 tokio::time::sleep_until(since + REOPEN_INTERVAL).await;
             }
         }
@@ -583,6 +606,7 @@ async fn until_reachable(mut is_reachable: watch::Receiver<bool>) {
 mod tests {
     use futures_util::FutureExt;
     use futures_util::future::BoxFuture;
+    use futures_util::stream::BoxStream;
     use tokio::sync::mpsc;
 
     use super::*;
@@ -603,6 +627,49 @@ mod tests {
         fn open(&self, _: Vec<String>, _: Hello) -> BoxFuture<'static, io::Result<PeerStream>> {
             async { Err(io::ErrorKind::ConnectionRefused.into()) }.boxed()
         }
+    }
+
+    type Opening = BoxFuture<'static, io::Result<PeerStream>>;
+
+    fn accepted(rx: BoxStream<'static, Frame>) -> Opening {
+        let (tx, _) = mpsc::channel(1);
+        async { Ok(PeerStream { tx, rx }) }.boxed()
+    }
+
+    /// A network on which the first offer closes at once. The function opens the later offers.
+    struct Closing(fn() -> Opening);
+
+    impl PeerNet for Closing {
+        fn open(&self, _: Vec<String>, hello: Hello) -> Opening {
+            match hello.purpose() == Purpose::Offer && hello.serial > 0 {
+                true => self.0(),
+                false => accepted(futures_util::stream::empty().boxed()),
+            }
+        }
+    }
+
+    async fn reports_exit(reconnect: fn() -> Opening) -> bool {
+        let router = Router::new(
+            Arc::new(Closing(reconnect)),
+            1,
+            2,
+            0,
+            Duration::from_secs(1),
+        );
+        router.set_urls(3, Vec::new());
+        let accept: Accept = Arc::new(|_, _| Ok(()));
+        let mut ended = router.ended();
+        let _ = tokio::time::timeout(2 * RECONNECT_TIME, router.offer_to_all(&accept)).await;
+        ended.try_recv() == Ok(3)
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_closed_connection_counts_as_an_exit_unless_it_is_replaced_promptly() {
+        assert!(
+            reports_exit(|| async { Err(io::ErrorKind::ConnectionReset.into()) }.boxed()).await
+        );
+        assert!(reports_exit(|| std::future::pending().boxed()).await);
+        assert!(!reports_exit(|| accepted(futures_util::stream::pending().boxed())).await);
     }
 
     #[tokio::test(start_paused = true)]

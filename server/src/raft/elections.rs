@@ -170,6 +170,15 @@ impl Raft {
             if is_quorum(&membership, &granted) {
                 return PreVoteResult::Campaign;
             }
+            // A peer that has refused may notice the leader's exit a moment later. A retry is faster than that leader's restart.
+            let view = self.view();
+            let is_settled = |id: u64| id == view.leader || responded.contains(&id);
+            if self.timers.is_campaign_early(&view)
+                && is_quorum(&membership, &responded)
+                && membership.voter_ids().all(is_settled)
+            {
+                return PreVoteResult::Wait;
+            }
             let reply = tokio::select! {
                 biased;
                 reply = responses.next() => reply,

@@ -135,7 +135,7 @@ impl Timers {
         }
     }
 
-    /// Returns the time by which a live leader would have sent a heartbeat. Refused connections alone do not prove that it
+    /// Returns the time by which a live leader would have sent a heartbeat. Failed connections alone do not prove that it
     /// exited.
     fn heartbeat_deadline(&self, inner: &Inner) -> Instant {
         inner.leader_contact.1 + 2 * self.heartbeat_interval
@@ -150,6 +150,11 @@ impl Timers {
         let again = inner.early_pre_vote_at + self.heartbeat_interval;
         (is_first && is_early && inner.leader_has_exited(view))
             .then(|| self.heartbeat_deadline(inner).max(again))
+    }
+
+    /// Whether a campaign would now be an [early](Self::early_campaign) one.
+    pub fn is_campaign_early(&self, view: &View) -> bool {
+        self.early_campaign(&self.inner.lock(), view).is_some()
     }
 
     /// Records the start of a campaign for `term`. Returns false if this member has heard from a leader, voted or deferred to
