@@ -32,6 +32,39 @@ struct Lease {
     ttl: Duration,
     /// Only needed for permission checks, so empty unless authentication is enabled.
     keys: BTreeSet<Bytes>,
+    /// Saves the renewals of a lease with many keys from checking them all.
+    writer: Option<Arc<Writer>>,
+}
+
+impl Lease {
+    fn new(ttl: Duration, keys: BTreeSet<Bytes>) -> Self {
+        let writer = None;
+        Self { ttl, keys, writer }
+    }
+}
+
+/// A caller who, under `auth`, may write every key that was attached to a lease since this record was.
+#[derive(Debug)]
+struct Writer {
+    caller: Caller,
+    auth: Arc<Auth>,
+    /// Whether the caller may write the older keys too.
+    is_verified: AtomicBool,
+}
+
+impl Writer {
+    fn may_write(&self, key: &Bytes) -> bool {
+        let checked = self
+            .auth
+            .may_touch_keys(Some(&self.caller), Access::Write, [key]);
+        checked.is_ok()
+    }
+
+    fn authorizes(&self, caller: &Caller, auth: &Arc<Auth>) -> bool {
+        Arc::ptr_eq(&self.auth, auth)
+            && self.caller.user == caller.user
+            && self.is_verified.load(Ordering::Acquire)
+    }
 }
 
 fn copy_leases(state: &State) -> BTreeMap<i64, Lease> {
@@ -40,8 +73,7 @@ fn copy_leases(state: &State) -> BTreeMap<i64, Lease> {
             true => lease.keys.clone(),
             false => BTreeSet::new(),
         };
-        let ttl = lease.time_to_live();
-        (id, Lease { ttl, keys })
+        (id, Lease::new(lease.time_to_live(), keys))
     });
     leases.collect()
 }
@@ -86,7 +118,7 @@ impl LeaseView {
             let _removed = match *effect {
                 Effect::LeaseGranted { id, ttl } => {
                     let keys = BTreeSet::new();
-                    self.leases.write().insert(id, Lease { ttl, keys })
+                    self.leases.write().insert(id, Lease::new(ttl, keys))
                 }
                 Effect::LeaseRevoked { id } => self.leases.write().remove(&id),
                 _ => None,
@@ -126,7 +158,10 @@ impl LeaseView {
         let attached = state.lease(id).and_then(|lease| lease.keys.get(key));
         if let Some(lease) = self.leases.write().get_mut(&id) {
             match attached {
-                Some(key) => lease.keys.insert(key.clone()),
+                Some(key) => {
+                    lease.writer.take_if(|writer| !writer.may_write(key));
+                    lease.keys.insert(key.clone())
+                }
                 None => lease.keys.remove(key),
             };
         }
@@ -167,7 +202,7 @@ impl LeaseView {
         read(&mut leases.map(|(id, lease)| (*id, lease.ttl)))
     }
 
-    /// Returns the number of keys that [`authorize`](Self::authorize) has to check.
+    /// Returns the number of keys that [`authorize`](Self::authorize) may have to check.
     pub fn keys_to_authorize(&self, id: i64) -> usize {
         let leases = self.leases.read();
         leases.get(&id).map_or(0, |lease| lease.keys.len())
@@ -182,6 +217,46 @@ impl LeaseView {
         if auth.permissions_of(Some(caller))?.is_everything() {
             return Ok(());
         }
+        match self.leases.read().get(&id) {
+            None => return Ok(()),
+            Some(lease) if lease.keys.len() <= STEP_KEYS => {
+                return auth.may_touch_keys(Some(caller), access, &lease.keys);
+            }
+            Some(Lease {
+                writer: Some(writer),
+                ..
+            }) if access == Access::Write && writer.authorizes(caller, &auth) => {
+                return Ok(());
+            }
+            Some(_) => {}
+        }
+        if access == Access::Read {
+            return self.authorize_in_steps(&auth, caller, access, id);
+        }
+        let writer = Arc::new(Writer {
+            caller: Caller {
+                user: caller.user.clone(),
+                ..Caller::default()
+            },
+            auth,
+            is_verified: AtomicBool::new(false),
+        });
+        // Recorded first, because a key can be attached between two steps.
+        if let Some(lease) = self.leases.write().get_mut(&id) {
+            lease.writer = Some(Arc::clone(&writer));
+        }
+        self.authorize_in_steps(&writer.auth, caller, access, id)?;
+        writer.is_verified.store(true, Ordering::Release);
+        Ok(())
+    }
+
+    fn authorize_in_steps(
+        &self,
+        auth: &Auth,
+        caller: &Caller,
+        access: Access,
+        id: i64,
+    ) -> Result<(), ApplyError> {
         let mut from = Bound::<Bytes>::Unbounded;
         loop {
             let leases = self.leases.read();
@@ -250,18 +325,87 @@ mod tests {
         })
     }
 
+    fn allow(kind: permission::Type) -> Op {
+        Op::RoleGrantPermission(pb::AuthRoleGrantPermissionRequest {
+            name: "app".to_owned(),
+            perm: Some(Permission {
+                perm_type: kind.into(),
+                key: "a".into(),
+                range_end: "b".into(),
+            }),
+        })
+    }
+
+    fn caller(user: &str) -> Caller {
+        Caller {
+            user: user.to_owned(),
+            ..Caller::default()
+        }
+    }
+
+    /// Returns a state in which lease 1 has many keys, all of which `app` may write.
+    fn with_large_lease() -> (State, LeaseView) {
+        let mut state = State::new();
+        let view = LeaseView::new(&state);
+        apply(
+            &mut state,
+            &view,
+            ["root", "app", "other"].map(user).concat(),
+        );
+        let enable = Op::AuthEnable(Default::default());
+        apply(
+            &mut state,
+            &view,
+            [allow(permission::Type::Write), enable, grant(1)],
+        );
+        apply(
+            &mut state,
+            &view,
+            (0..=STEP_KEYS).map(|n| put(&format!("a{n}"), 1)),
+        );
+        (state, view)
+    }
+
+    #[test]
+    fn a_large_lease_is_not_checked_again_after_a_permitted_key_is_attached() {
+        let (mut state, view) = with_large_lease();
+        let writer_after_renewal = || {
+            view.authorize(&caller("app"), Access::Write, 1).unwrap();
+            view.leases.read()[&1].writer.clone().unwrap()
+        };
+        let first = writer_after_renewal();
+        apply(&mut state, &view, [put("another", 1)]);
+        assert!(Arc::ptr_eq(&first, &writer_after_renewal()));
+    }
+
+    #[test]
+    fn a_large_lease_is_authorized_as_the_state_machine_does_it() {
+        use permission::Type;
+        use rand::{Rng, SeedableRng};
+
+        let (mut state, view) = with_large_lease();
+        let mut random = rand::rngs::SmallRng::seed_from_u64(1);
+        let changes = [
+            put("z", 1),
+            put("z", 0),
+            put("another", 1),
+            allow(Type::Read),
+            allow(Type::Write),
+        ];
+        for step in 0..2000 {
+            let change = changes.get(random.random_range(0..4 * changes.len()));
+            apply(&mut state, &view, change.cloned());
+            let caller = caller(["app", "app", "other"][random.random_range(0..3)]);
+            let access = [Access::Write, Access::Read][random.random_range(0..2)];
+            let expected = state.may_touch_lease(Some(&caller), access, 1);
+            assert_eq!(view.authorize(&caller, access, 1), expected, "step {step}");
+        }
+    }
+
     #[test]
     fn authorization_follows_changes_of_keys_leases_and_roles() {
         let mut state = State::new();
         let view = LeaseView::new(&state);
-        let allow = Op::RoleGrantPermission(pb::AuthRoleGrantPermissionRequest {
-            name: "app".to_owned(),
-            perm: Some(Permission {
-                perm_type: permission::Type::Readwrite.into(),
-                key: "a".into(),
-                range_end: "b".into(),
-            }),
-        });
         let many = (0..2 * STEP_KEYS).map(|n| put(&format!("a{n}"), 1));
         let revoke = |id| Op::LeaseRevoke(pb::LeaseRevokeRequest { id });
         let batches: [(Vec<Op>, [bool; 2]); 8] = [
@@ -269,15 +413,12 @@ mod tests {
             ([user("root"), user("app")].concat(), [true, true]),
             (vec![Op::AuthEnable(Default::default())], [false, true]),
             (many.chain([put("z", 2)]).collect(), [false, false]),
-            (vec![allow], [true, false]),
+            (vec![allow(permission::Type::Readwrite)], [true, false]),
             (vec![put("z", 1)], [false, true]),
             (vec![put("y", 1), revoke(1), grant(1)], [true, true]),
             (vec![put("y", 2), put("y", 0), put("x", 1)], [false, true]),
         ];
-        let caller = Caller {
-            user: "app".to_owned(),
-            ..Caller::default()
-        };
+        let caller = caller("app");
         for (number, (ops, expected)) in batches.into_iter().enumerate() {
             apply(&mut state, &view, ops);
             let allowed = [1, 2].map(|id| view.authorize(&caller, Access::Write, id).is_ok());
