@@ -8,19 +8,23 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use baton_state_machine::OlderHistory;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::apply::apply_loop::ApplyLoop;
 use crate::base::core_thread::{self, Paused};
+use crate::base::turns;
 use crate::core::Core;
 use crate::storage::load;
 
 /// Time after the member is ready in which it leaves the CPU to catching up and to its returning clients.
 const HISTORY_DELAY: Duration = Duration::from_secs(1);
-/// Number of keys whose history is restored per acquisition of the state's lock.
-const KEY_BATCH: usize = 1000;
+/// Time for which restoring the history holds the state's lock at once.
+const SLICE: Duration = Duration::from_millis(2);
+/// Number of keys whose history is restored between two checks of the time.
+const KEY_BATCH: usize = 64;
 
 /// Loads the keys, and then ends the pause of the state's readers. After an error, they stay paused.
 pub(super) async fn keys(
@@ -74,15 +78,29 @@ pub(super) async fn history(core: Core, background: Handle) -> io::Result<()> {
     let older = background.spawn_blocking(move || load::history(&*view, revision));
     let mut older = older.await??;
     loop {
-        let restored = core_thread::write_state(core.state())
-            .await
-            .restore_history(&mut older, KEY_BATCH);
-        if restored.map_err(load::invalid)? {
+        let began = Instant::now();
+        if restore_slice(&core, &mut older).await? {
             break;
         }
-        tokio::task::yield_now().await;
+        // This thread also serves clients. After a mere yield, each handshake and each step of a renewal would wait for a slice.
+        tokio::time::sleep(began.elapsed().min(SLICE + core_thread::WRITE_WAIT_MAX)).await;
+        turns::after_handshakes().await;
     }
     loaded.set_history_from(0);
     tracing::info!(took = ?started.elapsed(), "loaded the history");
     Ok(())
+}
+
+/// Adds older history to the state for one [`SLICE`]. Returns whether the history is complete.
+async fn restore_slice(core: &Core, older: &mut OlderHistory) -> io::Result<bool> {
+    let mut state = core_thread::write_state(core.state()).await;
+    let end = Instant::now() + SLICE;
+    loop {
+        let is_complete = state
+            .restore_history(older, KEY_BATCH)
+            .map_err(load::invalid)?;
+        if is_complete || Instant::now() >= end {
+            return Ok(is_complete);
+        }
+    }
 }
