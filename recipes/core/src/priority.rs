@@ -138,6 +138,27 @@ fn changes_queue(txn: &TxnRequest) -> bool {
     })
 }
 
+/// Whether all that `txn` does to queues is to confirm or give up claims, or to leave a wait queue. Such a release must not wait
+/// behind a backlog: the Rust library stops renewing a session whose claims stay in doubt.
+pub fn only_settles_claims(txn: &TxnRequest) -> bool {
+    let dir = |key: &[u8]| split_key(key).map(|(_, dir)| dir);
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    ops.all(|op| match &op.request {
+        Some(Request::RequestPut(put)) if is_queue_key(&put.key) => {
+            put.ignore_value && dir(&put.key) == Some(Dir::Claim)
+        }
+        Some(Request::RequestDeleteRange(delete)) if is_queue_key(&delete.key) => {
+            delete.range_end.is_empty()
+                && matches!(
+                    dir(&delete.key),
+                    Some(Dir::Claim | Dir::Attempt | Dir::Line)
+                )
+        }
+        Some(Request::RequestTxn(nested)) => only_settles_claims(nested),
+        _ => true,
+    })
+}
+
 fn is_queue_key(key: &[u8]) -> bool {
     key.starts_with(crate::job_queue::PREFIX.as_bytes())
 }
@@ -321,5 +342,24 @@ mod tests {
             assert_eq!(end(Disposition::Ack, result(Bytes::new())), Release);
             assert_eq!(end(Disposition::Ack, result(large())), Bulk);
         }
+    }
+
+    #[test]
+    fn returning_or_resuming_a_claim_settles_it_but_claiming_or_finishing_does_not() {
+        let (keys, id) = (Keys::new("mail").unwrap(), "01000/a");
+        let job = HeldJob::new(id.into(), 3, Some(large()), JobMetadata::default(), None);
+        let write_claim = |ignore_value| {
+            let write = crate::txn::op(Request::RequestPut(PutRequest {
+                key: keys.key(Dir::Claim, id),
+                ignore_value,
+                ..PutRequest::default()
+            }));
+            when(Vec::new(), vec![nested(when(Vec::new(), vec![write]))])
+        };
+        assert!(only_settles_claims(&job.release(&keys)));
+        assert!(only_settles_claims(&write_claim(true)));
+        assert!(!only_settles_claims(&write_claim(false)));
+        let ack = Finish::new(job, Disposition::Ack, Vec::new());
+        assert!(!only_settles_claims(&finish(&keys, &[ack])));
     }
 }

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
-use baton_recipes_core::priority::{Priority, SMALL_BYTES, is_queue_work};
+use baton_recipes_core::priority::{Priority, SMALL_BYTES, is_queue_work, only_settles_claims};
 use baton_state_machine::cost;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
@@ -70,9 +70,12 @@ impl Core {
         // Counting takes time too, and a costlier write fills the tight window anyway.
         let cost = self.state().read().cost(op, 4 * cost::LIGHT);
         let (bytes, is_queue_work) = (op.encoded_len() as u64, is_queue_work(op));
+        let settles = || {
+            priority == Priority::Release && matches!(op, Op::Txn(txn) if only_settles_claims(txn))
+        };
         let class = match priority {
             Priority::Bulk => Class::Bulk,
-            _ if is_queue_work => Class::Jobs,
+            _ if is_queue_work && !settles() => Class::Jobs,
             Priority::Acquire => Class::Acquire,
             _ if cost >= HEAVY_RELEASE + bytes / cost::UNIT_BYTES => Class::Release,
             Priority::Renewal | Priority::Release => return Ok(WriteTicket::at_once()),
