@@ -15,7 +15,7 @@ const FAILBACK_BATCHES: f64 = 225.0;
 /// Size of the first batch.
 const FIRST_BATCH: f64 = 20.0;
 /// Growth of a batch, as a share of all connections. Without congestion, a drain then fits Kubernetes' default of 30 s.
-const INCREASE: f64 = 1.0 / 8000.0;
+const INCREASE: f64 = 1.0 / 7500.0;
 /// Minimum growth, so that a small drain recovers from congestion within seconds.
 const INCREASE_MIN: f64 = 0.5;
 /// Factor by which a batch shrinks under congestion.
