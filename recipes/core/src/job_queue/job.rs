@@ -249,8 +249,8 @@ impl JobMetadata {
 pub fn independent_len<'a>(jobs: impl Iterator<Item = &'a JobMetadata>) -> usize {
     let (mut groups, mut dedup_keys) = (BTreeSet::new(), BTreeSet::new());
     let independent = jobs.take_while(|job| {
-        job.group.clone().is_none_or(|group| groups.insert(group))
-            && job.key.clone().is_none_or(|key| dedup_keys.insert(key))
+        job.group.as_ref().is_none_or(|group| groups.insert(group))
+            && job.key.as_ref().is_none_or(|key| dedup_keys.insert(key))
     });
     independent.count()
 }
