@@ -26,7 +26,7 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Version};
-use http_body_util::{BodyExt, Full, StreamBody};
+use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use prost_reflect::MethodDescriptor;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -37,7 +37,9 @@ use tower::ServiceExt;
 use tower::util::BoxCloneSyncService;
 
 use super::grpc::{Direct, DirectRpc, descriptor_at};
-use super::http::{CallError, HttpResponse, MountedHandler, RequestBody, disable_proxy_buffering};
+use super::http::{
+    CallError, HttpResponse, MountedHandler, RequestBody, build_response, disable_proxy_buffering,
+};
 use crate::base::ack_timeout::AckTimeout;
 use crate::base::core_thread::pausable;
 use crate::core::overload::Reservation;
@@ -183,9 +185,9 @@ impl Gateway {
         let message = method.parse(&text, validation, warnings)?;
         if let Some(direct) = method.direct {
             let response = self.call_direct(direct, metadata, message.into()).await?;
-            let mut response = Response::new(Full::new(method.format(&response)?).boxed_unsync());
+            let text = method.format(&response)?;
+            let mut response = build_response(StatusCode::OK, "application/json", text);
             response.headers_mut().insert(METADATA_CONTENT_TYPE, GRPC);
-            response.headers_mut().insert(CONTENT_TYPE, JSON);
             return Ok(response);
         }
         let messages = stream::iter([Ok(message)]);
@@ -277,7 +279,7 @@ impl Responses {
             drop(permit);
             text
         });
-        let mut response = build_response(metadata, body);
+        let mut response = streamed_response(metadata, body);
         response.headers_mut().insert(CONTENT_LENGTH, length.into());
         if let Some(reservation) = reservation {
             response.extensions_mut().insert(reservation);
@@ -293,7 +295,7 @@ impl Responses {
             let text = text(response, true);
             [&text, &b"\n"[..]].concat().into()
         });
-        let mut response = build_response(metadata, lines);
+        let mut response = streamed_response(metadata, lines);
         disable_proxy_buffering(&mut response);
         if let Some(max) = ack_timeout {
             response.extensions_mut().insert(max);
@@ -319,7 +321,7 @@ fn text(response: Result<Bytes, Status>, is_in_stream: bool) -> Bytes {
     }
 }
 
-fn build_response(
+fn streamed_response(
     metadata: HeaderMap,
     body: impl Stream<Item = Bytes> + Send + 'static,
 ) -> HttpResponse {
