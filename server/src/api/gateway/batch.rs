@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 
 use futures_util::future::join_all;
-use http::{HeaderValue, StatusCode, request};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, request};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use tonic::Status;
@@ -47,7 +47,7 @@ pub(super) async fn serve(
     request: &request::Parts,
     body: RequestBody,
 ) -> Result<HttpResponse, CallError> {
-    let metadata = super::metadata(&request.headers)?;
+    let mut metadata = super::metadata(&request.headers)?;
     if metadata.contains_key(REQUEST_ID) {
         let why = "a batch must not have a request ID header: set `request_id` in each call";
         return Err(Status::invalid_argument(why).into());
@@ -61,14 +61,20 @@ pub(super) async fn serve(
         calls.reverse();
     }
     let direct = rpc.direct.expect("every batchable RPC is direct");
-    let direct = &pausable(gateway.direct.open(direct, metadata)).await;
+    let context = pausable(gateway.direct.authenticate(direct, &mut metadata)).await;
+    let (context, metadata) = (Some(&context), &metadata);
     let calls = calls.iter().map(|call| async move {
         let mut warnings = Warnings::default();
         let response = async {
             let message = rpc.parse(call.request.get().as_bytes(), validation, &mut warnings)?;
-            let request_id = request_id(&call.request_id)?;
+            let metadata = with_request_id(metadata.clone(), &call.request_id)?;
             let _permit = gateway.permits.acquire().await;
-            rpc.format(&direct.call(request_id, message.into()).await?)
+            let message = message.into();
+            let response = gateway
+                .direct
+                .call(direct, context, metadata, message)
+                .await?;
+            rpc.format(&response)
         };
         let text = super::text(response.await, true);
         warnings.add_to_object(text)
@@ -94,9 +100,11 @@ fn parse(text: &[u8]) -> Result<Vec<Call<'_>>, Status> {
     Ok(calls)
 }
 
-fn request_id(id: &str) -> Result<Option<HeaderValue>, Status> {
-    let id = (!id.is_empty())
-        .then(|| HeaderValue::from_str(id))
-        .transpose();
-    id.map_err(|_| Status::invalid_argument("`request_id` must not contain control characters"))
+fn with_request_id(mut metadata: HeaderMap, id: &str) -> Result<HeaderMap, Status> {
+    if !id.is_empty() {
+        let why = "`request_id` must not contain control characters";
+        let id = HeaderValue::from_str(id).map_err(|_| Status::invalid_argument(why))?;
+        metadata.insert(const { HeaderName::from_static(REQUEST_ID) }, id);
+    }
+    Ok(metadata)
 }

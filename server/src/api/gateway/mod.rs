@@ -202,10 +202,7 @@ impl Gateway {
         message: Bytes,
     ) -> Result<Vec<u8>, Status> {
         let _permit = self.permits.acquire().await;
-        let call = std::pin::pin!(async move {
-            let calls = self.direct.open(rpc, metadata).await;
-            calls.call(None, message).await
-        });
+        let call = std::pin::pin!(self.direct.call(rpc, None, metadata, message));
         match rpc.method.is_urgent {
             true => call.await,
             false => pausable(call).await,

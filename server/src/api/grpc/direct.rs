@@ -8,7 +8,7 @@ use baton_proto::v1::baton_server::Baton as _;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
-use http::{Extensions, HeaderMap, HeaderValue};
+use http::{Extensions, HeaderMap};
 use prost::Message;
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataMap;
@@ -20,10 +20,10 @@ use crate::api::gate::Gate;
 use crate::base::core_thread;
 use crate::core::Core;
 use crate::rpc::error::RpcError;
-use crate::rpc::metadata::{CLIENT_API_VERSION, REQUEST_ID, is_out_of_service_for, parse_timeout};
+use crate::rpc::metadata::{CLIENT_API_VERSION, is_out_of_service_for, parse_timeout};
 use crate::rpc::row::Method;
 use crate::rpc::table;
-use crate::telemetry::metrics::{Call, Calls};
+use crate::telemetry::metrics::Calls;
 
 /// A call in progress, which yields its encoded response.
 type Running<'a> = BoxFuture<'a, Result<Vec<u8>, Status>>;
@@ -85,10 +85,8 @@ pub struct Direct {
 }
 
 /// The part that all calls of an HTTP request have in common.
-pub(crate) struct DirectCalls<'a> {
-    direct: &'a Direct,
-    rpc: DirectRpc,
-    metadata: HeaderMap,
+#[derive(Clone)]
+pub(crate) struct CallContext {
     deadline: Option<Instant>,
     /// The caller and its token, or the error with which every call fails.
     identity: Result<Extensions, Status>,
@@ -113,12 +111,16 @@ impl Direct {
     }
 
     /// Authenticates the calls of an HTTP request.
-    pub(crate) async fn open(&self, rpc: DirectRpc, metadata: HeaderMap) -> DirectCalls<'_> {
+    pub(crate) async fn authenticate(
+        &self,
+        rpc: DirectRpc,
+        metadata: &mut HeaderMap,
+    ) -> CallContext {
         let DirectRpc { path, method, .. } = rpc;
-        let timeout = text(&metadata, "grpc-timeout").and_then(parse_timeout);
+        let timeout = text(metadata, "grpc-timeout").and_then(parse_timeout);
         let deadline = timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let (mut head, ()) = http::Request::new(()).into_parts();
-        head.headers = metadata;
+        head.headers = std::mem::take(metadata);
         let authorize = async {
             if is_out_of_service_for(&self.core, method) {
                 return Err(RpcError::RefusedOutOfService.into());
@@ -129,31 +131,42 @@ impl Direct {
             Ok(self.authenticator.authorize(method, &mut head).await?)
         };
         let authorized = until(deadline, Box::pin(authorize)).await;
-        DirectCalls {
-            direct: self,
-            rpc,
-            metadata: head.headers,
-            deadline,
-            identity: authorized.map(|()| head.extensions),
-        }
+        *metadata = head.headers;
+        let identity = authorized.map(|()| head.extensions);
+        CallContext { deadline, identity }
     }
-}
 
-impl DirectCalls<'_> {
-    /// Makes one call. The request and the response are encoded as protobuf.
+    /// Makes one call, and authenticates it unless it is part of a `batch`. The request and the response are encoded as protobuf.
     pub(crate) async fn call(
         &self,
-        request_id: Option<HeaderValue>,
+        rpc: DirectRpc,
+        batch: Option<&CallContext>,
+        mut metadata: HeaderMap,
         message: Bytes,
     ) -> Result<Vec<u8>, Status> {
-        let version = text(&self.metadata, CLIENT_API_VERSION);
-        let call = self.direct.metrics.start(self.rpc.path, version);
+        let version = text(&metadata, CLIENT_API_VERSION);
+        let call = self.metrics.start(rpc.path, version);
         let mut call = call.expect("every RPC has metrics");
-        if message.len() as u64 > core_thread::BRIEF_BYTES {
+        let CallContext { deadline, identity } = match batch {
+            Some(context) => context.clone(),
+            None => self.authenticate(rpc, &mut metadata).await,
+        };
+        let bytes = message.len() as u64;
+        if bytes > core_thread::BRIEF_BYTES {
             core_thread::leave().await;
         }
-        let response = match self.start(&call, request_id, message) {
-            Ok(running) => until(self.deadline, running).await,
+        let started = identity.and_then(|identity| {
+            call.received().add(1, bytes);
+            let bytes_max = self.authenticator.message_bytes_max as u64;
+            if bytes > bytes_max {
+                return Err(call_limits::too_large(bytes, bytes_max));
+            }
+            let metadata = MetadataMap::from_headers(metadata);
+            let request = Request::from_parts(metadata, identity, message);
+            (rpc.handler)(&self.service, request)
+        });
+        let response = match started {
+            Ok(running) => until(deadline, running).await,
             Err(refusal) => Err(refusal),
         };
         if let Ok(response) = &response {
@@ -161,36 +174,8 @@ impl DirectCalls<'_> {
         }
         let code = response.as_ref().map_or_else(Status::code, |_| Code::Ok) as usize;
         call.finish(code);
-        call_limits::log_if_slow(
-            &call,
-            code,
-            self.direct.slow_call,
-            self.rpc.method.is_urgent,
-        );
+        call_limits::log_if_slow(&call, code, self.slow_call, rpc.method.is_urgent);
         response
-    }
-
-    fn start(
-        &self,
-        call: &Call,
-        request_id: Option<HeaderValue>,
-        message: Bytes,
-    ) -> Result<Running<'_>, Status> {
-        let identity = self.identity.clone()?;
-        let (bytes, bytes_max) = (
-            message.len() as u64,
-            self.direct.authenticator.message_bytes_max as u64,
-        );
-        call.received().add(1, bytes);
-        if bytes > bytes_max {
-            return Err(call_limits::too_large(bytes, bytes_max));
-        }
-        let mut metadata = self.metadata.clone();
-        if let Some(id) = request_id {
-            metadata.insert(const { http::HeaderName::from_static(REQUEST_ID) }, id);
-        }
-        let request = Request::from_parts(MetadataMap::from_headers(metadata), identity, message);
-        (self.rpc.handler)(&self.direct.service, request)
     }
 }
 
