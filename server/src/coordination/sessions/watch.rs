@@ -10,7 +10,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{self, Dir, Keys, split_key};
 use baton_recipes_core::session_holds::{StoredHold, ended_key, record_key, records};
 use baton_recipes_core::wait_queue::keys::prefix;
-use baton_state_machine::{Access, State};
+use baton_state_machine::Access;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -69,10 +69,10 @@ pub(crate) async fn watch(
     let (Some(opened_at), Some(ttl)) = (opened_at, core.lease_view().ttl(lease)) else {
         return Err(RpcError::LeaseNotFound);
     };
-    let may_renew =
-        |state: &State| state.may_touch_lease(Some(&watch.caller), Access::Write, lease);
-    core_thread::leave_if_many_keys(core.state(), lease).await;
-    may_renew(&core.state().read())?;
+    let view = core.lease_view();
+    let may_renew = || view.authorize(&watch.caller, Access::Write, lease);
+    core_thread::leave_to_visit(view.keys_to_authorize(lease)).await;
+    may_renew()?;
     if planted(Mutant::StreamReleases) {
         let (coordinator, caller) = (coordinator.clone(), caller.clone());
         let responses = responses.clone();
@@ -87,7 +87,7 @@ pub(crate) async fn watch(
     tokio::select! {
         biased;
         () = coordinator.wait_queues.gone(&ended, opened_at) => Err(RpcError::LeaseNotFound),
-        error = coordinator.until_denied(may_renew) => Err(error),
+        error = coordinator.until_denied(|_| may_renew()) => Err(error),
         Err(error) = watch.follow_all(holds, events) => Err(error),
         () = watch.send(responses, keepalive) => Ok(()),
     }
