@@ -81,7 +81,7 @@ impl<'a> Acquisition<'a> {
     fn parse(
         coordinator: &'a Coordinator,
         caller: &'a Caller,
-        request: pb::AcquireRequest,
+        mut request: pb::AcquireRequest,
     ) -> Result<Self, RpcError> {
         use acquire_request::What as Of;
         use hold_request::What;
@@ -93,7 +93,7 @@ impl<'a> Acquisition<'a> {
                 request.parent
             )));
         }
-        let what = request.what.clone().ok_or_else(|| {
+        let what = request.what.take().ok_or_else(|| {
             invalid(
                 "set one of `lock`, `election`, `semaphore`, `service`, `group` and `shard_group`"
                     .into(),
