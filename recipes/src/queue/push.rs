@@ -305,6 +305,8 @@ mod tests {
         assert_eq!(batch_len(&vec![NewJob::new("a"); 200]), BATCH_MAX);
         let grouped = ["a", "b", "a"].map(|group| NewJob::new("x").group(group));
         assert_eq!(batch_len(&grouped), 2);
+        let key_like_group = [NewJob::new("x").group("a"), NewJob::new("x").key("a")];
+        assert_eq!(batch_len(&key_like_group), 2);
         assert_eq!(batch_len(&vec![NewJob::new("x").key("k"); 2]), 1);
         assert_eq!(batch_len(&vec![NewJob::new(vec![0; BYTES_MAX + 1]); 2]), 1);
         let long_key = |key: &str| NewJob::new("").key(key.repeat(BYTES_MAX / 8));

@@ -244,12 +244,17 @@ async fn every_outcome_of_every_form_of_job_is_counted_once() {
         (Disposition::Retry(5, metadata()), [1, 0, 1, 0, 0]),
         (Disposition::Dead(metadata()), [1, 0, 1, 1, 0]),
     ] {
-        for is_plain in [true, false] {
+        // A transaction that finishes several jobs nests the operations of each.
+        for (is_plain, len) in [(true, 1), (false, 1), (true, 2), (false, 2)] {
             let mut member = Member::new();
-            let job = member.claimed_job("00100/a", is_plain);
-            let jobs = [Finish::new(job, disposition.clone(), Vec::new())];
+            let mut jobs = Vec::new();
+            for index in 0..len {
+                let job = member.claimed_job(&format!("00100/{index}"), is_plain);
+                jobs.push(Finish::new(job, disposition.clone(), Vec::new()));
+            }
             member.apply(Op::Txn(finish(&queue(), &jobs)));
-            assert_eq!(member.jobs(), counts, "{disposition:?} {is_plain}");
+            let counts = counts.map(|count| count * len);
+            assert_eq!(member.jobs(), counts, "{disposition:?} {is_plain} {len}");
         }
     }
 }
