@@ -15,16 +15,21 @@ use crate::coordination::job_queue::idle::Turn;
 use crate::rpc::error::RpcError;
 
 /// The part for acknowledgements that cannot share a step with the claim.
-const SEPARATE_ACKS: usize = usize::MAX;
+pub(super) const SEPARATE_ACKS: usize = usize::MAX;
 
 impl Poll<'_> {
+    /// Whether `acks` can share a step with the claim.
+    pub(super) fn fit_with_claim(&self, acks: &[QueueFinish]) -> bool {
+        let mut room = self.queue.room(self.coordinator, &self.identified);
+        room.take(&self.own_claim(), 0) && fitting(room, acks) == acks.len()
+    }
+
     /// Commits `acks` if they cannot share a step with the claim. Returns the acknowledgements that are left for that step.
     pub(super) async fn commit_oversized<'a>(
         &mut self,
         acks: &'a [QueueFinish],
     ) -> Result<&'a [QueueFinish], RpcError> {
-        let mut room = self.queue.room(self.coordinator, &self.identified);
-        if room.take(&self.own_claim(), 0) && fitting(room, acks) == acks.len() {
+        if self.fit_with_claim(acks) {
             return Ok(acks);
         }
         let caller = part(&self.identified, SEPARATE_ACKS);
