@@ -1,5 +1,6 @@
 //! Pushing jobs.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 use baton_client::simulation::chance;
@@ -113,7 +114,7 @@ impl Queue {
             let batch = &jobs[..fitting(self.name(), jobs, CALL_JOBS_MAX)];
             // To the server, a capacity of 0 means none.
             if is_first && (batch.len() < jobs.len() || self.overrides.capacity == Some(0)) {
-                Box::pin(self.check_capacity(jobs.len())).await?;
+                Box::pin(self.check_capacity(jobs)).await?;
             }
             if let Some(pushed) = self.push_on_server(batch).await? {
                 return Ok(pushed);
@@ -169,19 +170,31 @@ impl Queue {
             {
                 return Ok(pushed);
             }
-            self.check_capacity(jobs.len()).await?;
+            self.check_capacity(jobs).await?;
         }
         let pushed = inner.run_push(batch, None).await?;
         pushed.ok_or_else(|| malformed("an unconditional push transaction failed"))
     }
 
-    async fn check_capacity(&self, more: usize) -> Result<(), Error> {
-        match self.read_capacity().await? {
-            (jobs, Some(capacity)) if !stats::has_room(jobs, more, capacity) => {
-                Err(self.full(jobs, capacity))
+    /// Fails unless the queue has room for `jobs`, except those that will be skipped as duplicates.
+    async fn check_capacity(&self, jobs: &[NewJob]) -> Result<(), Error> {
+        let (len, capacity) = self.read_capacity().await?;
+        let Some(capacity) = capacity.filter(|it| !stats::has_room(len, jobs.len(), *it)) else {
+            return Ok(());
+        };
+        let (mut seen, mut more) = (BTreeSet::new(), 0);
+        for jobs in jobs.chunks(BATCH_MAX) {
+            let owners = self.inner.read_dedup_keys(jobs).await?;
+            for (NewJob(job), owner) in jobs.iter().zip(owners) {
+                let may_add = owner.is_none() || job.on_duplicate != v1::OnDuplicate::Skip;
+                let key = job.metadata.key.as_ref();
+                more += usize::from(may_add && key.is_none_or(|key| seen.insert(key)));
             }
-            _ => Ok(()),
+            if more > 0 && !stats::has_room(len, more, capacity) {
+                return Err(self.full(len, capacity));
+            }
         }
+        Ok(())
     }
 
     /// Returns the queue's length, and its capacity for this handle.
@@ -274,7 +287,7 @@ impl Inner {
         Ok(Some(pushed.collect()))
     }
 
-    /// Returns, for each job, the id that owns its deduplication key. This replaces a lost response.
+    /// Returns, for each job, the id that owns its deduplication key.
     async fn read_dedup_keys(&self, jobs: &[NewJob]) -> Result<Vec<Option<Bytes>>, Error> {
         let keys = jobs.iter().map(|job| job.0.metadata.key.as_ref());
         let reads = keys

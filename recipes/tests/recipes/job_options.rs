@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use baton_client::{Delete, Refusal, v1};
+use baton_client::{Delete, Refusal, RequestId, v1};
 use baton_recipes::{
     Error, Failed, Job, JobQuery, JobState, LossReason, NewJob, OnDuplicate, Queue, QueueView,
     WaitError,
@@ -271,6 +271,29 @@ fn delayed_and_blocked_jobs_are_changed_without_a_scan() {
         let view = QueueView::new(&client, "mail").unwrap();
         assert_eq!(view.cancel(&blocked).await.unwrap(), blocked);
         assert_eq!(view.run_now(&delayed).await.unwrap(), delayed);
+    });
+}
+
+#[test]
+fn duplicates_in_a_push_of_several_steps_do_not_count_against_the_capacity() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        queue.push(NewJob::new("old").key("a")).await.unwrap();
+        let job = |key: &str| v1::NewJob {
+            key: key.to_owned(),
+            ..v1::NewJob::default()
+        };
+        // More jobs than fit into one step.
+        let mut jobs = vec![job("b"); 10_000];
+        jobs.push(job("a"));
+        let request = v1::PushJobsRequest {
+            queue: "mail".to_owned(),
+            jobs,
+            capacity: 2,
+        };
+        let id = RequestId::random();
+        server.client.push_jobs(&request, &id).await.unwrap();
+        assert_eq!(queue.len().await.unwrap(), 2);
     });
 }
 

@@ -113,6 +113,14 @@ on_both! {
         assert_eq!((lost.len(), queue.len().await.unwrap()), (0, 3));
     }
 
+    async fn duplicates_in_a_push_of_several_batches_do_not_count_against_the_capacity(server: Server) {
+        let queue = mail(&server).await.capacity(2);
+        queue.push(NewJob::new("old").key("a")).await.unwrap();
+        let jobs = ["a", "b", "b"].map(|key| NewJob::new(vec![0; 600_000]).key(key));
+        queue.push_all(jobs).await.unwrap();
+        assert_eq!(queue.len().await.unwrap(), 2);
+    }
+
     async fn a_push_of_several_batches_that_exceeds_the_capacity_pushes_nothing(server: Server) {
         let queue = mail(&server).await.capacity(2);
         let error = queue.push_all(vec![vec![0; 600_000]; 3]).await.unwrap_err();

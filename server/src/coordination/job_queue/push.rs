@@ -1,11 +1,12 @@
 //! The PushJob and PushJobs RPCs, and the follow-ups of an acknowledgement.
 
+use std::collections::BTreeSet;
 use std::pin::pin;
 
 use baton_proto::log::{Caller, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::FOLLOW_UPS_MAX;
-use baton_recipes_core::job_queue::{InvalidJob, NewJob, Policy, stats, step};
+use baton_recipes_core::job_queue::{Dir, InvalidJob, NewJob, Policy, stats, step};
 use baton_state_machine::Remembered;
 use prost::Message;
 use tonic::{Code, Status};
@@ -154,9 +155,7 @@ impl Queue {
     ) -> Result<Pushed, RpcError> {
         if len < jobs.len()
             && let Some(capacity) = capacity
-            && !self
-                .has_room(coordinator, caller, jobs.len(), capacity)
-                .await?
+            && !self.has_room(coordinator, caller, jobs, capacity).await?
         {
             return Ok(None);
         }
@@ -171,12 +170,12 @@ impl Queue {
         Ok(responses(jobs, &result.await?))
     }
 
-    /// Whether the queue has room for `more` jobs. Not atomic with their push.
+    /// Whether the queue has room for `jobs`, except those that will be skipped as duplicates. Not atomic with their push.
     async fn has_room(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        more: usize,
+        jobs: &[NewJob],
         capacity: u64,
     ) -> Result<bool, RpcError> {
         self.authorize(coordinator, caller)?;
@@ -187,8 +186,20 @@ impl Queue {
         };
         read_state(coordinator, |state, values| {
             let policy = state.queue_policy(&self.keys, values).with_overrides(call);
-            let fits = |capacity| stats::has_room(state.queue_len(&self.keys), more, capacity);
-            policy.capacity.is_none_or(fits)
+            let Some(capacity) = policy.capacity else {
+                return true;
+            };
+            let mut seen = BTreeSet::new();
+            let added = jobs.iter().filter(|job| {
+                let Some(key) = &job.metadata.key else {
+                    return true;
+                };
+                let holder = state.create_revision(&self.keys.key(Dir::Dedup, key));
+                (holder.is_none() || job.on_duplicate != pb::OnDuplicate::Skip)
+                    && seen.insert(key.clone())
+            });
+            let more = added.count();
+            more == 0 || stats::has_room(state.queue_len(&self.keys), more, capacity)
         })
     }
 }
