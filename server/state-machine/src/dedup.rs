@@ -7,7 +7,6 @@
 //! carries the original request and a note, from which, with the entry's response, any member can rebuild the call's first response.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::Bound;
 
 use baton_proto::log::stored_answer::Answer;
 use baton_proto::log::{Caller, Command, EvictedRequests, QueueStepResult, StoredAnswer};
@@ -66,8 +65,19 @@ pub(crate) struct DedupTable {
     /// Sequence number of the first response.
     first: u64,
     /// Sequence numbers by request ID.
-    numbers: BTreeMap<Bytes, u64>,
+    numbers: BTreeMap<IndexKey, u64>,
     pub evicted: Evicted,
+}
+
+/// A request ID with a copy of its first bytes, which spares most comparisons a cache miss. It sorts as the ID does.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct IndexKey(u64, Bytes);
+
+impl From<Bytes> for IndexKey {
+    fn from(id: Bytes) -> Self {
+        let head = std::array::from_fn(|at| id.get(at).copied().unwrap_or(0));
+        Self(u64::from_be_bytes(head), id)
+    }
 }
 
 /// A request that carries a retry ID.
@@ -120,7 +130,7 @@ impl RetryableRequest {
 
 impl DedupTable {
     fn stored(&self, retry_id: &Bytes) -> Option<StoredAnswer> {
-        let number = self.numbers.get(retry_id)?;
+        let number = self.numbers.get(&IndexKey::from(retry_id.clone()))?;
         let place = usize::try_from(number - self.first).ok()?;
         StoredAnswer::decode(self.kept.get(place)?.clone()).ok()
     }
@@ -138,10 +148,9 @@ impl DedupTable {
                     .filter(|it| request.rules == DedupRules::Shared || own.contains(&it.asked))
             }),
             None => self.stored(id).or_else(|| {
-                let prefix = [id, SCOPE_SEPARATOR].concat();
-                let from = (Bound::Included(&prefix[..]), Bound::Unbounded);
-                let (next, _) = self.numbers.range::<[u8], _>(from).next()?;
-                self.stored(next.starts_with(&prefix).then_some(next)?)
+                let prefix = IndexKey::from(Bytes::from([id, SCOPE_SEPARATOR].concat()));
+                let (IndexKey(_, next), _) = self.numbers.range(&prefix..).next()?;
+                self.stored(next.starts_with(&prefix.1).then_some(next)?)
             }),
         };
         let is_evicted = |id: &Bytes| self.evicted.contains(fingerprint(id, request.checksum));
@@ -261,7 +270,7 @@ impl DedupTable {
             return false;
         };
         // The ID is a slice of `stored`, so it does not keep the request's frame alive.
-        let is_new = self.numbers.insert(entry.retry_id, number).is_none();
+        let is_new = self.numbers.insert(entry.retry_id.into(), number).is_none();
         let is_next = number == self.first + self.kept.len() as u64;
         self.bytes += stored.len();
         self.kept.push_back(stored);
@@ -281,8 +290,8 @@ impl DedupTable {
         {
             self.bytes -= stored.len();
             if let Ok(entry) = StoredAnswer::decode(stored) {
-                self.numbers.remove(&entry.retry_id);
                 fingerprints.push(fingerprint(&entry.retry_id, entry.asked));
+                self.numbers.remove(&IndexKey::from(entry.retry_id));
             }
             rows.push(rows::dedup_entry(self.first, None));
             self.first += 1;
