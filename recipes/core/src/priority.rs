@@ -118,49 +118,55 @@ impl Priority {
     }
 }
 
-/// Whether `op` changes a job queue, with a step or, as portable clients do, with plain writes.
-pub fn is_queue_work(op: &Op) -> bool {
-    match op {
-        Op::QueueStep(_) => true,
-        Op::Put(put) => is_queue_key(&put.key),
-        Op::Txn(txn) => changes_queue(txn),
-        _ => false,
+/// The effect of a write on job queues, with a step or, as portable clients do, with plain writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum QueueWork {
+    /// The write changes no queue.
+    None,
+    /// The write only confirms or gives up claims, or leaves a wait queue. Such a release must not wait behind a backlog: the
+    /// Rust library stops renewing a session whose claims stay in doubt.
+    Settlement,
+    /// Any other change.
+    Jobs,
+}
+
+impl QueueWork {
+    /// Classifies `op` by its greatest effect in any branch.
+    pub fn of(op: &Op) -> Self {
+        match op {
+            Op::QueueStep(_) => Self::Jobs,
+            Op::Put(put) => Self::of_put(put),
+            Op::Txn(txn) => Self::of_txn(txn),
+            _ => Self::None,
+        }
     }
-}
 
-fn changes_queue(txn: &TxnRequest) -> bool {
-    let mut ops = txn.success.iter().chain(&txn.failure);
-    ops.any(|op| match &op.request {
-        Some(Request::RequestPut(put)) => is_queue_key(&put.key),
-        Some(Request::RequestDeleteRange(delete)) => is_queue_key(&delete.key),
-        Some(Request::RequestTxn(nested)) => changes_queue(nested),
-        Some(Request::RequestRange(_)) | None => false,
-    })
-}
+    fn of_txn(txn: &TxnRequest) -> Self {
+        let ops = txn.success.iter().chain(&txn.failure);
+        let effects = ops.map(|op| match &op.request {
+            Some(Request::RequestPut(put)) => Self::of_put(put),
+            Some(Request::RequestDeleteRange(delete)) => Self::of_key(&delete.key, |dir| {
+                delete.range_end.is_empty() && matches!(dir, Dir::Claim | Dir::Attempt | Dir::Line)
+            }),
+            Some(Request::RequestTxn(nested)) => Self::of_txn(nested),
+            Some(Request::RequestRange(_)) | None => Self::None,
+        });
+        effects.max().unwrap_or(Self::None)
+    }
 
-/// Whether all that `txn` does to queues is to confirm or give up claims, or to leave a wait queue. Such a release must not wait
-/// behind a backlog: the Rust library stops renewing a session whose claims stay in doubt.
-pub fn only_settles_claims(txn: &TxnRequest) -> bool {
-    let dir = |key: &[u8]| split_key(key).map(|(_, dir)| dir);
-    let mut ops = txn.success.iter().chain(&txn.failure);
-    ops.all(|op| match &op.request {
-        Some(Request::RequestPut(put)) if is_queue_key(&put.key) => {
-            put.ignore_value && dir(&put.key) == Some(Dir::Claim)
+    fn of_put(put: &PutRequest) -> Self {
+        Self::of_key(&put.key, |dir| put.ignore_value && dir == Dir::Claim)
+    }
+
+    fn of_key(key: &[u8], settles: impl FnOnce(Dir) -> bool) -> Self {
+        if !key.starts_with(crate::job_queue::PREFIX.as_bytes()) {
+            Self::None
+        } else if split_key(key).is_some_and(|(_, dir)| settles(dir)) {
+            Self::Settlement
+        } else {
+            Self::Jobs
         }
-        Some(Request::RequestDeleteRange(delete)) if is_queue_key(&delete.key) => {
-            delete.range_end.is_empty()
-                && matches!(
-                    dir(&delete.key),
-                    Some(Dir::Claim | Dir::Attempt | Dir::Line)
-                )
-        }
-        Some(Request::RequestTxn(nested)) => only_settles_claims(nested),
-        _ => true,
-    })
-}
-
-fn is_queue_key(key: &[u8]) -> bool {
-    key.starts_with(crate::job_queue::PREFIX.as_bytes())
+    }
 }
 
 /// The context of an operation within its transaction.
@@ -356,10 +362,13 @@ mod tests {
             }));
             when(Vec::new(), vec![nested(when(Vec::new(), vec![write]))])
         };
-        assert!(only_settles_claims(&job.release(&keys)));
-        assert!(only_settles_claims(&write_claim(true)));
-        assert!(!only_settles_claims(&write_claim(false)));
+        assert_eq!(
+            QueueWork::of_txn(&job.release(&keys)),
+            QueueWork::Settlement
+        );
+        assert_eq!(QueueWork::of_txn(&write_claim(true)), QueueWork::Settlement);
+        assert_eq!(QueueWork::of_txn(&write_claim(false)), QueueWork::Jobs);
         let ack = Finish::new(job, Disposition::Ack, Vec::new());
-        assert!(!only_settles_claims(&finish(&keys, &[ack])));
+        assert_eq!(QueueWork::of_txn(&finish(&keys, &[ack])), QueueWork::Jobs);
     }
 }

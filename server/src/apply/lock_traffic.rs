@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::log::command::Op;
-use baton_recipes_core::priority::{Priority, is_queue_work};
+use baton_recipes_core::priority::{Priority, QueueWork};
 use tokio::time::Instant;
 
 /// Time for which an acquisition counts as recent.
@@ -35,7 +35,7 @@ impl LockTraffic {
             Op::Txn(txn) => Priority::of_txn(txn) == Priority::Acquire,
             _ => false,
         };
-        if ops.any(|op| is_acquisition(op) && !is_queue_work(op)) {
+        if ops.any(|op| is_acquisition(op) && QueueWork::of(op) == QueueWork::None) {
             let until = (self.origin.elapsed() + RECENT).as_millis() as u64;
             self.recent_until.store(until, Ordering::Relaxed);
         }

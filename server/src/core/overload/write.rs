@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
-use baton_recipes_core::priority::{Priority, SMALL_BYTES, is_queue_work, only_settles_claims};
+use baton_recipes_core::priority::{Priority, QueueWork, SMALL_BYTES};
 use baton_state_machine::cost;
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
@@ -69,16 +69,13 @@ impl Core {
     ) -> Result<WriteTicket, ProposeError> {
         // Counting takes time too, and a costlier write fills the tight window anyway.
         let cost = self.state().read().cost(op, 4 * cost::LIGHT);
-        let (bytes, is_queue_work) = (op.encoded_len() as u64, is_queue_work(op));
-        let settles = || {
-            priority == Priority::Release && matches!(op, Op::Txn(txn) if only_settles_claims(txn))
-        };
-        let class = match priority {
-            Priority::Bulk => Class::Bulk,
-            _ if is_queue_work && !settles() => Class::Jobs,
-            Priority::Acquire => Class::Acquire,
+        let (bytes, work) = (op.encoded_len() as u64, QueueWork::of(op));
+        let class = match (priority, work) {
+            (Priority::Bulk, _) => Class::Bulk,
+            (Priority::Acquire, QueueWork::None) => Class::Acquire,
+            (Priority::Acquire, _) | (_, QueueWork::Jobs) => Class::Jobs,
             _ if cost >= HEAVY_RELEASE + bytes / cost::UNIT_BYTES => Class::Release,
-            Priority::Renewal | Priority::Release => return Ok(WriteTicket::at_once()),
+            (Priority::Renewal | Priority::Release, _) => return Ok(WriteTicket::at_once()),
         };
         // The size of the response is unknown until the write is applied.
         let response = match class == Class::Bulk && cost >= cost::LIGHT && returns_range(op) {
@@ -88,7 +85,7 @@ impl Core {
         let demand = Demand {
             cost: cost.max(bytes / cost::UNIT_BYTES),
             size: WAITER_BYTES + bytes,
-            is_patient: is_queue_work || class == Class::Release,
+            is_patient: work != QueueWork::None || class == Class::Release,
         };
         let mut ticket = self.enter(caller, class, demand).await?;
         ticket.response = response;
