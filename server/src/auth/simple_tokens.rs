@@ -157,7 +157,7 @@ mod tests {
         tokens.assign("alice", &draft.hash());
         let token = draft.assigned_by(7);
         for _ in 0..2 {
-            tokio::time::advance(ttl - SWEEP_INTERVAL).await;
+            tokio::time::advance(ttl - Duration::from_secs(1)).await;
             assert_eq!(tokens.user(&token).as_deref(), Ok("alice"));
         }
         tokio::time::advance(ttl).await;
