@@ -217,21 +217,23 @@ impl LeaseView {
         if auth.permissions_of(Some(caller))?.is_everything() {
             return Ok(());
         }
-        match self.leases.read().get(&id) {
+        let known = match self.leases.read().get(&id) {
             None => return Ok(()),
             Some(lease) if lease.keys.len() <= STEP_KEYS => {
                 return auth.may_touch_keys(Some(caller), access, &lease.keys);
             }
-            Some(Lease {
-                writer: Some(writer),
-                ..
-            }) if access == Access::Write && writer.authorizes(caller, &auth) => {
-                return Ok(());
+            Some(lease) => lease.writer.clone(),
+        };
+        match known {
+            _ if access == Access::Read => {
+                return self.authorize_in_steps(&auth, caller, access, id);
             }
-            Some(_) => {}
-        }
-        if access == Access::Read {
-            return self.authorize_in_steps(&auth, caller, access, id);
+            Some(writer) if writer.authorizes(caller, &auth) => return Ok(()),
+            // A user who will be refused must not evict the owner.
+            Some(writer) if writer.caller.user != caller.user => {
+                self.authorize_in_steps(&auth, caller, access, id)?;
+            }
+            _ => {}
         }
         let writer = Arc::new(Writer {
             caller: Caller {
@@ -376,6 +378,16 @@ mod tests {
         let first = writer_after_renewal();
         apply(&mut state, &view, [put("another", 1)]);
         assert!(Arc::ptr_eq(&first, &writer_after_renewal()));
+    }
+
+    #[test]
+    fn a_large_lease_is_not_checked_again_after_another_user_is_refused() {
+        let (_, view) = with_large_lease();
+        view.authorize(&caller("app"), Access::Write, 1).unwrap();
+        view.authorize(&caller("other"), Access::Write, 1)
+            .unwrap_err();
+        let writer = view.leases.read()[&1].writer.clone().unwrap();
+        assert!(writer.authorizes(&caller("app"), &view.auth()));
     }
 
     #[test]
