@@ -1,4 +1,4 @@
-//! Time slices for long background reads.
+//! Time slices for long background work.
 //!
 //! A task that yields after a fixed amount of work gets one turn per batch of entries, and starves when the batches are long. A
 //! slice therefore lasts as long as the task has just had to wait: up to half of a busy thread, and next to nothing of an idle
@@ -6,10 +6,7 @@
 
 use std::time::Duration;
 
-use baton_state_machine::State;
 use tokio::time::Instant;
-
-use super::state_lock::StateLock;
 
 /// Maximum length of a slice, which bounds the delay that it causes for a lock.
 const SLICE_MAX: Duration = Duration::from_millis(1);
@@ -22,6 +19,11 @@ const CATCH_UP_MAX: Duration = Duration::from_millis(50);
 pub struct TimeSlice(Option<Instant>);
 
 impl TimeSlice {
+    /// Begins a slice of a fixed length.
+    pub(crate) fn lasting(time: Duration) -> Self {
+        Self(Some(Instant::now() + time))
+    }
+
     /// Begins the slice of a task that has been waiting since `paused`.
     fn after(paused: Instant) -> Self {
         let now = Instant::now();
@@ -29,13 +31,23 @@ impl TimeSlice {
     }
 
     /// Like [`after`](Self::after), but keeps a third of the time however heavy the entries are.
-    fn of_maintenance(paused: Instant) -> Self {
+    pub(crate) fn of_maintenance(paused: Instant) -> Self {
         let catch_up = Instant::now() + CATCH_UP_MAX.min(paused.elapsed() / 2);
         Self(Self::after(paused).0.max(Some(catch_up)))
     }
 
     fn is_over(self) -> bool {
         self.0.is_none_or(|end| Instant::now() >= end)
+    }
+
+    /// Calls `step` at least once, and until it returns true or the slice is over. Returns its last result.
+    pub(crate) fn run(self, mut step: impl FnMut() -> bool) -> bool {
+        loop {
+            let is_done = step();
+            if is_done || self.is_over() {
+                return is_done;
+            }
+        }
     }
 
     /// Yields and begins the next slice if this one is over.
@@ -45,26 +57,5 @@ impl TimeSlice {
             tokio::task::yield_now().await;
             *self = Self::after(paused);
         }
-    }
-}
-
-/// Calls `step` until it returns true. Holds the state's read lock for one slice at a time.
-pub async fn in_slices(state: &StateLock, mut step: impl FnMut(&State) -> bool) {
-    let mut paused = Instant::now();
-    loop {
-        {
-            let state = state.read();
-            let slice = TimeSlice::of_maintenance(paused);
-            loop {
-                if step(&state) {
-                    return;
-                }
-                if slice.is_over() {
-                    break;
-                }
-            }
-        }
-        paused = Instant::now();
-        tokio::task::yield_now().await;
     }
 }

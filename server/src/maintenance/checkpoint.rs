@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use baton_state_machine::CompactCursor;
 
-use crate::base::time_slice::in_slices;
 use crate::core::Core;
 use crate::storage::Checkpoint;
 
@@ -52,7 +51,7 @@ pub(super) async fn run(core: &Core) {
 async fn save(core: &Core, generation: u64) -> io::Result<()> {
     let began = core.state().read().revision();
     let (mut cursor, mut rows, mut ended) = (CompactCursor::new(), Vec::new(), began);
-    in_slices(core.state(), |state| {
+    core.in_slices(|state| {
         state.live_step(&mut cursor, KEY_BATCH, began, &mut rows);
         ended = state.revision();
         cursor.is_done()

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 use baton_state_machine::OlderHistory;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::apply::apply_loop::ApplyLoop;
 use crate::base::core_thread::{self, Paused};
+use crate::base::time_slice::TimeSlice;
 use crate::base::turns;
 use crate::core::Core;
 use crate::storage::load;
@@ -69,38 +70,52 @@ pub(super) async fn history(core: Core, background: Handle) -> io::Result<()> {
         () = loaded.until_required() => {}
         () = settled => {}
     }
-    let (view, started) = (core.shared.store.snapshot(), Instant::now());
-    let revision = core.state().read().history_from();
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "a simulated store has no checkpoint"
-    )]
-    let older = background.spawn_blocking(move || load::history(&*view, revision));
-    let mut older = older.await??;
-    loop {
-        let began = Instant::now();
-        if restore_slice(&core, &mut older).await? {
-            break;
-        }
-        // This thread also serves clients. After a mere yield, each handshake and each step of a renewal would wait for a slice.
-        tokio::time::sleep(began.elapsed().min(SLICE + core_thread::WRITE_WAIT_MAX)).await;
-        turns::after_handshakes().await;
-    }
+    let started = Instant::now();
+    let older = read_history(&core, &background).await?;
+    restore_history(&core, older).await?;
     loaded.set_history_from(0);
     tracing::info!(took = ?started.elapsed(), "loaded the history");
     Ok(())
 }
 
-/// Adds older history to the state for one [`SLICE`]. Returns whether the history is complete.
-async fn restore_slice(core: &Core, older: &mut OlderHistory) -> io::Result<bool> {
-    let mut state = core_thread::write_state(core.state()).await;
-    let end = Instant::now() + SLICE;
+/// Reads the older history on another thread, which pauses and ends with this task.
+async fn read_history(core: &Core, background: &Handle) -> io::Result<OlderHistory> {
+    let view = core.shared.store.snapshot();
+    let revision = core.state().read().history_from();
+    let ((report, mut batches), mut began) = (mpsc::channel(1), Instant::now());
+    let pace = move || {
+        let reported = report.blocking_send(began.elapsed());
+        began = Instant::now();
+        reported.map_err(io::Error::other)
+    };
+    #[allow(
+        clippy::disallowed_methods,
+        reason = "a simulated store has no checkpoint"
+    )]
+    let older = background.spawn_blocking(move || load::history(&*view, revision, pace));
+    while let Some(worked) = batches.recv().await {
+        core.yield_to_sessions(worked).await;
+    }
+    older.await?
+}
+
+/// Adds `older` to the state, one [`SLICE`] at a time.
+async fn restore_history(core: &Core, mut older: OlderHistory) -> io::Result<()> {
     loop {
-        let is_complete = state
-            .restore_history(older, KEY_BATCH)
-            .map_err(load::invalid)?;
-        if is_complete || Instant::now() >= end {
-            return Ok(is_complete);
+        let (began, mut is_complete) = (Instant::now(), Ok(false));
+        {
+            let mut state = core_thread::write_state(core.state()).await;
+            TimeSlice::lasting(SLICE).run(|| {
+                is_complete = state.restore_history(&mut older, KEY_BATCH);
+                !matches!(is_complete, Ok(false))
+            });
         }
+        if is_complete.map_err(load::invalid)? {
+            return Ok(());
+        }
+        // This thread also serves clients. After a mere yield, each handshake and each step of a renewal would wait for a slice.
+        tokio::time::sleep(began.elapsed().min(SLICE + core_thread::WRITE_WAIT_MAX)).await;
+        turns::after_handshakes().await;
+        core.yield_to_sessions(SLICE).await;
     }
 }

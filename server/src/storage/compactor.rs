@@ -231,14 +231,14 @@ impl Compactor {
     /// Removes the history that compactions up to the revision in `wanted` made unreadable, for as long as it is polled. The
     /// first pass finishes any removal that a crash or restart interrupted. Every update of `wanted` starts another pass, even
     /// with the same revision, because a snapshot may have brought removed rows back. `room` is awaited before each batch, for
-    /// backpressure.
+    /// backpressure, with the duration of the previous batch.
     ///
     /// Before each pass, `prepare` may rewrite the store with only the surviving rows. It returns the way to delete rows.
     pub async fn run<R: Future<Output = ()>, P: Future<Output = RemoveRows>>(
         &self,
         state: &StateLock,
         mut wanted: watch::Receiver<i64>,
-        room: impl Fn() -> R,
+        room: impl Fn(Duration) -> R,
         prepare: impl Fn(i64) -> P,
     ) {
         wanted.mark_changed();
@@ -277,7 +277,7 @@ impl Compactor {
         &self,
         state: &StateLock,
         revision: i64,
-        room: impl Fn() -> R,
+        room: impl Fn(Duration) -> R,
         remove_rows: RemoveRows,
     ) {
         *self.removal.0.lock() = Some(Pass {
@@ -286,17 +286,18 @@ impl Compactor {
             remove_rows,
         });
         let _passing = Passing(&self.removal);
-        let mut is_done = false;
+        let (mut is_done, mut worked) = (false, Duration::ZERO);
         while !is_done {
             reach(Point::CompactBatch).await;
-            room().await;
+            room(worked).await;
             let paused = Instant::now();
             is_done = {
                 let mut state = crate::base::core_thread::write_state(state).await;
                 self.removal.advance(&mut state, self.pace.batch)
             };
+            worked = paused.elapsed();
             histogram!("etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds")
-                .record(millis(paused.elapsed()));
+                .record(millis(worked));
             tokio::time::sleep(self.pace.rest).await;
         }
     }
@@ -345,7 +346,7 @@ mod tests {
             let remove_rows: RemoveRows = Box::new(move |rows| tx.send(rows.len()).unwrap());
             std::future::ready(remove_rows)
         };
-        let compacting = compactor.run(&state, wanted, || async {}, prepare);
+        let compacting = compactor.run(&state, wanted, |_| async {}, prepare);
         let replaced = async {
             let first = removed.recv().await;
             compactor.removed(3).await;

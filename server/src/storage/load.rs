@@ -8,6 +8,9 @@ use bytes::Bytes;
 use super::state_digest::compact_revision;
 use super::{AllRows, Checkpoint, LiveRows, Row, Snapshot};
 
+/// Number of rows that take a few milliseconds to load.
+const HISTORY_BATCH: i64 = 4096;
+
 /// Loads the keys with their whole history.
 pub fn whole(view: &dyn Snapshot, values: ValueCacheLimits) -> io::Result<State> {
     finish(Loading::keeping(values), AllRows::of(view))
@@ -40,14 +43,21 @@ pub fn from_checkpoint(view: &dyn Snapshot, values: ValueCacheLimits) -> Option<
     (state.revision() >= ended).then_some(state)
 }
 
-/// Loads the changes up to `revision`, without their values.
-pub fn history(view: &dyn Snapshot, revision: i64) -> io::Result<OlderHistory> {
+/// Loads the changes up to `revision`, without their values. Calls `pace` after each [`HISTORY_BATCH`].
+pub(crate) fn history(
+    view: &dyn Snapshot,
+    revision: i64,
+    mut pace: impl FnMut() -> io::Result<()>,
+) -> io::Result<OlderHistory> {
     let no_values = ValueCacheLimits {
         long_bytes: 0,
         short: 0,
     };
     let (mut loading, end) = (Loading::keeping(no_values), rows_before(revision + 1));
-    for row in AllRows::of(view) {
+    for (count, row) in (1..).zip(AllRows::of(view)) {
+        if count % HISTORY_BATCH == 0 {
+            pace()?;
+        }
         let (table, key, value) = row?;
         if table != Table::Rev || key > end {
             break;

@@ -1,9 +1,11 @@
 //! Overload control: bounds the work in flight, so that a lock waits behind little of it.
 //!
 //! Raft traffic, renewals and light releases never queue here. Every other kind of work has a [`Pool`], whose excess is queued
-//! fairly. Queue work waits for its turn; other excess is shed before it has any effect. Nothing ever sleeps, so bulk work gets
+//! fairly. Queue work waits for its turn; other excess is shed before it has any effect. No request ever sleeps, so bulk work gets
 //! all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`renewals`] apply them.
+//! [`maintenance`] paces background work.
 
+mod maintenance;
 mod read;
 mod renewals;
 mod ticket;

@@ -33,7 +33,10 @@ pub(super) async fn run(
         compactor.run(
             core.state(),
             core.compacted(),
-            || core.apply_backpressure(),
+            |worked| async move {
+                core.yield_to_sessions(worked).await;
+                core.apply_backpressure().await;
+            },
             |revision| async move {
                 hash::before_removal(core, admission, revision).await;
                 rewrite::before_removal(core, compactor, admission, revision).await

@@ -11,7 +11,6 @@ use baton_state_machine::{ApplyError, CompactionPoint, HistorySize, HistorySurve
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 
-use crate::base::time_slice::in_slices;
 use crate::base::{client_capacity, memory, new_cluster};
 use crate::config::{AutoCompaction, Compaction};
 use crate::core::proposal::INTERNAL_CALLER;
@@ -98,7 +97,7 @@ impl Pressure {
         let (mut low, mut high) = (self.compact_revision.max(0), self.old_revision);
         while low < high {
             let mut survey = HistorySurvey::new(low, high);
-            in_slices(core.state(), |state| survey.step(state, KEY_BATCH)).await;
+            core.in_slices(|state| survey.step(state, KEY_BATCH)).await;
             let needed = HistorySize {
                 bytes: quota.excess(survey.total().bytes, self.trigger_percent, self.has_alarm),
                 memory: memory.excess(memory.used, self.trigger_percent, false),

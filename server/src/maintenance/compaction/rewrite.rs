@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use baton_state_machine::{CompactCursor, State, rows_before};
 
-use crate::base::time_slice::in_slices;
 use crate::core::Core;
 use crate::core::admission::Admission;
 use crate::storage::compactor::{Compactor, RemoveRows};
@@ -123,7 +122,7 @@ async fn find_live_rows(core: &Core, revision: i64) -> Option<LiveRows> {
     let mut live_bytes = estimate_recent_bytes(&core.state().read(), revision);
     let (mut cursor, mut keys) = (CompactCursor::new(), Vec::new());
     let mut is_little = true;
-    in_slices(core.state(), |state| {
+    core.in_slices(|state| {
         live_bytes += state.left_step(&mut cursor, KEY_BATCH, revision, &mut keys);
         is_little = is_mostly_unused(occupied, live_bytes)
             && live_bytes <= LIVE_BYTES_MAX.min(free / 2)
