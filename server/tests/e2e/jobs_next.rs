@@ -167,6 +167,29 @@ async fn an_abandoned_call_reports_its_claims_and_makes_no_more() {
 }
 
 #[tokio::test]
+async fn an_abandoned_call_reports_acknowledgements_of_several_steps_only_if_they_committed() {
+    let fixture = Fixture::of(1).await;
+    let member = &fixture.cluster.members[0];
+    push(member, &["a"]).await;
+    let first = call(member, "next", json!({"time_limit_ms": HOUR_MS})).await;
+    let stale = (0..200).map(|n| json!({"id": format!("01000/{n}"), "fencing_token": 1}));
+    let acks: Vec<_> = stale.chain([claim(&first, 0)]).collect();
+    let next = json!({"queue": "q", "session": first["session"], "client_renews": true, "acknowledge": acks});
+    let mut abandon = next.clone();
+    abandon["abandon"] = true.into();
+
+    let (status, abandoned) = post_with_id(member, NEXT, "late", &abandon).await;
+    assert_eq!((status, &abandoned["revision"]), (200, &Value::Null));
+    assert_ne!(post_with_id(member, NEXT, "late", &next).await.0, 200);
+    assert_eq!(call(member, "stats", json!({})).await["taken"], "1");
+
+    let served = post_with_id(member, NEXT, "served", &next).await;
+    assert_ne!(served.1["revision"], Value::Null);
+    let (_, abandoned) = post_with_id(member, NEXT, "served", &abandon).await;
+    assert_eq!(abandoned["revision"], served.1["revision"]);
+}
+
+#[tokio::test]
 async fn an_extended_job_outlives_the_session_that_claimed_it() {
     let fixture = Fixture::of(1).await;
     let member = &fixture.cluster.members[0];
