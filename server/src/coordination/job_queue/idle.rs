@@ -7,7 +7,6 @@
 //!   watches the queue, so a change wakes one task per member.
 
 use std::collections::BTreeMap;
-use std::future::pending;
 use std::ops::RangeInclusive;
 use std::pin::pin;
 use std::sync::Arc;
@@ -18,6 +17,7 @@ use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::policy::{sleep_until_due, standby_interval};
 use baton_recipes_core::job_queue::step::Outlook;
 use baton_state_machine::KeyRange;
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until};
@@ -203,17 +203,12 @@ impl<'a> IdleWorker<'a> {
                     false => continue,
                 }
             }
-            let changed = async {
-                match &watch {
-                    Some(watch) => watch.changed().await,
-                    None => pending().await,
-                }
-            };
+            let changed = OptionFuture::from(watch.as_ref().map(Watch::changed));
             tokio::select! {
                 biased;
                 () = &mut gone => is_gone = true,
                 () = self.wake.notified() => {}
-                () = changed => {}
+                Some(()) = changed => {}
             }
         }
     }
@@ -287,16 +282,11 @@ impl Watch {
     /// Returns when [`may_claim`](Self::may_claim) may have a different result.
     async fn changed(&self) {
         let standby = self.standby.map(|(_, until)| until);
-        let timer = async {
-            match self.due.into_iter().chain(standby).min() {
-                Some(time) => sleep_until(time).await,
-                None => pending().await,
-            }
-        };
+        let timer = OptionFuture::from(self.due.into_iter().chain(standby).min().map(sleep_until));
         tokio::select! {
             biased;
             () = self.changes.next() => {}
-            () = timer => {}
+            Some(()) = timer => {}
         }
     }
 }

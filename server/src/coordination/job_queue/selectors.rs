@@ -4,12 +4,12 @@
 //! are. The task wakes one call for each claimable job, oldest call first, and another if the job stays unclaimed.
 
 use std::collections::BTreeMap;
-use std::future::pending;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use baton_state_machine::KeyRange;
+use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::{AbortHandle, consume_budget};
@@ -215,17 +215,12 @@ impl Shared {
                 // A snapshot is replacing the state.
                 Err(_) => (true, Some(Instant::now() + CLAIM_TIMEOUT)),
             };
-            let timer = async {
-                match time {
-                    Some(time) => sleep_until(time).await,
-                    None => pending().await,
-                }
-            };
+            let timer = OptionFuture::from(time.map(sleep_until));
             tokio::select! {
                 biased;
                 () = self.refresh.notified() => {}
                 () = changes.next(), if is_watching => {}
-                () = timer, if is_watching => {}
+                Some(()) = timer, if is_watching => {}
             }
         }
     }

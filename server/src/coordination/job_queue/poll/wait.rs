@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::sync::Arc;
 
+use futures_util::future::OptionFuture;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -70,12 +71,7 @@ impl Poll<'_> {
         let caller = without_id(&self.identified);
         self.visibility.caller = caller.clone();
         let denied = coordinator.until_denied(|state| queue.may_work(state, &caller));
-        let superseded = async {
-            match attempt {
-                Some(attempt) => attempt.superseded().await,
-                None => pending().await,
-            }
-        };
+        let superseded = OptionFuture::from(attempt.map(CallAttempt::superseded));
         tokio::pin!(timeout, denied, superseded);
         loop {
             let mut claim = self.own_claim();
@@ -92,7 +88,7 @@ impl Poll<'_> {
             let turn = tokio::select! {
                 biased;
                 error = &mut denied => return Err(error),
-                () = &mut superseded => return Err(RpcError::SupersededByRetry),
+                Some(()) = &mut superseded => return Err(RpcError::SupersededByRetry),
                 taken = self.until_first_part_is_taken(&waiter) => return taken.and(Err(RpcError::SupersededByRetry)),
                 turn = turn => turn?,
                 () = &mut timeout => None,
