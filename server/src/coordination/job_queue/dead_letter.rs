@@ -60,11 +60,8 @@ impl Queue {
         ids: &[String],
         all: bool,
     ) -> Result<u32, RpcError> {
-        if selects_all(ids, all)? {
-            let revived = manage::bulk(coordinator, caller, self, Bulk::revive).await?;
-            return Ok(saturate(revived));
-        }
-        self.for_each_dead(coordinator, caller, ids, revive).await
+        self.change_dead(coordinator, caller, ids, all, Bulk::revive, revive)
+            .await
     }
 
     /// Deletes the dead jobs with these ids, or all, and returns how many.
@@ -75,22 +72,29 @@ impl Queue {
         ids: &[String],
         all: bool,
     ) -> Result<u32, RpcError> {
-        if selects_all(ids, all)? {
-            let start = |keys, until| Bulk::purge(keys, &[pb::JobState::Dead], until);
-            let discarded = manage::bulk(coordinator, caller, self, start).await?;
-            return Ok(saturate(discarded));
-        }
-        self.for_each_dead(coordinator, caller, ids, discard).await
+        let purge = |keys, until| Bulk::purge(keys, &[pb::JobState::Dead], until);
+        self.change_dead(coordinator, caller, ids, all, purge, discard)
+            .await
     }
 
-    /// Runs one deduplicated transaction for each job that is dead, and returns how many succeeded.
-    async fn for_each_dead(
+    /// Runs `bulk` if `all` is set, or else one deduplicated `transition` for each dead job in `ids`. Returns how many jobs changed.
+    async fn change_dead(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         ids: &[String],
+        all: bool,
+        bulk: fn(Keys, i64) -> Bulk,
         transition: fn(&Keys, &str, &KeyValue) -> TxnRequest,
     ) -> Result<u32, RpcError> {
+        if all && !ids.is_empty() {
+            let why = "`all` cannot be combined with `ids`";
+            return Err(RpcError::InvalidQueueRequest(why.into()));
+        }
+        if all {
+            let count = manage::bulk(coordinator, caller, self, bulk).await?;
+            return Ok(u32::try_from(count).unwrap_or(u32::MAX));
+        }
         self.authorize(coordinator, caller)?;
         coordinator.core().read_barrier().await?;
         let mut count = 0;
@@ -115,16 +119,4 @@ impl Queue {
         }
         Ok(count)
     }
-}
-
-fn selects_all(ids: &[String], all: bool) -> Result<bool, RpcError> {
-    if all && !ids.is_empty() {
-        let why = "`all` cannot be combined with `ids`";
-        return Err(RpcError::InvalidQueueRequest(why.into()));
-    }
-    Ok(all)
-}
-
-fn saturate(count: u64) -> u32 {
-    u32::try_from(count).unwrap_or(u32::MAX)
 }
