@@ -26,8 +26,6 @@ const ACK_ITEMS_MAX: usize = 128;
 /// The outcome of acknowledgements.
 #[derive(Default)]
 pub(super) struct Acknowledged {
-    /// Number of jobs, including lost ones.
-    len: usize,
     /// IDs of the jobs whose fencing token is stale.
     pub lost: Vec<String>,
     /// Revision of the last acknowledgement, or 0 if there was none.
@@ -40,7 +38,6 @@ impl Acknowledged {
         let lost = acks.iter().zip(&result.finished);
         let lost = lost.filter(|(_, it)| it.is_lost && !planted(Mutant::LostUnsaid));
         Self {
-            len: result.finished.len(),
             lost: lost.map(|(ack, _)| ack.id.clone()).collect(),
             revision: result.finished_at,
         }
@@ -111,16 +108,17 @@ impl Queue {
         acks: &[QueueFinish],
     ) -> Result<Acknowledged, RpcError> {
         let mut all = Acknowledged::default();
-        let mut number = 0;
-        while all.len < acks.len() {
-            let (caller, rest) = (part(caller, number), &acks[all.len..]);
+        let (mut number, mut finished) = (0, 0);
+        while finished < acks.len() {
+            let (caller, rest) = (part(caller, number), &acks[finished..]);
             let len = fitting(self.room(coordinator, &caller), rest).max(1);
             let result = self.finish(coordinator, &caller, rest[..len].to_vec());
-            let done = match result.await {
+            let result = match result.await {
                 Err(error) if all.revision > 0 => return Err(after_partial_effect(error)),
-                result => Acknowledged::of(rest, &result?),
+                result => result?,
             };
-            all.len += done.len;
+            finished += result.finished.len();
+            let done = Acknowledged::of(rest, &result);
             all.lost.extend(done.lost);
             all.revision = all.revision.max(done.revision);
             number += 1;

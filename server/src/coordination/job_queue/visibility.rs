@@ -58,7 +58,7 @@ pub(super) struct Visibility<'a> {
     /// 0 if the call has no lease yet.
     pub lease: i64,
     /// The request's timeout, or 0 for that of the policy.
-    time_limit_ms: u32,
+    pub time_limit_ms: u32,
     pub client_renews: bool,
     /// Set once the server has granted or renewed `lease`.
     pub session: Option<Arc<Session>>,

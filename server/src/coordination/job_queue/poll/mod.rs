@@ -88,7 +88,6 @@ pub(crate) async fn next(
         has_job_options,
         wait: Duration::from_millis(request.wait_ms.into()),
         session: request.session,
-        follows_policy: !request.client_renews && request.time_limit_ms == 0,
         resumed: None,
         identified,
         number: 0,

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::state::Poll;
-use crate::coordination::common::dedup::without_id;
 use crate::coordination::job_queue::detached::Detached;
 use crate::coordination::locks::wait_queue::{Position, Waiter};
 use crate::core::admission::pair_cost;
@@ -17,17 +16,11 @@ impl Poll<'_> {
     pub(super) async fn enter(&self) -> Result<Waiter, RpcError> {
         let (position, lease) = (self.position(), self.visibility.lease);
         let value = Some(self.claim.label.clone());
-        let (wait_queues, caller) = (
-            self.coordinator.wait_queues.clone(),
-            without_id(&self.identified),
-        );
+        let wait_queues = self.coordinator.wait_queues.clone();
+        let caller = &self.visibility.caller;
         let cost = pair_cost(position.key.len() + self.claim.label.len());
-        let ticket = self
-            .coordinator
-            .rpc
-            .admit_acquisition(&caller, cost)
-            .await?;
-        let proposer = ticket.by(&caller).detach();
+        let ticket = self.coordinator.rpc.admit_acquisition(caller, cost).await?;
+        let proposer = ticket.by(caller).detach();
         // The lease may still have a key from a call whose member stopped. This call takes the key over, and removes it even if
         // the call is cancelled.
         Detached::new(async move {
@@ -46,7 +39,7 @@ impl Poll<'_> {
         if self.visibility.lease != self.session {
             return Ok(false);
         }
-        if !self.follows_policy {
+        if self.visibility.client_renews || self.visibility.time_limit_ms != 0 {
             return Ok(true);
         }
         // A parked key would keep the next call from replacing a lease whose TTL is no longer that of the policy.

@@ -26,8 +26,6 @@ pub(super) struct Poll<'a> {
     pub wait: Duration,
     /// The session that the request names, or 0.
     pub session: i64,
-    /// Whether the lease's TTL is the visibility timeout of the policy.
-    pub follows_policy: bool,
     /// The position that the session's previous call has parked.
     pub resumed: Option<Arc<Waiter>>,
     /// Number of the next part.
