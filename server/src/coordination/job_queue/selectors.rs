@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use baton_state_machine::KeyRange;
 use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore};
+use tokio::sync::{Notify, Semaphore, SetOnce};
 use tokio::task::{AbortHandle, consume_budget};
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -69,12 +69,8 @@ struct Waiters {
     is_empty: bool,
 }
 
-#[derive(Default)]
-struct Wake {
-    /// Index of the first queue that has woken the call.
-    index: OnceLock<usize>,
-    notify: Notify,
-}
+/// Index of the first queue that has woken a call.
+type Wake = SetOnce<usize>;
 
 /// One call's watches of its queues. Methods identify a queue by its index.
 pub(super) struct Selector {
@@ -122,12 +118,7 @@ impl Selector {
                 watch.shared.refresh.notify_one();
             }
         }
-        loop {
-            match wake.index.get() {
-                Some(index) => return *index,
-                None => wake.notify.notified().await,
-            }
-        }
+        *wake.wait().await
     }
 }
 
@@ -269,8 +260,7 @@ impl Waiters {
     /// Wakes the oldest call that no other queue has woken. Returns false if there is none.
     fn wake_first(&mut self) -> bool {
         while let Some((_, (wake, index))) = self.calls.pop_first() {
-            if wake.index.set(index).is_ok() {
-                wake.notify.notify_one();
+            if wake.set(index).is_ok() {
                 return true;
             }
         }
@@ -315,7 +305,7 @@ mod tests {
             let jobs = ids.iter().map(|id| Claimable::Available((*id).to_owned()));
             self.shared
                 .announce(jobs.collect(), usize::MAX, &mut self.announced);
-            let is_woken = |call: &usize| self.calls[*call].index.get().is_some();
+            let is_woken = |call: &usize| self.calls[*call].get().is_some();
             (0..self.calls.len()).filter(is_woken).collect()
         }
     }
@@ -340,7 +330,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_call_that_another_queue_has_woken_is_skipped() {
         let mut fixture = Fixture::new();
-        fixture.calls[0].index.set(7).unwrap();
+        fixture.calls[0].set(7).unwrap();
         assert_eq!(fixture.announce(&["a"]), [0, 1]);
     }
 }
