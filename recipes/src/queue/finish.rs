@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use baton_client::simulation::chance;
-use baton_client::{Get, RequestId, Txn, pb, v1};
+use baton_client::{Error as ClientError, Get, RequestId, Txn, pb, v1};
 use baton_recipes_core::job_queue::{
     Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, JobOptions, Policy, finish,
 };
@@ -15,7 +15,7 @@ use super::capability::unsupported;
 use super::effects::Effects;
 use super::handle::{Inner, Queue, malformed};
 use super::id::JobId;
-use super::rpc::{is_refusal, is_stale};
+use super::rpc::{Call, is_refusal, is_stale};
 use crate::dedup::TxnOutcome;
 use crate::response::revision;
 use crate::retry::is_transient;
@@ -211,20 +211,30 @@ impl Claim {
         }
     }
 
+    /// Sends a call that ends the claim. Returns `None` if the cluster lacks the RPC.
+    async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<Option<T>, Error>
+    where
+        F: Future<Output = Result<T, ClientError>>,
+    {
+        match self.queue.send(call, request).await {
+            // An earlier attempt would have been replayed, and a late one finds the claim gone too.
+            Err(error) if is_refusal(&error, is_stale) => Err(self.stale()),
+            result => call.conclude(result),
+        }
+    }
+
     /// Reports a failed attempt.
     pub(super) async fn fail(&self, reason: &str, retry: Retry) -> Result<Failed, Error> {
         let inner = &self.queue.inner;
-        if self.queue.reports_on_server().await?
-            && let Some(response) = self
-                .queue
-                .fail_job(&self.fail_request(reason, retry))
-                .await?
-        {
-            let response = response.ok_or_else(|| self.stale())?;
-            return Ok(match response.dead {
-                true => Failed::Dead,
-                false => Failed::again_at(now_ms().saturating_add(response.retry_ms)),
-            });
+        if self.queue.reports_on_server().await? {
+            let (request, call) = (self.fail_request(reason, retry), Call::new(true));
+            let fail = || inner.session.client().fail_job(&request, &call.id);
+            if let Some(response) = self.send(&call, fail).await? {
+                return Ok(match response.dead {
+                    true => Failed::Dead,
+                    false => Failed::again_at(now_ms().saturating_add(response.retry_ms)),
+                });
+            }
         }
         let held = self.held().await?;
         let delay = match retry {
@@ -271,12 +281,15 @@ impl Claim {
 
     /// Delays the job without counting the attempt.
     pub(super) async fn postpone(&self, delay: Duration) -> Result<(), Error> {
-        let returned = match self.has_job_options {
-            true => self.queue.return_job(&self.return_request(delay)).await?,
-            false => None,
-        };
-        let returned = returned.ok_or_else(|| unsupported("a postponement"))?;
-        returned.map(drop).ok_or_else(|| self.stale())
+        if self.has_job_options {
+            let client = self.queue.inner.session.client();
+            let (request, call) = (self.return_request(delay), Call::new(true));
+            let postpone = || client.return_job(&request, &call.id);
+            if self.send(&call, postpone).await?.is_some() {
+                return Ok(());
+            }
+        }
+        Err(unsupported("a postponement"))
     }
 
     fn return_request(&self, delay: Duration) -> v1::ReturnJobRequest {

@@ -15,7 +15,7 @@ use super::capability::unsupported;
 use super::handle::{BYTES_MAX, Inner, Queue, malformed, stored_policy};
 use super::id::JobId;
 use super::new_job::NewJob;
-use super::rpc::is_refusal;
+use super::rpc::{Call, is_refusal};
 use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::task::run_detached;
@@ -133,7 +133,9 @@ impl Queue {
             it.code == Code::ResourceExhausted
                 && it.message.starts_with("baton: the queue has no room")
         };
-        let response = match self.push_jobs(&request).await {
+        let (call, client) = (Call::new(false), self.inner.session.client());
+        let push = || client.push_jobs(&request, &call.id);
+        let response = match call.conclude(self.send(&call, push).await) {
             Ok(Some(response)) => response,
             Ok(None) => return Ok(None),
             Err(error) if is_refusal(&error, is_full) => {

@@ -12,8 +12,8 @@ use crate::retry::{Backoff, is_transient};
 use crate::{Error, LossReason};
 
 /// The request ID of a call, and what is known about its attempts.
-struct Call {
-    id: RequestId,
+pub(super) struct Call {
+    pub id: RequestId,
     /// Whether an attempt without a response may have taken effect, or may still do so.
     is_in_doubt: AtomicBool,
     /// Whether the call reports the outcome of a job.
@@ -21,7 +21,7 @@ struct Call {
 }
 
 impl Call {
-    fn new(has_outcome: bool) -> Self {
+    pub(super) fn new(has_outcome: bool) -> Self {
         Self {
             id: RequestId::random(),
             is_in_doubt: AtomicBool::new(false),
@@ -34,19 +34,10 @@ impl Call {
     }
 
     /// Converts the last attempt's result, which does not reveal the outcome of an earlier attempt if it is an error.
-    fn conclude<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+    pub(super) fn conclude<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
         match result {
             Err(error) if self.is_in_doubt() => Err(unknown(&error)),
             result => unless_unimplemented(result),
-        }
-    }
-
-    /// Like [`conclude`](Self::conclude), but returns `Some(None)` if the job was not claimed with the call's token.
-    fn conclude_fenced<T>(&self, result: Result<T, Error>) -> Result<Option<Option<T>>, Error> {
-        match result {
-            // An earlier attempt would have been replayed, and a late one finds the claim gone too.
-            Err(error) if is_refusal(&error, is_stale) => Ok(Some(None)),
-            result => self.conclude(result.map(Some)),
         }
     }
 }
@@ -120,7 +111,7 @@ impl Queue {
     }
 
     /// Retries a call until the server responds or the session ends, or [longer](Self::or_after_deadline) for an outcome.
-    async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<T, Error>
+    pub(super) async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, ClientError>>,
     {
@@ -144,35 +135,6 @@ impl Queue {
             }
             result => result,
         }
-    }
-
-    pub(super) async fn push_jobs(
-        &self,
-        request: &v1::PushJobsRequest,
-    ) -> Result<Option<v1::PushJobsResponse>, Error> {
-        let (call, client) = (Call::new(false), self.inner.session.client());
-        let result = self.send(&call, || client.push_jobs(request, &call.id));
-        call.conclude(result.await)
-    }
-
-    /// Returns `Some(None)` if the job was not claimed with this token.
-    pub(super) async fn fail_job(
-        &self,
-        request: &v1::FailJobRequest,
-    ) -> Result<Option<Option<v1::FailJobResponse>>, Error> {
-        let (call, client) = (Call::new(true), self.inner.session.client());
-        let result = self.send(&call, || client.fail_job(request, &call.id));
-        call.conclude_fenced(result.await)
-    }
-
-    /// Returns `Some(None)` if the job was not claimed with this token.
-    pub(super) async fn return_job(
-        &self,
-        request: &v1::ReturnJobRequest,
-    ) -> Result<Option<Option<v1::ReturnJobResponse>>, Error> {
-        let (call, client) = (Call::new(true), self.inner.session.client());
-        let result = self.send(&call, || client.return_job(request, &call.id));
-        call.conclude_fenced(result.await)
     }
 
     /// Acknowledges and claims jobs. The response has every job that the call will ever claim, even after a lost response or once
