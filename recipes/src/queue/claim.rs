@@ -5,7 +5,7 @@
 //! The other waiters poll slowly in case the head is unresponsive.
 
 use baton_client::simulation::chance;
-use baton_client::{Get, Txn, WatchError, pb};
+use baton_client::{Get, Txn, pb};
 use baton_recipes_core::job_queue::policy::{BATCH_MAX, sleep_until_due, standby_interval};
 use baton_recipes_core::job_queue::{Candidate, Claimant, Claimed, Dir, Disposition, Keys};
 use baton_recipes_core::txn::response::{nested, pairs};
@@ -18,7 +18,7 @@ use super::job::Job;
 use super::scan::{Limits, Scan};
 use crate::dedup::TxnOutcome;
 use crate::hold::Kind;
-use crate::retry::{Backoff, is_transient_watch};
+use crate::retry::{Backoff, is_transient_watch, watch_failure};
 use crate::task::run_detached;
 use crate::wall_clock::now_ms;
 use crate::{Acquire, Error, LossReason, MutexGuard, Name, Token};
@@ -74,7 +74,8 @@ impl Queue {
         loop {
             let mut scan = inner.scan(limit * inner.spread.get()).await?;
             if scan.limits.slots() == 0 {
-                return Ok(TryClaim::Empty(Scan { due: None, ..scan }));
+                scan.due = None;
+                return Ok(TryClaim::Empty(scan));
             }
             // One promoting task per process, and one batch per call, is enough unless there is nothing else to do.
             let promoting = inner.promoting.try_lock();
@@ -124,8 +125,7 @@ impl Queue {
                     tracing::debug!(queue = self.name(), "scanning the queue again: {error}");
                     backoff.pause().await;
                 }
-                Err(WatchError::Failed(error)) => return Err(error.into()),
-                Err(error) => return Err(malformed(&error.to_string())),
+                Err(error) => return Err(watch_failure(error).into()),
             }
         }
     }

@@ -30,6 +30,10 @@ pub(super) struct Scan {
     pub due: Option<u64>,
     pub revision: i64,
     pub limits: Limits,
+    /// The most urgent priority with any job, claimed or not.
+    first_priority: Option<u16>,
+    /// Whether the scanned priority has more jobs than were read.
+    is_truncated: bool,
 }
 
 /// The settings of a queue, and how much of its concurrency limit is in use.
@@ -58,38 +62,18 @@ impl Scan {
     }
 }
 
-/// A scan of one priority.
-struct PriorityScan {
-    scan: Scan,
-    /// The most urgent priority with any job, claimed or not.
-    first_priority: Option<u16>,
-    /// Whether the scanned priority has more jobs than were read.
-    is_truncated: bool,
-}
-
-/// The ids of all claimed jobs, sorted.
-struct Claims<'a>(Vec<&'a [u8]>);
-
-impl<'a> Claims<'a> {
-    fn new(keys: &Keys, claims: &'a [KeyValue]) -> Self {
-        let ids = claims
-            .iter()
-            .filter_map(|claim| keys.tail(Dir::Claim, &claim.key));
-        Self(ids.collect())
-    }
-
-    /// Returns the entries of `dir` that have no claim, with their ids.
-    fn unclaimed<'e>(
-        &self,
-        keys: &Keys,
-        dir: Dir,
-        entries: &'e [KeyValue],
-    ) -> impl Iterator<Item = (&'e [u8], &'e KeyValue)> {
-        entries.iter().filter_map(move |entry| {
-            let id = keys.tail(dir, &entry.key)?;
-            self.0.binary_search(&id).is_err().then_some((id, entry))
-        })
-    }
+/// Returns the entries of `dir` that have no claim, with their ids. `claims` is in key order.
+fn unclaimed<'e>(
+    keys: &Keys,
+    claims: &[KeyValue],
+    dir: Dir,
+    entries: &'e [KeyValue],
+) -> impl Iterator<Item = (&'e [u8], &'e KeyValue)> {
+    entries.iter().filter_map(move |entry| {
+        let id = keys.tail(dir, &entry.key)?;
+        let claim = claims.binary_search_by(|it| keys.tail(Dir::Claim, &it.key).cmp(&Some(id)));
+        claim.is_err().then_some((id, entry))
+    })
 }
 
 fn keys_only(request: RangeRequest) -> Get {
@@ -102,19 +86,16 @@ impl Inner {
         let mut is_confirmed = false;
         loop {
             let priority = self.hints.priority.load(Relaxed);
-            let PriorityScan {
-                scan,
-                first_priority,
-                is_truncated,
-            } = self.scan_priority(priority, limit).await?;
-            if first_priority.is_none() {
+            let scan = self.scan_priority(priority, limit).await?;
+            if scan.first_priority.is_none() {
                 return Ok(scan);
             }
             // The hints were too low. Accepting this scan would make the worker wait although jobs are available.
-            if scan.available.len() <= scan.waiting && is_truncated {
+            if scan.available.len() <= scan.waiting && scan.is_truncated {
                 continue;
             }
-            if !scan.available.is_empty() && (is_confirmed || first_priority == Some(priority)) {
+            let is_most_urgent = is_confirmed || scan.first_priority == Some(priority);
+            if !scan.available.is_empty() && is_most_urgent {
                 return Ok(scan);
             }
             match self.most_urgent_priority().await? {
@@ -131,7 +112,7 @@ impl Inner {
         }
     }
 
-    async fn scan_priority(&self, priority: u16, limit: usize) -> Result<PriorityScan, Error> {
+    async fn scan_priority(&self, priority: u16, limit: usize) -> Result<Scan, Error> {
         let (keys, hints) = (&self.keys, &self.hints);
         let limits = hints
             .skip
@@ -151,9 +132,9 @@ impl Inner {
             .then(Get::key(keys.policy()))
             .then(Get::key(keys.paused()).count_only());
         let response = self.session().retry_txn("scan for jobs", &txn).await?;
-        let claims = Claims::new(keys, pairs(&response, 0));
+        let claims = pairs(&response, 0);
         let waiting = usize::try_from(count(&response, 1)).unwrap_or(usize::MAX);
-        hints.claims.store(claims.0.len() + waiting, Relaxed);
+        hints.claims.store(claims.len() + waiting, Relaxed);
         let due = match pairs(&response, 2).first() {
             Some(first) => Some(self.delayed_job(&first.key)?.0),
             None => None,
@@ -171,36 +152,32 @@ impl Inner {
             }
             let before = available.len();
             available.extend(
-                claims
-                    .unclaimed(keys, dir, entries)
-                    .map(|(id, entry)| Candidate {
-                        id: String::from_utf8_lossy(id).into_owned(),
-                        key: entry.key.clone(),
-                        create_revision: entry.create_revision,
-                        is_plain: dir == Dir::Job,
-                    }),
+                unclaimed(keys, claims, dir, entries).map(|(id, entry)| Candidate {
+                    id: String::from_utf8_lossy(id).into_owned(),
+                    key: entry.key.clone(),
+                    create_revision: entry.create_revision,
+                    is_plain: dir == Dir::Job,
+                }),
             );
             let claimed = match available.len() - before {
-                0 if is_truncated => claims.0.len(),
-                unclaimed => entries.len() - unclaimed,
+                0 if is_truncated => claims.len(),
+                found => entries.len() - found,
             };
             hints.skip[index].store(claimed + waiting, Relaxed);
         }
         available.retain(|job| job.create_revision <= horizon);
         available.sort_by(|a, b| a.order().cmp(&b.order()));
         let (policy, policy_revision) = stored_policy(pairs(&response, 7));
-        Ok(PriorityScan {
-            scan: Scan {
-                available,
-                waiting,
-                due,
-                revision: revision(response.header.as_ref()),
-                limits: Limits {
-                    policy,
-                    policy_revision,
-                    is_paused: count(&response, 8) > 0,
-                    claims: claims.0.len(),
-                },
+        Ok(Scan {
+            available,
+            waiting,
+            due,
+            revision: revision(response.header.as_ref()),
+            limits: Limits {
+                policy,
+                policy_revision,
+                is_paused: count(&response, 8) > 0,
+                claims: claims.len(),
             },
             first_priority,
             is_truncated: horizon != i64::MAX,
@@ -217,18 +194,18 @@ impl Inner {
                 .then(keys_only(keys.first(Dir::Job, limit)))
                 .then(keys_only(keys.first(Dir::Item, limit)));
             let response = self.session().retry_txn("scan for jobs", &txn).await?;
-            let claims = Claims::new(keys, pairs(&response, 0));
+            let claims = pairs(&response, 0);
             let entries = [
                 (Dir::Job, pairs(&response, 1)),
                 (Dir::Item, pairs(&response, 2)),
             ];
             let first =
-                entries.map(|(dir, entries)| Some(claims.unclaimed(keys, dir, entries).next()?.1));
+                entries.map(|(dir, entries)| Some(unclaimed(keys, claims, dir, entries).next()?.1));
             let priority = self.min_priority(first)?;
             if priority.is_some() || entries.iter().all(|(_, read)| read.len() != limit) {
                 return Ok(priority);
             }
-            limit = 2 * claims.0.len().max(limit);
+            limit = 2 * claims.len().max(limit);
         }
     }
 
