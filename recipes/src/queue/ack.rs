@@ -190,9 +190,7 @@ impl Queue {
         claim: usize,
     ) -> Result<Acked, Error> {
         let jobs = || batch.iter().map(|(job, _)| job.borrow());
-        for job in jobs() {
-            job.settle();
-        }
+        jobs().for_each(Job::settle);
         let acked = match self.ack_on_server(batch, claim).await.transpose() {
             Some(acked) => acked,
             None => Box::pin(self.ack_portable(batch, claim)).await,

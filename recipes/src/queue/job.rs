@@ -341,11 +341,7 @@ impl Job {
     }
 
     async fn fail_detached(self, reason: String, retry: Retry) -> Result<Failed, Error> {
-        run_detached(async move { self.report_failure(&reason, retry).await }).await
-    }
-
-    pub(super) async fn report_failure(&self, reason: &str, retry: Retry) -> Result<Failed, Error> {
-        self.report(self.claim.fail(reason, retry)).await
+        run_detached(async move { self.report(self.claim.fail(&reason, retry)).await }).await
     }
 
     /// Runs a request that ends the claim. If the request fails, the claim remains to be released.

@@ -102,5 +102,6 @@ fn is_refused(error: &Error) -> bool {
 }
 
 async fn fail(job: &Job, reason: &str, retry: Retry) -> Result<Settled, Error> {
-    job.report_failure(reason, retry).await.map(Settled::Failed)
+    let failed = job.report(job.claim.fail(reason, retry));
+    failed.await.map(Settled::Failed)
 }
