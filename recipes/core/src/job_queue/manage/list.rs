@@ -8,7 +8,7 @@ use prost::Message;
 use super::entry::Entry;
 use super::locate::locate;
 use super::reader::{Read, Reader, key_only, read_each, read_one, with_value};
-use super::walk::{DeliveryOrder, Walk};
+use super::walk::{DeliveryOrder, INDEXED_KEYS, Walk};
 use super::{ManageError, check_id, page_size};
 use crate::job_queue::{Candidate, Dir, HeldJob, Keys, Run, id};
 
@@ -68,8 +68,13 @@ pub async fn jobs<R: Reader>(
     let (mut bytes, mut largest, mut examined) = (0, 0, 0);
     let wanted = request.error.to_lowercase();
     let matches = |error: &str| wanted.is_empty() || error.to_lowercase().contains(&wanted);
+    let mut read_len = limit.max(READ_JOBS) + 1;
     // The page ends at the first job that does not fit, so the last page has no cursor.
-    while let Some(mut entries) = walk.next(reader, keys, limit.max(READ_JOBS) + 1).await? {
+    while let Some(mut entries) = walk.next(reader, keys, read_len).await? {
+        // Thousands of claimed jobs can precede the first available one.
+        if entries.is_empty() {
+            read_len = INDEXED_KEYS.min(2 * read_len);
+        }
         examined += entries.len();
         let last = entries.last().map(|entry| cursor(keys, state, entry));
         // The error of a completed job is known only once its record is read.
