@@ -14,7 +14,7 @@ fn a_match_on_leader_event_needs_no_wildcard() {
     assert_eq!(name(LeaderEvent::NoLeader { at: 1 }), "no leader");
 }
 
-/// The upgrade step in `docs/recipes.md`: one wildcard arm after the variants of release 0e87526.
+/// The upgrade step in `CHANGELOG.md`: one wildcard arm after the variants of release 0e87526.
 #[test]
 fn a_wildcard_is_all_that_an_old_match_on_loss_reason_needs() {
     let age = |reason: LossReason| match reason {
