@@ -8,15 +8,18 @@ const TIMER_MAX = 2 ** 31 - 1;
 export type Cleanup = () => void;
 export type Signals = readonly (AbortSignal | undefined)[];
 
+const NO_CLEANUP: Cleanup = () => undefined;
+
 /** Calls `callback` after `ms`, which may be `Infinity`. */
 export function after(ms: number, callback: () => void): Cleanup {
+  if (ms === Infinity) return NO_CLEANUP;
   const due = now() + ms;
   let timer: NodeJS.Timeout | undefined;
   const arm = (): void => {
     const fire = (): void => (now() < due ? arm() : callback());
     timer = setTimeout(fire, Math.min(Math.max(Math.ceil(due - now()), 1), TIMER_MAX)).unref();
   };
-  if (ms !== Infinity) arm();
+  arm();
   return () => clearTimeout(timer);
 }
 
@@ -56,7 +59,7 @@ export function onAbort(signals: Signals, callback: (reason: unknown) => void): 
   const aborted = present.find((signal) => signal.aborted);
   if (aborted) {
     callback(aborted.reason);
-    return () => undefined;
+    return NO_CLEANUP;
   }
   const sets = present.map(subscribersOf);
   const cleanup = (): void => sets.forEach((set) => set.delete(notify));

@@ -68,8 +68,8 @@ export class Attempt {
   /** When the server started to count the time limit, or a little later. */
   #began = now();
   #isHandling = false;
-  /** When the handler was told that its attempt is over. */
-  #revoked = Infinity;
+  /** When the handler was told that it has exceeded its time limit. */
+  #timedOut = Infinity;
 
   constructor(host: Host, session: Session, source: Source, terms: Terms, message: wire.Job) {
     this.claim = new Claim(session, source.queue, message);
@@ -88,12 +88,14 @@ export class Attempt {
 
   /** Whether the handler ignores its time limit or the cancellation of its job. */
   get isHung(): boolean {
-    return this.#isHandling && now() >= this.#revoked + HUNG_AFTER;
+    const { dismissal } = this.claim;
+    const cancelled = dismissal?.error.code === "JOB_REMOVED" ? dismissal.at : Infinity;
+    return this.#isHandling && now() >= Math.min(this.#timedOut, cancelled) + HUNG_AFTER;
   }
 
   /** Waits for the worker's other jobs, oldest first, and starts a suspect's attempt. Returns false if the job must not run. */
   async isolate(others: Iterable<Attempt>): Promise<boolean> {
-    const signals = [this.#host.stopping, this.claim.stop.signal];
+    const signals = [this.#host.stopping, this.claim.signal];
     try {
       for (const other of [...others]) {
         const limit = this.#message.exclusive || other.#message.exclusive ? Infinity : this.#isolationLeft(other);
@@ -182,9 +184,6 @@ export class Attempt {
   async #handle(): Promise<Ending> {
     const { claim } = this;
     this.#isHandling = true;
-    const unsubscribe = onAbort([claim.stop.signal], () => {
-      if ((claim.stop.signal.reason as Lost).code === "JOB_REMOVED") this.#revoked = now();
-    });
     try {
       // An earlier handler of the same batch may have blocked the event loop.
       this.#job.check();
@@ -193,7 +192,6 @@ export class Attempt {
     } catch (error) {
       return { kind: "threw", error: inspectable(error) };
     } finally {
-      unsubscribe();
       this.#isHandling = false;
     }
   }
@@ -212,7 +210,7 @@ export class Attempt {
       if (claim.untilLimit <= 0 && !(await this.#adoptExtension())) {
         const error = this.#overdue();
         claim.lose(error);
-        this.#revoked = Math.min(this.#revoked, now());
+        this.#timedOut = now();
         return { kind: "overdue", error };
       }
       if (ending !== TIMED_OUT) return ending;
@@ -222,7 +220,7 @@ export class Attempt {
   /** Adopts a time limit that an operator has extended. Returns whether there is one. */
   async #adoptExtension(): Promise<boolean> {
     const { claim } = this;
-    if (!this.#isEnforced || (claim.stop.signal.reason as Lost | undefined)?.code === "TIME_LIMIT") return false;
+    if (!this.#isEnforced || claim.dismissal?.error.code === "TIME_LIMIT") return false;
     const [asked, body] = [now(), { queue: claim.queue, id: claim.id }];
     const info = await this.#host.core.transport
       .call<wire.JobInfo>("/v1/queue/job", body, { timeout: EXTENSION_TIMEOUT })
@@ -251,7 +249,7 @@ export class Attempt {
       throw loss;
     }
     if (error instanceof Postpone) return this.#postpone(error.delay);
-    if (claim.stop.signal.aborted) {
+    if (claim.dismissal) {
       await this.#send("return");
       return ["cancelled", error];
     }

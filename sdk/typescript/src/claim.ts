@@ -1,6 +1,6 @@
 // A worker's claim on a job, and its time limit.
 
-import { Stopwatch } from "./clock.js";
+import { now, Stopwatch } from "./clock.js";
 import { Effects } from "./effects.js";
 import { Lost } from "./errors.js";
 import type { Session, TrackedClaim } from "./session.js";
@@ -22,9 +22,10 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
   override readonly isHandler = true;
   readonly id: string;
   readonly token: bigint;
-  /** Tells the handler to stop: on a loss, or after the grace period of a stopping worker. */
-  readonly stop = new AbortController();
   readonly effects = new Effects();
+  /** Set when the handler is told to stop: on a loss, or after the grace period of a stopping worker. */
+  dismissal: { error: Lost; at: number } | undefined;
+  #stop: AbortController | undefined;
   #timeLimit: { age: Stopwatch; ms: number; slack: number; error: () => Lost } | undefined;
 
   constructor(
@@ -40,6 +41,15 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
 
   get description(): string {
     return `job ${this.id} of queue ${show(this.queue)}`;
+  }
+
+  /** Aborts with the dismissal. Created on first use, because a signal is expensive and many handlers ignore it. */
+  get signal(): AbortSignal {
+    if (!this.#stop) {
+      this.#stop = new AbortController();
+      if (this.dismissal) this.#stop.abort(this.dismissal.error);
+    }
+    return this.#stop.signal;
   }
 
   /** The fields that identify the claim in a request. */
@@ -69,7 +79,8 @@ export class Claim extends Tenure<Session> implements TrackedClaim {
 
   /** Asks the handler to give up. The claim stays valid, so the handler may still finish the job. */
   dismiss(error: Lost): void {
-    this.stop.abort(error);
+    this.dismissal ??= { error, at: now() };
+    this.#stop?.abort(error);
   }
 
   /** Records that the attempt is over, and returns the loss if there was one. */

@@ -197,7 +197,9 @@ export class Exchange {
     this.#wasServed = request.wasServed;
     this.#response = new Promise((resolve, reject) => {
       outgoing.on("response", (incoming) => resolve((this.#incoming = incoming.setEncoding("utf8"))));
-      outgoing.on("error", reject).on("close", () => reject(new Error("the connection was closed")));
+      outgoing.on("error", reject).on("close", () => {
+        if (!this.#incoming) reject(new Error("the connection was closed"));
+      });
     });
     const limit = (ms: number): number => Math.min(ms, request.deadline - now());
     const upload = (): void => {
@@ -210,7 +212,8 @@ export class Exchange {
       if (!outgoing.writableEnded) this.#cancelUpload = after(CONTINUE_TIMEOUT, upload);
       this.#expect("response", limit(request.responseTimeout));
     };
-    this.#expect("connection", limit(request.dialTimeout));
+    // An idle connection is assigned in the next tick, before any timer could fire.
+    if (!outgoing.reusedSocket) this.#expect("connection", limit(request.dialTimeout));
     outgoing.on("socket", (socket) => {
       socket.unref();
       const note = (address: string | undefined): void => {

@@ -57,7 +57,7 @@ export class Job<T> extends JobInfo<T> {
   /** Fencing token of the claim. */
   readonly token: bigint;
   /** Aborts with `Lost` after a loss, the time limit, or a stopping worker's grace period. Throw to give up. */
-  readonly signal: AbortSignal;
+  declare readonly signal: AbortSignal;
   /** Attempts after which the job is dead-lettered: its own limit, or else that of the worker or the queue's policy. */
   readonly maxAttempts: number;
   readonly #core: Core;
@@ -71,7 +71,8 @@ export class Job<T> extends JobInfo<T> {
     super(job, encoding);
     this.queue = claim.queue;
     this.token = claim.token;
-    this.signal = claim.stop.signal;
+    // An own property, so that a copy of the job has the signal too.
+    Object.defineProperty(this, "signal", { get: () => claim.signal, enumerable: true, configurable: true });
     this.maxAttempts = job.max_attempts || terms.maxAttempts;
     this.#core = core;
     this.#claim = claim;
@@ -81,14 +82,13 @@ export class Job<T> extends JobInfo<T> {
 
   /** Milliseconds until the claim is lost unless a renewal succeeds, capped by the time limit. 0 once `signal` has aborted. */
   get timeLeft(): number {
-    return this.signal.aborted ? 0 : this.#claim.timeLeft;
+    return this.#claim.dismissal ? 0 : this.#claim.timeLeft;
   }
 
   /** Throws `Lost` if the handler should stop. Reads the clock. */
   check(): void {
-    const loss = this.#claim.loss();
+    const loss = this.#claim.loss() ?? this.#claim.dismissal?.error;
     if (loss) throw loss;
-    this.signal.throwIfAborted();
   }
 
   /** Runs a write to an external resource and reports it to `baton-chaos app`, like `Hold.effect`. */

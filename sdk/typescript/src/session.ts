@@ -42,7 +42,7 @@ interface WatchResponse {
 }
 
 function claimKey(queue: string | undefined, id: string | undefined, token: bigint): string {
-  return [queue, id, token].join("/");
+  return `${queue ?? ""}/${id ?? ""}/${token}`;
 }
 
 interface Owner {

@@ -470,7 +470,7 @@ export class Transport {
     const exchange = route.endpoint.send({
       path: call.path,
       body: call.body,
-      headers: { ...headers, ...authorization(token) },
+      headers: Object.assign(headers, authorization(token)),
       isRenewal: renewalTimeout !== undefined,
       wasServed: this.#wasServed,
       dialTimeout: Math.min(this.#settings.dialTimeout, renewalTimeout ?? Infinity) * growth,

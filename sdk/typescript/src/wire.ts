@@ -125,6 +125,12 @@ export function toLost(message: LostMessage = {}): Lost {
   return new Lost(message.code ?? "CODE_UNSPECIFIED", message.reason ?? "the hold has ended");
 }
 
+function hasBigInt(value: unknown): boolean {
+  return typeof value === "object" && value !== null ? Object.values(value).some(hasBigInt) : typeof value === "bigint";
+}
+
 export function encode(body: object): string {
+  // A replacer costs a call from native code for each field.
+  if (!hasBigInt(body)) return JSON.stringify(body);
   return JSON.stringify(body, (_, value: unknown) => (typeof value === "bigint" ? value.toString() : value));
 }

@@ -147,3 +147,13 @@ test("a worker goes on if an older server refuses its poll", async (t) => {
   await queue.push(1);
   await Promise.race([worker.done, drained(queue)]);
 });
+
+test("a signal that is first read after the time limit has aborted, also in a copy of the job", async (t) => {
+  const [queue, gate] = [await newQueue(t), new Gate()];
+  await queue.push(1);
+  const job = await new Promise<Pick<Job<unknown>, "signal"> | undefined>((resolve) => {
+    queue.work(() => gate.opened, { timeLimit: 200, attempts: 1, onError: (_, failed) => resolve(failed) });
+  });
+  gate.open();
+  assert.throws(() => ({ ...job }).signal?.throwIfAborted(), { code: "TIME_LIMIT" });
+});
