@@ -23,6 +23,10 @@ const NEXT_PATH = "/v1/queue/next";
 const BATCH_MAX = 60;
 /** If starting a batch takes longer than this, its acknowledgements do not wait for the next claim. */
 const OUTBOX_DELAY_MAX = 20;
+/** Minimum size of a batch and of the claim that overlaps its start. Smaller claims are not worth a commit of their own. */
+const OVERLAP_MIN = BATCH_MAX / 2;
+/** If starting a batch takes longer than this, claims do not overlap it: a response could wait unread while its time limits run. */
+const OVERLAP_DELAY_MAX = 250;
 const DEFAULT_ATTEMPTS = 25;
 const DEFAULT_GRACE = 30_000;
 /** Leaves time to return the jobs before Kubernetes, by default, kills the process after 30 s. */
@@ -120,6 +124,8 @@ export class Worker<T = unknown> implements AsyncDisposable {
   #session: Session | undefined;
   /** Whether the latest claim got as many jobs as it asked for, so that the next one probably need not wait. */
   #hasBacklog = false;
+  /** Whether all jobs of the previous batch started within `OVERLAP_DELAY_MAX`. */
+  #startsPromptly = true;
   #isTerminating = false;
   #isDone = false;
 
@@ -265,7 +271,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     if (this.#free <= 0) await race((this.#slotFreed = new Deferred()).promise, [this.#stopping.signal]);
     else if (!only) await this.#selectAndClaim();
     else if (session && mayExchange && (this.#hasBacklog || this.#outbox.size > 0)) {
-      await this.#dispatch(await session.trackPoll(this.#exchange(session, only, terms)));
+      await this.#dispatch(await session.trackPoll(this.#exchange(session, only, terms, this.#free)));
     } else await this.#dispatch(await this.#outbox.bypass(this.#claim(only, BATCH_MAX, POLL_WAIT)));
   }
 
@@ -279,8 +285,8 @@ export class Worker<T = unknown> implements AsyncDisposable {
    * Acknowledges the jobs in the outbox and claims new ones, without waiting. If the server refuses the call, the acknowledgements and
    * the next claim are sent separately, and each reports its own error.
    */
-  async #exchange(session: Session, source: Source, terms: Terms): Promise<Attempt[]> {
-    const most = Math.min(this.#free, this.#batchMax);
+  async #exchange(session: Session, source: Source, terms: Terms, free: number): Promise<Attempt[]> {
+    const most = Math.min(free, this.#batchMax);
     const done = this.#outbox.take();
     const acknowledge = done.map(({ item: { claim } }) => ({ id: claim.id, fencing_token: claim.token.toString() }));
     const body = { acknowledge, ...this.#claimRequest(session, source, terms, most) };
@@ -329,10 +335,33 @@ export class Worker<T = unknown> implements AsyncDisposable {
     return session.trackPoll(this.#poll(session, source, this.#terms, most, wait));
   }
 
+  /** Starts a batch, followed by the batches that are claimed meanwhile. */
   async #dispatch(batch: Attempt[]): Promise<void> {
-    const [first] = batch;
-    if (first?.isIsolated) await this.#outbox.bypass(this.#runAlone(first));
-    else if (first) await this.#startBatch(first.claim.session, batch);
+    for (let first; (first = batch[0]);) {
+      if (first.isIsolated) return this.#outbox.bypass(this.#runAlone(first));
+      const { session } = first.claim;
+      const ahead = this.#claimAhead(session, batch.length);
+      await this.#startBatch(session, batch);
+      if (!ahead) return;
+      batch = await ahead;
+      // These jobs have waited too long, or would overtake jobs that were returned.
+      if (!this.#startsPromptly) await this.#outbox.bypass(giveBack(batch.splice(0)));
+    }
+  }
+
+  /**
+   * Sends the next claim before a batch of `reserved` jobs starts, so that the server and the handlers work concurrently. The claim
+   * follows the previous response, so jobs arrive in order, and no claim is in flight when a suspect arrives.
+   */
+  #claimAhead(session: Session, reserved: number): Promise<Attempt[]> | undefined {
+    const free = this.#free - reserved;
+    if (Math.min(free, reserved) < OVERLAP_MIN || !this.#hasBacklog || !this.#startsPromptly) return undefined;
+    const [only, terms] = [this.#only, this.#terms];
+    if (!only || !terms || this.#stopping.signal.aborted || !session.isAlive()) return undefined;
+    const ahead = session.trackPoll(this.#exchange(session, only, terms, free));
+    // The caller handles a rejection only after it has started the batch.
+    ahead.catch(() => undefined);
+    return ahead;
   }
 
   #claimRequest(session: Session, source: Source, terms: Terms, most: number): object {
@@ -410,6 +439,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       started++;
     }
     this.#batchMax = Math.min(Math.max(Math.floor((started * START_WITHIN) / (now() - received + 1)), 1), BATCH_MAX);
+    this.#startsPromptly = started === batch.length && now() - received <= OVERLAP_DELAY_MAX;
     if (started < batch.length) await this.#outbox.bypass(giveBack(batch.slice(started)));
   }
 
