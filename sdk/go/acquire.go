@@ -90,22 +90,23 @@ func (a *acquisition) isTry() bool { return a.timeout != nil && *a.timeout <= 0 
 
 // hold returns a hold that outlives ctx.
 func (a *acquisition) hold(ctx context.Context) (*Hold, error) {
-	return a.begin(ctx, context.WithoutCancel(ctx), true)
+	return a.begin(ctx, context.WithoutCancel(ctx), goroutineID(), true)
 }
 
 // run holds the resource while work runs.
 func (a *acquisition) run(ctx context.Context, work func(context.Context, *Hold) error) error {
-	h, err := a.begin(ctx, ctx, false)
+	h, err := a.begin(ctx, ctx, goroutineID(), false)
 	if err != nil {
 		return err
 	}
 	return h.run(work)
 }
 
-// begin acquires a hold for the application, and reports both to the hooks.
-func (a *acquisition) begin(ctx, scope context.Context, bare bool) (*Hold, error) {
+// begin acquires a hold for the application, and reports both to the hooks. The caller passes its [goroutineID], whose cost
+// grows with each stack frame.
+func (a *acquisition) begin(ctx, scope context.Context, goroutine string, bare bool) (*Hold, error) {
 	observed := a.c.observe(ctx, Operation{Kind: OperationAcquire, Resource: a.kind, Name: a.name})
-	h, err := a.admit(ctx, scope, bare)
+	h, err := a.admit(ctx, scope, goroutine, bare)
 	observed.end(outcomeOf(err), err)
 	if err == nil {
 		h.observe(ctx, a.c)
@@ -114,8 +115,8 @@ func (a *acquisition) begin(ctx, scope context.Context, bare bool) (*Hold, error
 }
 
 // admit acquires a hold that Close then waits for.
-func (a *acquisition) admit(ctx, scope context.Context, bare bool) (*Hold, error) {
-	c, goroutine := a.c, goroutineID()
+func (a *acquisition) admit(ctx, scope context.Context, goroutine string, bare bool) (*Hold, error) {
+	c := a.c
 	a.enclosing = enclosureOf(ctx)
 	waiting := ctx
 	if len(a.enclosing) > 0 {

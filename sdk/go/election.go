@@ -27,7 +27,7 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 	defer end()
 	enclosing := enclosureOf(ctx)
 	for failures := 0; ; failures++ {
-		h, err := e.acquisition(value, options).begin(ctx, ctx, false)
+		h, err := e.acquisition(value, options).begin(ctx, ctx, goroutineID(), false)
 		again := isOutage(err) || errors.Is(err, ErrLost)
 		if err == nil {
 			err = h.run(work)

@@ -12,12 +12,16 @@ type stackTag uint64
 
 var lastStackTag atomic.Uint64
 
+// stackTagsUsed is set before the first handler runs. Until then, isOnStack skips the stack walk.
+var stackTagsUsed atomic.Bool
+
 func newStackTag() stackTag { return stackTag(lastStackTag.Add(1)) }
 
 // run calls work with the tag on the stack. A goroutine must have at most one tag.
 func (t stackTag) run(work func()) {
 	switch {
 	case t == 0:
+		stackTagsUsed.Store(true)
 		work()
 	case t&1 == 0:
 		tagZero(t>>1, work)
@@ -34,6 +38,9 @@ func tagOne(rest stackTag, work func()) { rest.run(work) }
 
 // isOnStack reports whether the caller is inside run.
 func (t stackTag) isOnStack() bool {
+	if !stackTagsUsed.Load() {
+		return false
+	}
 	callers := make([]uintptr, 64)
 	count := runtime.Callers(0, callers)
 	for ; count == len(callers); count = runtime.Callers(0, callers) {
