@@ -39,7 +39,9 @@ pub(super) async fn run(core: &Core) {
             let free = core.free_disk_bytes();
             free.is_ok_and(|free| free > FREE_BYTES_MIN + keys * KEY_BYTES)
         };
-        if is_outdated && rows > keys * ROWS_PER_KEY_MIN + ROWS_MIN && has_room() {
+        // `rows` omits the history that is not loaded yet.
+        let pays_off = rows > keys * ROWS_PER_KEY_MIN + ROWS_MIN || !core.state().loaded().has(0);
+        if is_outdated && pays_off && has_room() {
             last = Some((generation, written));
             if let Err(error) = save(core, generation).await {
                 tracing::warn!(%error, "cannot save a checkpoint: the next start will read more history");
