@@ -273,7 +273,7 @@ impl Node {
             async move {
                 let error = tokio::select! {
                     biased;
-                    error = core.shared.digests.run() => error,
+                    error = core.shared.digests.run(|worked| core.yield_to_sessions(worked)) => error,
                     Err(error) = load_history => error,
                 };
                 // The next start must read the damaged rows, or it would not rebuild them.

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{COMPACT_KEY, Rev, Table};
@@ -108,7 +109,7 @@ impl StateDigests {
     }
 
     /// Computes digests for as long as it is polled. Returns only if the store holds unreadable data.
-    pub async fn run(&self) -> io::Error {
+    pub async fn run<P: Future<Output = ()>>(&self, pace: impl Fn(Duration) -> P) -> io::Error {
         let mut started = self.latest.subscribe();
         loop {
             let (index, view) = {
@@ -118,7 +119,7 @@ impl StateDigests {
             let began = Instant::now();
             let compute = async {
                 match view {
-                    Some(view) => digest(view.await?).await,
+                    Some(view) => digest(view.await?, &pace).await,
                     None => std::future::pending().await,
                 }
             };
@@ -152,8 +153,11 @@ pub(super) fn compact_revision(view: &dyn Snapshot) -> io::Result<i64> {
 }
 
 /// Sums the hashes of all rows. Members remove compacted history at their own pace, so at and below the compact revision only
-/// the rows that are still visible count.
-pub(crate) async fn digest(view: Arc<dyn Snapshot>) -> io::Result<u64> {
+/// the rows that are still visible count. `pace` is awaited after each page, with the time that the page took.
+pub(crate) async fn digest<P: Future<Output = ()>>(
+    view: Arc<dyn Snapshot>,
+    pace: impl Fn(Duration) -> P,
+) -> io::Result<u64> {
     let compacted = compact_revision(&*view)?;
     let mut sum = 0_u64;
     // Hash of a user key to the hash of its row. Sixteen bytes per key, however long the keys are.
@@ -161,6 +165,7 @@ pub(crate) async fn digest(view: Arc<dyn Snapshot>) -> io::Result<u64> {
     for table in [Table::Rev, Table::Meta] {
         let mut after = None;
         loop {
+            let began = Instant::now();
             let rows = Arc::clone(&view).read(table, after, PAGE_ROWS).await?;
             let Some((last, _)) = rows.last() else { break };
             after = Some(last.clone());
@@ -176,6 +181,7 @@ pub(crate) async fn digest(view: Arc<dyn Snapshot>) -> io::Result<u64> {
                     None => sum = sum.wrapping_add(hash),
                 }
             }
+            pace(began.elapsed()).await;
         }
     }
     Ok(visible.into_values().fold(sum, u64::wrapping_add))
@@ -231,7 +237,7 @@ mod tests {
     }
 
     async fn digest_of(store: &MemStore) -> u64 {
-        digest(store.snapshot()).await.unwrap()
+        digest(store.snapshot(), |_| async {}).await.unwrap()
     }
 
     #[tokio::test]
@@ -284,7 +290,7 @@ mod tests {
             digests.at(2).await
         };
         let (older, newer) = tokio::select! {
-            error = digests.run() => panic!("{error}"),
+            error = digests.run(|_| async {}) => panic!("{error}"),
             both = async { tokio::join!(digests.at(1), newer) } => both,
         };
         assert_eq!((older.is_some(), newer.is_some()), (false, true));

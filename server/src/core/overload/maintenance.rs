@@ -1,4 +1,4 @@
-//! Paces background work that no writer pays for: surveys, the compactor's own batches, and the loading of history.
+//! Paces background work that no writer pays for: surveys, digests, the compactor's own batches, and the loading of history.
 //!
 //! Such work has no window to narrow, and it can occupy a core for many seconds, on all members at once. It therefore pauses in
 //! proportion to its run time while renewals are late. It never stops.
@@ -8,7 +8,7 @@ use std::time::Duration;
 use baton_state_machine::State;
 use tokio::time::{Instant, sleep};
 
-use super::Overload;
+use super::{NARROW_TIME, Overload};
 use crate::base::time_slice::TimeSlice;
 use crate::core::Core;
 
@@ -33,6 +33,12 @@ impl Overload {
 }
 
 impl Core {
+    /// Whether renewals were delayed so recently that long work which can wait should not start.
+    pub(crate) fn is_short_of_capacity(&self) -> bool {
+        let delayed = &self.shared.overload.delayed_renewals;
+        delayed.was_present_within(NARROW_TIME)
+    }
+
     /// Pauses background work that has just run for `worked`, if sessions need the CPU time.
     pub(crate) async fn yield_to_sessions(&self, worked: Duration) {
         let pause = self.shared.overload.pause_after(worked);

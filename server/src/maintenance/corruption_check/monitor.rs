@@ -7,7 +7,7 @@ use baton_proto::log::{BeginStateHash, CompareState};
 use baton_proto::peer::{StateHashRequest, StateHashResponse, call, reply};
 use metrics::counter;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, query_all};
 use crate::base::feature_level;
@@ -125,6 +125,7 @@ async fn compare_when_due(
     let mut enforcer = Enforcer::default();
     // The incarnation in which each member was last compared.
     let (mut compared, mut due) = last_comparison(core, interval).await;
+    let mut postponed: Option<Instant> = None;
     while polled.changed().await.is_ok() {
         let present = polled.borrow_and_update().clone();
         let restart_hash = present.values().any(|it| it.hash.is_none());
@@ -133,6 +134,12 @@ async fn compare_when_due(
         if !restart_hash && !present.iter().any(is_new) && Instant::now() < due {
             continue;
         }
+        // A comparison occupies a core of every member. The running hashes are still compared meanwhile.
+        let waited = postponed.get_or_insert_with(Instant::now).elapsed();
+        if !restart_hash && core.is_short_of_capacity() && waited < FULL_INTERVAL {
+            continue;
+        }
+        postponed = None;
         let Some((mut responses, took)) = collect_digests(core, &present, restart_hash).await
         else {
             continue;
@@ -168,12 +175,13 @@ fn pause_after(took: Duration, interval: Option<Duration>) -> Duration {
 }
 
 /// Returns the incarnations that an earlier leader has found to be consistent, and when the next comparison is due. A member keeps
-/// its last digest until it loads another state, so a leader change rereads nothing.
+/// its last digest until it loads another state, so a leader change rereads nothing. Waits out the pause after that comparison.
 async fn last_comparison(core: &Core, interval: Option<Duration>) -> (BTreeMap<u64, u64>, Instant) {
     let digests = &core.shared.digests;
     let Some((began, ended)) = digests.computed() else {
         return (BTreeMap::new(), Instant::now());
     };
+    sleep_until(ended + (ended - began) * TRIGGERED_SHARE).await;
     let (index, members) = (digests.latest_index(), verdict::members(core).0);
     let responses = query_all(members, POLL_TIMEOUT, |id| {
         query_hash(core, id, Kind::Digest, index)

@@ -210,7 +210,7 @@ async fn import_state(
         import.set_password_hashes(std::iter::repeat(Bytes::new()));
     }
     import.write(&*store, 0).map_err(ImportError::from)?;
-    let digest = state_digest::digest(store.snapshot()).await;
+    let digest = state_digest::digest(store.snapshot(), |_| async {}).await;
     let digest = digest.map_err(ImportError::from)?;
     let etcd_cluster_id = source.identity.cluster_id;
     let identity = Identity {
