@@ -1,8 +1,8 @@
 //! Finishes loading the state while the member runs.
 //!
 //! Voting and appending need only the Raft log, so a member with peers restores their quorum before it [loads its keys](keys).
-//! Until then it applies nothing, does not campaign, and runs no task that reads the state. It serves clients before it has
-//! [loaded the older history](history), for which only the requests that read it wait.
+//! Until then it applies nothing, leads only to pass on its entries, and runs no task that reads the state. It serves clients before
+//! it has [loaded the older history](history), for which only the requests that read it wait.
 
 use std::io;
 use std::sync::Arc;

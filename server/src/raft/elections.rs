@@ -117,6 +117,12 @@ impl Raft {
     }
 
     async fn campaign(&self, peers: &Peers) {
+        // A leader without its keys can serve nothing. It may be the only member that can win, though, and then replicates its
+        // entries and transfers leadership.
+        let has_keys = self.apply_loop.state.loaded().has_keys();
+        if !has_keys && !self.timers.blocks_candidate(&self.view()) {
+            return tokio::time::sleep(self.heartbeat_interval / 4).await;
+        }
         if !self.voters().contains(&self.member_id) {
             return self.timers.skip_campaign(&self.view());
         }

@@ -257,13 +257,18 @@ impl Raft {
 
     /// Runs the timers and bounds the size of the log, until Raft shuts down.
     pub async fn run(self, peers: Peers) {
-        // A leader without its keys could serve nothing, while another member may be able to.
-        self.apply_loop.state.loaded().until_keys().await;
+        let limit_log = async {
+            self.apply_loop.state.loaded().until_keys().await;
+            tokio::select! {
+                biased;
+                () = log_limit::run(&self.inner, self.span_ends.clone(), &self.purges) => {}
+                () = log_limit::retain(&self.inner, &self.log, self.retention.clone()) => {}
+            }
+        };
         tokio::select! {
             biased;
             () = self.clone().run_timers(peers) => {}
-            () = log_limit::run(&self.inner, self.span_ends.clone(), &self.purges) => {}
-            () = log_limit::retain(&self.inner, &self.log, self.retention.clone()) => {}
+            () = limit_log => {}
         }
     }
 
@@ -581,6 +586,9 @@ impl Raft {
         let is_up_to_date = request.last_log_id >= last;
         let wins_tie = request.last_log_id > last || from > self.member_id;
         let timers = &self.timers;
+        if !is_up_to_date {
+            timers.record_outdated_candidate(term);
+        }
         self.vote_reply(is_up_to_date && timers.grants_pre_vote(&self.view(), from, term, wins_tie))
     }
 

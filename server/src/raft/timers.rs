@@ -46,6 +46,8 @@ struct Inner {
     in_pre_vote: bool,
     /// The term of this member's candidacy. openraft reports it only once the vote is durable.
     candidacy: u64,
+    /// The latest term for which this member refused a pre-vote because its own log is more recent.
+    outdated_candidacy: u64,
     /// Candidates deferred to since a leader was last heard from. Each gets that only once, because it may be unable to win.
     deferred_to: BTreeSet<u64>,
     /// Number of campaigns since a leader was last heard from.
@@ -76,6 +78,7 @@ impl Timers {
                 vote_time: Duration::ZERO,
                 in_pre_vote: false,
                 candidacy: 0,
+                outdated_candidacy: 0,
                 deferred_to: BTreeSet::new(),
                 campaigns: 0,
                 acked: (now, now),
@@ -211,6 +214,17 @@ impl Timers {
             inner.voted = Instant::now();
         }
         true
+    }
+
+    /// Records that a candidate for `term` lacks entries that this member has.
+    pub fn record_outdated_candidate(&self, term: u64) {
+        let mut inner = self.inner.lock();
+        inner.outdated_candidacy = inner.outdated_candidacy.max(term);
+    }
+
+    /// Whether this member's log has kept a candidate from getting its vote for the next term.
+    pub fn blocks_candidate(&self, view: &View) -> bool {
+        self.inner.lock().outdated_candidacy > view.term
     }
 
     /// Returns when this member will campaign unless it hears from a leader or votes, and when it last did either.

@@ -71,3 +71,27 @@ fn a_member_without_its_keys_votes_but_does_not_become_the_leader() {
         assert!(!core.state().loaded().has_keys());
     });
 }
+
+#[test]
+fn a_member_without_its_keys_does_not_block_an_election_with_its_longer_log() {
+    with_seeds(3, |_, cluster| async move {
+        let old = cluster.leader();
+        let follower = |nth: u64| (old + nth - 1) % MEMBERS + 1;
+        let loading = with_loading_member(&cluster).await;
+        sleep(ELECTION / 2).await;
+        cluster.crash(follower(4)).await;
+        let core = cluster.core(old).unwrap();
+        let put = core.propose(INTERNAL_CALLER, put_request("uncommitted"));
+        assert!(timeout(ELECTION / 2, put).await.is_err());
+        drop(core);
+        cluster.crash(old).await;
+        for member in [follower(3), follower(4)] {
+            cluster.start_member(member).await;
+        }
+        sleep(10 * ELECTION).await;
+        assert_ne!(cluster.leader(), loading);
+        let leader = cluster.core(cluster.leader()).unwrap();
+        let key = b"uncommitted";
+        assert!(leader.state().read().create_revision(key).is_some());
+    });
+}

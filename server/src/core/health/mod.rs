@@ -35,6 +35,8 @@ use verdict::{Stage, Verdict};
 /// Lower bound of the stall threshold. A short election timeout must not turn a slow fsync into a failover of all clients.
 const THRESHOLD_MIN: Duration = Duration::from_secs(2);
 const SAMPLES_PER_THRESHOLD: u32 = 20;
+/// Number of times per election timeout that a member which cannot serve checks whether it leads.
+const LEADER_CHECKS_PER_TIMEOUT: u32 = 50;
 /// A peer can replace a stalled member if the peer is this many times faster.
 const SPEEDUP_MIN: u32 = 4;
 /// Thresholds for which a member that is out of service still renews leases, so that a holder with no other endpoint survives a
@@ -198,11 +200,18 @@ impl Core {
             .send_if_modified(|known| std::mem::replace(known, leader) != leader);
     }
 
+    /// Transfers leadership while this member is out of service or lacks its keys. If it has just won an election, clients are
+    /// already waiting, so it acts as soon as a follower has responded.
     async fn shed_leadership(&self) {
-        let mut out_of_service = self.out_of_service();
-        while out_of_service.wait_for(|is_out| *is_out).await.is_ok() {
-            self.hand_over(self.identity().election_timeout).await;
-            sleep(self.identity().election_timeout).await;
+        let (mut out_of_service, limit) = (self.out_of_service(), self.identity().election_timeout);
+        let loaded = self.state().loaded();
+        while !loaded.has_keys() || out_of_service.wait_for(|is_out| *is_out).await.is_ok() {
+            if self.is_leader() && !self.successors().is_empty() {
+                self.hand_over(limit).await;
+                sleep(limit).await;
+            } else {
+                sleep(limit / LEADER_CHECKS_PER_TIMEOUT).await;
+            }
         }
     }
 }
