@@ -8,8 +8,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, put_request, services, with_seeds};
 
-/// Leaves a bare quorum that includes a member which cannot load its keys. Returns that member.
-async fn with_loading_member(cluster: &Cluster) -> u64 {
+/// Returns the followers, of which the first has stored so much that it will join Raft before it loads its keys.
+async fn with_large_store(cluster: &Cluster) -> [u64; 4] {
     let leader = cluster.leader();
     let core = cluster.core(leader).unwrap();
     let grant = LeaseGrantRequest { id: 7, ttl: 3600 };
@@ -23,11 +23,17 @@ async fn with_loading_member(cluster: &Cluster) -> u64 {
         };
         core.propose(INTERNAL_CALLER, put).await.unwrap();
     }
-    let follower = |nth: u64| (leader + nth - 1) % MEMBERS + 1;
-    let loading = follower(1);
+    let followers = [0, 1, 2, 3].map(|nth| (leader + nth) % MEMBERS + 1);
     sleep(ELECTION).await;
-    cluster.core(loading).unwrap().state_view().await.unwrap();
-    for member in [loading, follower(2), follower(3)] {
+    let first = cluster.core(followers[0]).unwrap();
+    first.state_view().await.unwrap();
+    followers
+}
+
+/// Leaves a bare quorum that includes a member which cannot load its keys. Returns that member.
+async fn with_loading_member(cluster: &Cluster) -> u64 {
+    let [loading, second, third, _] = with_large_store(cluster).await;
+    for member in [loading, second, third] {
         cluster.crash(member).await;
     }
     cluster.disks(loading).hang_flusher(true);
@@ -76,18 +82,21 @@ fn a_member_without_its_keys_votes_but_does_not_become_the_leader() {
 fn a_member_without_its_keys_does_not_block_an_election_with_its_longer_log() {
     with_seeds(3, |_, cluster| async move {
         let old = cluster.leader();
-        let follower = |nth: u64| (old + nth - 1) % MEMBERS + 1;
-        let loading = with_loading_member(&cluster).await;
-        sleep(ELECTION / 2).await;
-        cluster.crash(follower(4)).await;
+        let [loading, second, third, fourth] = with_large_store(&cluster).await;
+        for member in [second, third, fourth] {
+            cluster.crash(member).await;
+        }
         let core = cluster.core(old).unwrap();
         let put = core.propose(INTERNAL_CALLER, put_request("uncommitted"));
         assert!(timeout(ELECTION / 2, put).await.is_err());
         drop(core);
         cluster.crash(old).await;
-        for member in [follower(3), follower(4)] {
+        cluster.crash(loading).await;
+        for member in [second, third] {
             cluster.start_member(member).await;
         }
+        cluster.disks(loading).hang_flusher(true);
+        cluster.start_member(loading).await;
         sleep(10 * ELECTION).await;
         assert_ne!(cluster.leader(), loading);
         let leader = cluster.core(cluster.leader()).unwrap();
