@@ -1,4 +1,4 @@
-//! Lock holders that each behave like a process with an SDK. They run in as many child processes as the open file limit requires.
+//! Lock holders that each behave like a process with an SDK. They run in several child processes, more if the open file limit requires it.
 
 pub mod http;
 pub mod process;
@@ -30,6 +30,8 @@ const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 const RESERVED_FILES: u64 = 300;
 /// The renewal connection, the stream and a failback probe.
 const FILES_PER_CLIENT: u64 = 3;
+/// On saturated cores, one thread's share of the CPU time is too small for the handshakes of a failover. Real clients have a process each.
+const PROCESSES_MIN: usize = 4;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Plan {
@@ -101,7 +103,7 @@ impl Fleet {
     pub fn start(plan: &Plan) -> Result<Self> {
         let total = plan.clients.len();
         let processes = total.div_ceil(usize::try_from(connections_max() / FILES_PER_CLIENT)?);
-        let share = total.div_ceil(processes);
+        let share = total.div_ceil(processes.max(PROCESSES_MIN));
         let generators = plan.clients.clone().step_by(share).map(|first| {
             let clients = first..plan.clients.end.min(first + u32::try_from(share)?);
             Generator::start(&Plan {
