@@ -22,6 +22,7 @@ const KEY_BATCH: usize = 1000;
 
 /// Saves checkpoints for as long as it is polled. Their cost stays in proportion to the rows that are written.
 pub(super) async fn run(core: &Core) {
+    core.state().loaded().until_keys().await;
     let flusher = &core.shared.flusher;
     // The generation of the state, and the number of written rows, at the last checkpoint.
     let mut last: Option<(u64, u64)> = None;

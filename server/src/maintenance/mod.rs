@@ -23,8 +23,11 @@ pub async fn run(
         tokio::join!(
             compaction::run(core, compactor, admission, retention),
             nospace::run(core),
-            checkpoint::run(core),
         )
     };
-    tokio::join!(on_history, corruption_check::run(data_checks, core.clone()));
+    tokio::join!(
+        on_history,
+        checkpoint::run(core),
+        corruption_check::run(data_checks, core.clone())
+    );
 }
