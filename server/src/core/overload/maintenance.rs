@@ -1,34 +1,31 @@
 //! Paces background work that no writer pays for: surveys, digests, the compactor's own batches, and the loading of history.
 //!
 //! Such work has no window to narrow, and it can occupy a core for many seconds, on all members at once. It therefore pauses in
-//! proportion to its run time while renewals are late. It never stops.
+//! proportion to its run time in a failover, and while renewals are late. It never stops.
 
 use std::time::Duration;
 
 use baton_state_machine::State;
 use tokio::time::{Instant, sleep};
 
-use super::{NARROW_TIME, Overload};
+use super::NARROW_TIME;
 use crate::base::time_slice::TimeSlice;
 use crate::core::Core;
 
 /// Length of a pause relative to the work before it, while renewals are delayed.
 const PAUSE_IF_DELAYED: u32 = 4;
-/// Replaces [`PAUSE_IF_DELAYED`] while renewals are slow, as in a failover.
-const PAUSE_IF_SLOW: u32 = 20;
+/// Replaces [`PAUSE_IF_DELAYED`] in a failover.
+const PAUSE_IN_FAILOVER: u32 = 20;
 /// Bounds the pause after work that took long only because it had to wait.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
+/// Time after a leader change in which the clients of the previous leader reconnect.
+const RECONNECT_TIME: Duration = Duration::from_secs(2);
+/// The clients of fewer leases reconnect in next to no time.
+const MANY_LEASES: usize = 100;
 
-impl Overload {
-    fn pause_after(&self, worked: Duration) -> Duration {
-        let factor = if self.slow_renewals.is_present() {
-            PAUSE_IF_SLOW
-        } else if self.delayed_renewals.is_present() {
-            PAUSE_IF_DELAYED
-        } else {
-            0
-        };
-        PAUSE_MAX.min(worked * factor)
+async fn pause(worked: Duration, factor: u32) {
+    if !worked.is_zero() {
+        sleep(PAUSE_MAX.min(worked * factor)).await;
     }
 }
 
@@ -39,11 +36,31 @@ impl Core {
         delayed.was_present_within(NARROW_TIME)
     }
 
-    /// Pauses background work that has just run for `worked`, if sessions need the CPU time.
+    /// Whether many sessions may be reconnecting. A member that has no clients yet cannot tell that from its renewals.
+    fn is_in_failover(&self) -> bool {
+        let leader_changed = self.shared.leadership.borrow().since;
+        let leases = || {
+            self.lease_view()
+                .read_ttls(i64::MIN, MANY_LEASES, |leases| leases.count())
+        };
+        self.shared.overload.slow_renewals.is_present()
+            || leader_changed.elapsed() < RECONNECT_TIME && leases() == MANY_LEASES
+    }
+
+    /// Pauses background work that has just run for `worked`, but only in a failover. For work that others wait for.
+    pub(crate) async fn yield_to_failover(&self, worked: Duration) {
+        if self.is_in_failover() {
+            pause(worked, PAUSE_IN_FAILOVER).await;
+        }
+    }
+
+    /// Like [`yield_to_failover`](Self::yield_to_failover), but also pauses while renewals are delayed, which can last as long as
+    /// the load does.
     pub(crate) async fn yield_to_sessions(&self, worked: Duration) {
-        let pause = self.shared.overload.pause_after(worked);
-        if !pause.is_zero() {
-            sleep(pause).await;
+        if self.is_in_failover() {
+            pause(worked, PAUSE_IN_FAILOVER).await;
+        } else if self.shared.overload.delayed_renewals.is_present() {
+            pause(worked, PAUSE_IF_DELAYED).await;
         }
     }
 
@@ -68,23 +85,14 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn background_work_pauses_only_while_renewals_are_late() {
-        let overload = Overload::new(Arc::default(), Duration::MAX);
-        let pause = |millis| {
-            let worked = Duration::from_millis(millis);
-            overload.pause_after(worked).as_millis()
-        };
-        assert_eq!(pause(10), 0);
-        overload.delayed_renewals.record(100, true);
-        assert_eq!(pause(10), 40);
-        overload.slow_renewals.record(100, true);
-        assert_eq!([10, 10_000].map(pause), [200, 500]);
-        tokio::time::advance(Duration::from_secs(1)).await;
-        assert_eq!(pause(10), 0);
+    async fn a_pause_grows_with_the_work_up_to_a_limit() {
+        for (worked, paused) in [(0, 0), (10, 200), (10_000, 500)] {
+            let began = Instant::now();
+            pause(Duration::from_millis(worked), PAUSE_IN_FAILOVER).await;
+            assert_eq!(began.elapsed().as_millis(), paused);
+        }
     }
 }
