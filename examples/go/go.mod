@@ -2,6 +2,6 @@ module example
 
 go 1.24
 
-require baton.example/baton v0.1.2
+require baton.example/baton v0.1.3
 
 replace baton.example/baton => ../../sdk/go

@@ -16,7 +16,7 @@ GO_MODULE = """module examples
 
 go 1.24
 
-require baton.example/baton v0.1.2
+require baton.example/baton v0.1.3
 
 replace baton.example/baton => "{sdk}"
 """
