@@ -142,16 +142,25 @@ impl QueueWork {
     }
 
     fn of_txn(txn: &TxnRequest) -> Self {
-        let ops = txn.success.iter().chain(&txn.failure);
-        let effects = ops.map(|op| match &op.request {
+        let mut greatest = Self::None;
+        for op in txn.success.iter().chain(&txn.failure) {
+            match Self::of_txn_op(op) {
+                Self::Jobs => return Self::Jobs,
+                effect => greatest = greatest.max(effect),
+            }
+        }
+        greatest
+    }
+
+    fn of_txn_op(op: &RequestOp) -> Self {
+        match &op.request {
             Some(Request::RequestPut(put)) => Self::of_put(put),
             Some(Request::RequestDeleteRange(delete)) => Self::of_key(&delete.key, |dir| {
                 delete.range_end.is_empty() && matches!(dir, Dir::Claim | Dir::Attempt | Dir::Line)
             }),
             Some(Request::RequestTxn(nested)) => Self::of_txn(nested),
             Some(Request::RequestRange(_)) | None => Self::None,
-        });
-        effects.max().unwrap_or(Self::None)
+        }
     }
 
     fn of_put(put: &PutRequest) -> Self {

@@ -184,6 +184,7 @@ impl Queue {
         let Some(capacity) = capacity.filter(|it| !stats::has_room(len, jobs.len(), *it)) else {
             return Ok(());
         };
+        // Must count the same jobs as the server's `Queue::has_room`.
         let (mut seen, mut more) = (BTreeSet::new(), 0);
         for jobs in jobs.chunks(BATCH_MAX) {
             let owners = self.inner.read_dedup_keys(jobs).await?;

@@ -189,6 +189,11 @@ impl Queue {
             let Some(capacity) = policy.capacity else {
                 return true;
             };
+            let len = state.queue_len(&self.keys);
+            if stats::has_room(len, jobs.len(), capacity) {
+                return true;
+            }
+            // Must count the same jobs as `check_capacity` in the Rust library.
             let mut seen = BTreeSet::new();
             let added = jobs.iter().filter(|job| {
                 let Some(key) = &job.metadata.key else {
@@ -199,7 +204,7 @@ impl Queue {
                     && seen.insert(key.clone())
             });
             let more = added.count();
-            more == 0 || stats::has_room(state.queue_len(&self.keys), more, capacity)
+            more == 0 || stats::has_room(len, more, capacity)
         })
     }
 }
