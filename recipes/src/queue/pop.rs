@@ -35,26 +35,27 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let limit = most.clamp(1, BATCH_MAX);
-        let pop = async {
-            if self.inner.has_job_api().await? {
-                let (cancel, cancelled) = oneshot::channel();
-                let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
-                let queue = self.clone();
-                let waiting = async move { queue.wait_on_server(limit, cancelled).await };
-                let jobs = tokio::select! {
-                    biased;
-                    jobs = run_detached(waiting) => jobs?,
-                    error = self.foreign_key_while_idle() => return Err(error),
-                };
-                if let Some(jobs) = jobs {
-                    return Ok(jobs);
-                }
-            }
-            // Boxed, like the other portable calls, to keep the futures of the server path small.
-            Box::pin(self.pop_portable(limit)).await
-        };
+        let pop = self.wait_for_jobs(most.clamp(1, BATCH_MAX));
         self.inner.session().acquire(false, pop).await
+    }
+
+    async fn wait_for_jobs(&self, limit: usize) -> Result<Vec<Job>, Error> {
+        if self.inner.has_job_api().await? {
+            let (cancel, cancelled) = oneshot::channel();
+            let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
+            let queue = self.clone();
+            let waiting = async move { queue.wait_on_server(limit, cancelled).await };
+            let jobs = tokio::select! {
+                biased;
+                jobs = run_detached(waiting) => jobs?,
+                error = self.foreign_key_while_idle() => return Err(error),
+            };
+            if let Some(jobs) = jobs {
+                return Ok(jobs);
+            }
+        }
+        // Boxed, like the other portable calls, to keep the futures of the server path small.
+        Box::pin(self.pop_portable(limit)).await
     }
 
     /// Claims a job if one is available, without waiting. This is cancel safe.
@@ -70,22 +71,23 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let limit = most.clamp(1, BATCH_MAX);
-        let try_pop = async {
-            if self.inner.has_job_api().await? {
-                let (queue, cleanup) = (self.clone(), self.inner.session().cleanup());
-                // The task outlives a cancelled call, and releases the jobs by dropping them before `cleanup`.
-                let claiming = async move {
-                    let jobs = queue.claim_on_server(limit, 0, pending()).await?;
-                    Ok::<_, Error>((jobs, cleanup))
-                };
-                if let (Some(jobs), _) = run_detached(claiming).await? {
-                    return Ok(jobs);
-                }
-            }
-            Box::pin(self.try_pop_portable(limit)).await
-        };
+        let try_pop = self.claim_available(most.clamp(1, BATCH_MAX));
         self.inner.session().acquire(false, try_pop).await
+    }
+
+    async fn claim_available(&self, limit: usize) -> Result<Vec<Job>, Error> {
+        if self.inner.has_job_api().await? {
+            let (queue, cleanup) = (self.clone(), self.inner.session().cleanup());
+            // The task outlives a cancelled call, and releases the jobs by dropping them before `cleanup`.
+            let claiming = async move {
+                let jobs = queue.claim_on_server(limit, 0, pending()).await?;
+                Ok::<_, Error>((jobs, cleanup))
+            };
+            if let (Some(jobs), _) = run_detached(claiming).await? {
+                return Ok(jobs);
+            }
+        }
+        Box::pin(self.try_pop_portable(limit)).await
     }
 
     /// Resolves if the queue has no job for a while, but has a key that was probably meant as one. The server skips such keys.

@@ -60,8 +60,10 @@ impl Queue {
         ids: &[String],
         all: bool,
     ) -> Result<u32, RpcError> {
-        self.change_dead(coordinator, caller, ids, all, Bulk::revive, revive)
-            .await
+        if selects_all(ids, all)? {
+            return self.change_all(coordinator, caller, Bulk::revive).await;
+        }
+        self.change_dead(coordinator, caller, ids, revive).await
     }
 
     /// Deletes the dead jobs with these ids, or all, and returns how many.
@@ -72,29 +74,32 @@ impl Queue {
         ids: &[String],
         all: bool,
     ) -> Result<u32, RpcError> {
-        let purge = |keys, until| Bulk::purge(keys, &[pb::JobState::Dead], until);
-        self.change_dead(coordinator, caller, ids, all, purge, discard)
-            .await
+        if selects_all(ids, all)? {
+            let purge = |keys, until| Bulk::purge(keys, &[pb::JobState::Dead], until);
+            return self.change_all(coordinator, caller, purge).await;
+        }
+        self.change_dead(coordinator, caller, ids, discard).await
     }
 
-    /// Runs `bulk` if `all` is set, or else one deduplicated `transition` for each dead job in `ids`. Returns how many jobs changed.
+    /// Runs `bulk` and returns how many jobs changed.
+    async fn change_all(
+        &self,
+        coordinator: &Coordinator,
+        caller: &Caller,
+        bulk: fn(Keys, i64) -> Bulk,
+    ) -> Result<u32, RpcError> {
+        let count = manage::bulk(coordinator, caller, self, bulk).await?;
+        Ok(u32::try_from(count).unwrap_or(u32::MAX))
+    }
+
+    /// Runs one deduplicated `transition` for each dead job in `ids`. Returns how many jobs changed.
     async fn change_dead(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         ids: &[String],
-        all: bool,
-        bulk: fn(Keys, i64) -> Bulk,
         transition: fn(&Keys, &str, &KeyValue) -> TxnRequest,
     ) -> Result<u32, RpcError> {
-        if all && !ids.is_empty() {
-            let why = "`all` cannot be combined with `ids`";
-            return Err(RpcError::InvalidQueueRequest(why.into()));
-        }
-        if all {
-            let count = manage::bulk(coordinator, caller, self, bulk).await?;
-            return Ok(u32::try_from(count).unwrap_or(u32::MAX));
-        }
         self.authorize(coordinator, caller)?;
         coordinator.core().read_barrier().await?;
         let mut count = 0;
@@ -119,4 +124,13 @@ impl Queue {
         }
         Ok(count)
     }
+}
+
+/// Whether a request selects all dead jobs. Fails if such a request also lists `ids`.
+fn selects_all(ids: &[String], all: bool) -> Result<bool, RpcError> {
+    if all && !ids.is_empty() {
+        let why = "`all` cannot be combined with `ids`";
+        return Err(RpcError::InvalidQueueRequest(why.into()));
+    }
+    Ok(all)
 }
