@@ -8,7 +8,7 @@ use std::time::Duration;
 use baton_state_machine::State;
 use tokio::time::{Instant, sleep};
 
-use super::NARROW_TIME;
+use super::Overload;
 use crate::base::time_slice::TimeSlice;
 use crate::core::Core;
 
@@ -23,45 +23,48 @@ const RECONNECT_TIME: Duration = Duration::from_secs(2);
 /// The clients of fewer leases reconnect in next to no time.
 const MANY_LEASES: usize = 100;
 
-async fn pause(worked: Duration, factor: u32) {
-    if !worked.is_zero() {
-        sleep(PAUSE_MAX.min(worked * factor)).await;
+impl Overload {
+    /// Returns the pause after background work that has run for `worked`. `if_delayed` is its factor outside a failover.
+    fn pause_after(&self, worked: Duration, are_reconnecting: bool, if_delayed: u32) -> Duration {
+        let factor = if are_reconnecting || self.slow_renewals.is_present() {
+            PAUSE_IN_FAILOVER
+        } else if self.delayed_renewals.is_present() {
+            if_delayed
+        } else {
+            0
+        };
+        PAUSE_MAX.min(worked * factor)
     }
 }
 
 impl Core {
-    /// Whether renewals were delayed so recently that long work which can wait should not start.
-    pub(crate) fn is_short_of_capacity(&self) -> bool {
-        let delayed = &self.shared.overload.delayed_renewals;
-        delayed.was_present_within(NARROW_TIME)
-    }
-
     /// Whether many sessions may be reconnecting. A member that has no clients yet cannot tell that from its renewals.
-    fn is_in_failover(&self) -> bool {
+    fn are_sessions_reconnecting(&self) -> bool {
         let leader_changed = self.shared.leadership.borrow().since;
         let leases = || {
             self.lease_view()
                 .read_ttls(i64::MIN, MANY_LEASES, |leases| leases.count())
         };
-        self.shared.overload.slow_renewals.is_present()
-            || leader_changed.elapsed() < RECONNECT_TIME && leases() == MANY_LEASES
+        leader_changed.elapsed() < RECONNECT_TIME && leases() == MANY_LEASES
+    }
+
+    async fn pause_background_work(&self, worked: Duration, if_delayed: u32) {
+        let overload = &self.shared.overload;
+        let pause = overload.pause_after(worked, self.are_sessions_reconnecting(), if_delayed);
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
     }
 
     /// Pauses background work that has just run for `worked`, but only in a failover. For work that others wait for.
     pub(crate) async fn yield_to_failover(&self, worked: Duration) {
-        if self.is_in_failover() {
-            pause(worked, PAUSE_IN_FAILOVER).await;
-        }
+        self.pause_background_work(worked, 0).await;
     }
 
     /// Like [`yield_to_failover`](Self::yield_to_failover), but also pauses while renewals are delayed, which can last as long as
     /// the load does.
     pub(crate) async fn yield_to_sessions(&self, worked: Duration) {
-        if self.is_in_failover() {
-            pause(worked, PAUSE_IN_FAILOVER).await;
-        } else if self.shared.overload.delayed_renewals.is_present() {
-            pause(worked, PAUSE_IF_DELAYED).await;
-        }
+        self.pause_background_work(worked, PAUSE_IF_DELAYED).await;
     }
 
     /// Calls `step` until it returns true. Holds the state's read lock for one [`TimeSlice`] at a time.
@@ -85,14 +88,31 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
 
+    fn pause_ms(overload: &Overload, worked_ms: u64, are_reconnecting: bool) -> u128 {
+        let worked = Duration::from_millis(worked_ms);
+        let pause = overload.pause_after(worked, are_reconnecting, PAUSE_IF_DELAYED);
+        pause.as_millis()
+    }
+
     #[tokio::test(start_paused = true)]
-    async fn a_pause_grows_with_the_work_up_to_a_limit() {
+    async fn background_work_pauses_the_longer_the_later_renewals_are() {
+        let overload = Overload::new(Arc::default(), Duration::MAX);
+        assert_eq!(pause_ms(&overload, 10, false), 0);
+        overload.delayed_renewals.record(100, true);
+        assert_eq!(pause_ms(&overload, 10, false), 40);
+        overload.slow_renewals.record(100, true);
+        assert_eq!(pause_ms(&overload, 10, false), 200);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_pause_for_reconnecting_sessions_grows_with_the_work_up_to_a_limit() {
+        let overload = Overload::new(Arc::default(), Duration::MAX);
         for (worked, paused) in [(0, 0), (10, 200), (10_000, 500)] {
-            let began = Instant::now();
-            pause(Duration::from_millis(worked), PAUSE_IN_FAILOVER).await;
-            assert_eq!(began.elapsed().as_millis(), paused);
+            assert_eq!(pause_ms(&overload, worked, true), paused);
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Overload control: bounds the work in flight, so that a lock waits behind little of it.
 //!
 //! Raft traffic, renewals and light releases never queue here. Every other kind of work has a [`Pool`], whose excess is queued
-//! fairly. Queue work waits for its turn; other excess is shed before it has any effect. No request ever sleeps, so bulk work gets
-//! all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`renewals`] apply them.
+//! fairly. Queue work waits for its turn; other excess is shed before it has any effect. Outside a failover, no request sleeps,
+//! so bulk work gets all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`renewals`] apply them.
 //! [`maintenance`] paces background work.
 
 mod maintenance;
@@ -38,10 +38,12 @@ const LOOSE_WINDOW: u64 = 32 * cost::LIGHT;
 const TIGHT_WINDOW: u64 = cost::LIGHT / 2;
 /// The tight window grows by this much per millisecond of commit latency, so that slow disks and long links stay busy.
 const TIGHT_WINDOW_PER_MS: u64 = 512;
-/// Divides the tight window after renewals were delayed. Their sessions would not survive the added load of a failover.
+/// Divides the tight window while the member is [short of capacity](Overload::is_short_of_capacity).
 const NARROW_DIVISOR: u64 = 4;
 /// Time for which the window stays narrow. Narrowing ends the delays, so a short time would make the window oscillate.
 const NARROW_TIME: Duration = Duration::from_secs(30);
+/// Time after a leader change in which a member that is short of capacity holds back queue work. An SDK would time out after 1.5 s.
+const FAILOVER_PAUSE: Duration = Duration::from_secs(1);
 /// Replaces the windows and the response budget while renewals are slow. Any request fills it, so they run one at a time.
 const MINIMAL_CAPACITY: u64 = 1;
 /// A release whose rows cost this much needs room in its own window.
@@ -200,6 +202,11 @@ impl Overload {
             barrier_passed: Mutex::default(),
             logged: LogThrottle::default(),
         }
+    }
+
+    /// Whether renewals were delayed so recently that the sessions would not survive the added load of a failover.
+    pub(crate) fn is_short_of_capacity(&self) -> bool {
+        self.delayed_renewals.was_present_within(NARROW_TIME)
     }
 
     /// Returns the capacity of a pool in the current conditions.

@@ -10,7 +10,7 @@ use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
-    BACKLOG_ENTRIES, Class, HEAVY_RELEASE, LOOSE_WINDOW, NARROW_DIVISOR, NARROW_TIME, Overload,
+    BACKLOG_ENTRIES, Class, FAILOVER_PAUSE, HEAVY_RELEASE, LOOSE_WINDOW, NARROW_DIVISOR, Overload,
     Pool, TIGHT_WINDOW, TIGHT_WINDOW_PER_MS, WriteTicket, flow_of,
 };
 use crate::base::fair_semaphore::{Demand, Permit, Shed};
@@ -40,9 +40,18 @@ impl Overload {
     /// Returns the cost of the queue work, and of the bulk writes, that may be in flight now.
     fn window(&self) -> u64 {
         let window = self.capacity(LOOSE_WINDOW, || self.tight_window());
-        match self.delayed_renewals.was_present_within(NARROW_TIME) {
+        match self.is_short_of_capacity() {
             true => window.min(self.tight_window() / NARROW_DIVISOR),
             false => window,
+        }
+    }
+
+    /// Holds back queue work while the previous leader's sessions reconnect, if this member is short of capacity. No window is
+    /// narrow enough then: even one request at a time keeps every member busy.
+    async fn after_failover(&self, leader_changed: Instant) {
+        let remaining = FAILOVER_PAUSE.saturating_sub(leader_changed.elapsed());
+        if !remaining.is_zero() && self.is_short_of_capacity() {
+            sleep(remaining).await;
         }
     }
 
@@ -178,8 +187,12 @@ impl Core {
             permit = overload.queue(pool, flow_of(caller), demand) => permit?,
             () = self.until_stalled(), if demand.is_patient => return Err(ProposeError::Timeout),
         };
-        // A session that fails over needs a handshake before it can renew.
         if matches!(pool.class, Class::Jobs | Class::Bulk) {
+            if demand.is_patient {
+                let leader_changed = self.shared.leadership.borrow().since;
+                overload.after_failover(leader_changed).await;
+            }
+            // A session that fails over needs a handshake before it can renew.
             turns::after_handshakes().await;
         }
         let room = self.flusher_room(pool.class);
@@ -250,6 +263,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
+    use super::super::NARROW_TIME;
     use super::*;
 
     #[tokio::test(start_paused = true)]
@@ -288,6 +302,17 @@ mod tests {
         assert_eq!(overload.window(), TIGHT_WINDOW / NARROW_DIVISOR);
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(overload.window(), LOOSE_WINDOW);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn queue_work_waits_out_a_failover_only_after_renewals_were_delayed() {
+        for (millis, waited) in [(0, Duration::ZERO), (50, FAILOVER_PAUSE)] {
+            let (overload, leader_changed) = (after_renewals(3, millis), Instant::now());
+            for _ in 0..2 {
+                overload.after_failover(leader_changed).await;
+                assert_eq!(leader_changed.elapsed(), waited);
+            }
+        }
     }
 
     #[tokio::test(start_paused = true)]

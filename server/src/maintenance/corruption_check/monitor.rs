@@ -125,7 +125,7 @@ async fn compare_when_due(
     let mut enforcer = Enforcer::default();
     // The incarnation in which each member was last compared.
     let (mut compared, mut due) = last_comparison(core, interval).await;
-    let mut postponed: Option<Instant> = None;
+    let postponement_max = interval.map_or(FULL_INTERVAL, |it| it.min(FULL_INTERVAL));
     while polled.changed().await.is_ok() {
         let present = polled.borrow_and_update().clone();
         let restart_hash = present.values().any(|it| it.hash.is_none());
@@ -135,11 +135,12 @@ async fn compare_when_due(
             continue;
         }
         // A comparison occupies a core of every member. The running hashes are still compared meanwhile.
-        let waited = postponed.get_or_insert_with(Instant::now).elapsed();
-        if !restart_hash && core.is_short_of_capacity() && waited < FULL_INTERVAL {
+        if !restart_hash
+            && core.shared.overload.is_short_of_capacity()
+            && core.shared.digests.postpone() < postponement_max
+        {
             continue;
         }
-        postponed = None;
         let Some((mut responses, took)) = collect_digests(core, &present, restart_hash).await
         else {
             continue;
