@@ -19,6 +19,11 @@ use super::types::{
 use super::{Raft, View};
 use crate::peer::Peers;
 
+/// Number of committed but unapplied entries from which a member lets the others campaign first.
+const LAG_ENTRIES: u64 = 1000;
+/// Heartbeat intervals without a leader after which such a member campaigns anyway, because the others may lag too.
+const LAG_HEARTBEATS: u32 = 5;
+
 /// The result of a pre-vote.
 enum PreVoteResult {
     /// A quorum would vote for this member.
@@ -116,11 +121,22 @@ impl Raft {
         self.voters() == [self.member_id]
     }
 
+    /// Whether to let another member campaign first, because this one could not serve yet. It may be the only member that can win,
+    /// though, and then replicates its entries and transfers leadership.
+    fn defers_campaign(&self) -> bool {
+        let (view, metrics) = (self.view(), self.inner.metrics());
+        let applied = metrics
+            .borrow_watched()
+            .last_applied
+            .map_or(0, |id| id.index);
+        let lags = view.committed > applied + LAG_ENTRIES
+            && self.timers.is_campaign_early(&view)
+            && self.timers.silence() < LAG_HEARTBEATS * self.heartbeat_interval;
+        (lags || !self.apply_loop.state.loaded().has_keys()) && !self.timers.blocks_candidate(&view)
+    }
+
     async fn campaign(&self, peers: &Peers) {
-        // A leader without its keys can serve nothing. It may be the only member that can win, though, and then replicates its
-        // entries and transfers leadership.
-        let has_keys = self.apply_loop.state.loaded().has_keys();
-        if !has_keys && !self.timers.blocks_candidate(&self.view()) {
+        if self.defers_campaign() {
             return tokio::time::sleep(self.heartbeat_interval / 4).await;
         }
         if !self.voters().contains(&self.member_id) {

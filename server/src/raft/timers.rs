@@ -97,6 +97,7 @@ impl Timers {
             inner.in_pre_vote = false;
             inner.deferred_to.clear();
             inner.campaigns = 0;
+            inner.outdated_candidacy = 0;
             // Messages that the leader sent before it exited may arrive late.
             let late = 2 * self.heartbeat_interval;
             inner.leader_exit = inner
