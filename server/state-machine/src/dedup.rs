@@ -135,6 +135,13 @@ impl DedupTable {
         StoredAnswer::decode(self.kept.get(place)?.clone()).ok()
     }
 
+    /// Returns the first stored request ID that starts with `prefix`.
+    fn first_with_prefix(&self, prefix: Bytes) -> Option<&Bytes> {
+        let prefix = IndexKey::from(prefix);
+        let (IndexKey(_, next), _) = self.numbers.range(&prefix..).next()?;
+        next.starts_with(&prefix.1).then_some(next)
+    }
+
     /// Returns the record of the earlier request that used this request's ID.
     ///
     /// The feature level may rise between two attempts, and authentication may be enabled or disabled, so the first attempt may be
@@ -142,15 +149,16 @@ impl DedupTable {
     fn earlier(&self, request: &RetryableRequest) -> Result<Option<StoredAnswer>, ApplyError> {
         let id = &request.retry_id;
         let stored = match &request.scoped_id {
+            // Most IDs are new, and one search rules out both forms.
+            _ if self.first_with_prefix(id.clone()).is_none() => None,
             Some(scoped) => self.stored(scoped).or_else(|| {
                 let own = [request.checksum, request.anonymous_checksum];
                 self.stored(id)
                     .filter(|it| request.rules == DedupRules::Shared || own.contains(&it.asked))
             }),
             None => self.stored(id).or_else(|| {
-                let prefix = IndexKey::from(Bytes::from([id, SCOPE_SEPARATOR].concat()));
-                let (IndexKey(_, next), _) = self.numbers.range(&prefix..).next()?;
-                self.stored(next.starts_with(&prefix.1).then_some(next)?)
+                let prefix = Bytes::from([id, SCOPE_SEPARATOR].concat());
+                self.stored(self.first_with_prefix(prefix)?)
             }),
         };
         let is_evicted = |id: &Bytes| self.evicted.contains(fingerprint(id, request.checksum));
