@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU16, AtomicUsize};
 use std::time::Duration;
 
-use baton_client::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::policy::{DEFAULT_PRIORITY, Spread};
 use baton_recipes_core::job_queue::{Keys, Policy};
 use tokio::sync::{Semaphore, watch};
@@ -223,12 +222,6 @@ impl Inner {
     pub(super) fn foreign_key(&self, key: &[u8]) -> Error {
         view::foreign_key(&self.keys, key)
     }
-}
-
-/// Parses the result of reading the policy key. Returns the policy and its mod revision, which is 0 if there is none.
-pub(super) fn stored_policy(found: &[KeyValue]) -> (Policy, i64) {
-    let parse = |key: &KeyValue| (Policy::decode(&key.value), key.mod_revision);
-    found.first().map(parse).unwrap_or_default()
 }
 
 pub(super) fn malformed(what: &str) -> Error {

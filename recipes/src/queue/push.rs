@@ -6,13 +6,13 @@ use std::sync::atomic::Ordering::Relaxed;
 use baton_client::simulation::chance;
 use baton_client::{Code, Get, Op, Refusal, Txn, v1};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Dir, duplicate_of, independent_len, stats};
+use baton_recipes_core::job_queue::{Dir, Policy, duplicate_of, independent_len, stats};
 use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
 
 use super::capability::unsupported;
-use super::handle::{BYTES_MAX, Inner, Queue, malformed, stored_policy};
+use super::handle::{BYTES_MAX, Inner, Queue, malformed};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::rpc::{Call, is_refusal};
@@ -209,7 +209,7 @@ impl Queue {
             .session()
             .retry_txn("read the queue's capacity", &Txn { request })
             .await?;
-        let (stored, revision) = stored_policy(pairs(&response, stats::LEN_OPS));
+        let (stored, revision) = Policy::from_range(pairs(&response, stats::LEN_OPS));
         inner
             .unbounded_policy
             .store(stored.capacity.map_or(revision, |_| -1), Relaxed);

@@ -13,7 +13,7 @@ use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Policy, id, promote};
 use baton_recipes_core::txn::response::{count, pairs};
 
-use super::handle::{BYTES_MAX, Inner, stored_policy};
+use super::handle::{BYTES_MAX, Inner};
 use super::id::JobId;
 use crate::Error;
 use crate::response::revision;
@@ -167,7 +167,7 @@ impl Inner {
         }
         available.retain(|job| job.create_revision <= horizon);
         available.sort_by(|a, b| a.order().cmp(&b.order()));
-        let (policy, policy_revision) = stored_policy(pairs(&response, 7));
+        let (policy, policy_revision) = Policy::from_range(pairs(&response, 7));
         Ok(Scan {
             available,
             waiting,

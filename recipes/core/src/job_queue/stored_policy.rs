@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -168,6 +169,12 @@ impl Policy {
         let policy = policy.filter(is_valid).unwrap_or_default();
         let whole = policy.with(serde_json::from_slice(value).unwrap_or_default());
         Some(whole).filter(is_valid).unwrap_or(policy)
+    }
+
+    /// Parses the result of reading the policy key. Returns the policy and its mod revision, which is 0 if there is none.
+    pub fn from_range(found: &[KeyValue]) -> (Self, i64) {
+        let parse = |pair: &KeyValue| (Self::decode(&pair.value), pair.mod_revision);
+        found.first().map(parse).unwrap_or_default()
     }
 
     /// Returns the policy as releases before feature level 14 see it.

@@ -75,12 +75,11 @@ pub async fn info<R: Reader>(reader: &R, keys: &Keys) -> Result<pb::QueueInfo, R
         .success
         .extend([get(&keys.policy()), get(&keys.paused())]);
     let (response, _) = reader.read(request).await?;
-    let policy = pairs(&response, settings).first();
-    let policy = policy.map(|stored| Policy::decode(&stored.value));
+    let (policy, _) = Policy::from_range(pairs(&response, settings));
     Ok(pb::QueueInfo {
         queue: keys.name().to_owned(),
         stats: Some(stats::parse(&response)),
-        policy: Some(policy.unwrap_or_default().into()),
+        policy: Some(policy.into()),
         paused: !pairs(&response, settings + 1).is_empty(),
         ..pb::QueueInfo::default()
     })
@@ -91,9 +90,8 @@ pub async fn info<R: Reader>(reader: &R, keys: &Keys) -> Result<pb::QueueInfo, R
 /// # Errors
 /// The read failed.
 pub async fn stored_policy<R: Reader>(reader: &R, keys: &Keys) -> Result<(Policy, i64), R::Error> {
-    let stored = read_one(reader, with_value(keys.policy())).await?.kvs.pop();
-    let stored = stored.map(|pair| (Policy::decode(&pair.value), pair.mod_revision));
-    Ok(stored.unwrap_or_default())
+    let stored = read_one(reader, with_value(keys.policy())).await?;
+    Ok(Policy::from_range(&stored.kvs))
 }
 
 /// Returns the transaction that replaces the policy `old`, which [`stored_policy`] found at `revision`.
