@@ -71,8 +71,13 @@ export class Job<T> extends JobInfo<T> {
     super(job, encoding);
     this.queue = claim.queue;
     this.token = claim.token;
-    // An own property, so that a copy of the job has the signal too.
-    Object.defineProperty(this, "signal", { get: () => claim.signal, enumerable: true, configurable: true });
+    // An own property, so that a copy of the job has the signal too. Middleware in plain JavaScript may assign it.
+    Object.defineProperty(this, "signal", {
+      get: () => claim.signal,
+      set: (value: AbortSignal) => Object.defineProperty(this, "signal", { value, writable: true }),
+      enumerable: true,
+      configurable: true,
+    });
     this.maxAttempts = job.max_attempts || terms.maxAttempts;
     this.#core = core;
     this.#claim = claim;
