@@ -148,6 +148,13 @@ test("a worker goes on if an older server refuses its poll", async (t) => {
   await Promise.race([worker.done, drained(queue)]);
 });
 
+test("plain JavaScript can assign a job's signal", async (t) => {
+  const [queue, { signal }] = [await newQueue(t), new AbortController()];
+  await queue.push(1);
+  const job = await new Promise<Job<unknown>>((resolve) => queue.work(resolve));
+  assert.equal(Object.assign(job, { signal }).signal, signal);
+});
+
 test("a signal that is first read after the time limit has aborted, also in a copy of the job", async (t) => {
   const [queue, gate] = [await newQueue(t), new Gate()];
   await queue.push(1);
