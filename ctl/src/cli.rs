@@ -348,7 +348,9 @@ fn explain(
             let letter = &name[1..];
             format!("unknown shorthand flag: '{letter}' in {name}")
         }
-        ErrorKind::UnknownArgument => format!("unexpected argument {argument:?}"),
+        ErrorKind::UnknownArgument => {
+            format!("unexpected argument {:?}", masked(&argument, arguments))
+        }
         ErrorKind::InvalidValue if value.is_empty() => format!("flag needs an argument: {name}"),
         ErrorKind::ValueValidation => {
             let source = std::error::Error::source(error);
@@ -374,6 +376,7 @@ fn explain(
             let cron = cron.then(|| "run --singleton --cron".to_owned());
             let suggested = cron.or(near).or_else(|| suggested.cloned());
             let suggested = suggested.map_or_else(String::new, |name| did_you_mean(&name));
+            let unknown = masked(&unknown, arguments);
             format!("unknown command {unknown:?} for {path:?}{suggested}")
         }
         _ => {
@@ -418,6 +421,22 @@ fn explain(
     Err(Failure::error(format!(
         "{text}\n{hint}Run '{path} --help' for usage."
     )))
+}
+
+/// Masks a stray word that follows a login flag without its secret, as in `--user alice PASSWORD`.
+fn masked<'a>(word: &'a str, arguments: &[OsString]) -> &'a str {
+    let lacks_password = |user: &str| !user.contains(':') || user.ends_with(':');
+    let words: Vec<_> = arguments.iter().filter_map(|it| it.to_str()).collect();
+    let is_secret = |at: usize| match words[..at] {
+        [.., "--password=" | "--auth-jwt-token="] => true,
+        [.., "--user", user] => lacks_password(user),
+        [.., flag] => flag.strip_prefix("--user=").is_some_and(lacks_password),
+        [] => false,
+    };
+    match (0..words.len()).any(|at| words[at] == word && is_secret(at)) {
+        true => "***",
+        false => word,
+    }
 }
 
 /// Returns the replacement for one of etcdutl's commands that work on the files of a stopped member.

@@ -203,14 +203,24 @@ fn urls(list: &str) -> Result<Vec<String>> {
     if list.is_empty() {
         return Err(Failure::arguments("member peer urls not provided"));
     }
-    let urls = list.split(',').map(|url| check_url(url.trim()));
+    let urls = list
+        .split(',')
+        .map(|url| check_listed_url(url.trim(), list));
     let urls = urls.map(|url| url.map(str::to_owned));
     urls.collect::<std::result::Result<_, _>>()
         .map_err(Failure::error)
 }
 
+/// Validates one peer URL of a comma-separated `list`. A comma may have split a password, so the error quotes no part of a login.
+pub fn check_listed_url<'a>(url: &'a str, list: &str) -> std::result::Result<&'a str, String> {
+    check_url(url).map_err(|error| match list.contains('@') {
+        true => "invalid peer URL ***@HOST: the URL must not contain a user or password".to_owned(),
+        false => error,
+    })
+}
+
 /// Validates a peer URL with etcdctl's error messages. The server would reject it later, or without giving a reason.
-pub fn check_url(url: &str) -> std::result::Result<&str, String> {
+fn check_url(url: &str) -> std::result::Result<&str, String> {
     let (scheme, address) = url.split_once("://").unwrap_or_default();
     let has_port = || {
         let (host, port) = address.rsplit_once(':')?;

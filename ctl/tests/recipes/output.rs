@@ -54,3 +54,16 @@ async fn an_error_masks_a_misplaced_secret() {
         );
     }
 }
+
+#[tokio::test]
+async fn an_error_masks_a_password_that_a_space_or_comma_split_off() {
+    let server = Server::start().await;
+    for line in [
+        "--user app hunter2 get k",
+        "--user= app:hunter2 get k",
+        "member add x --peer-urls http://app:hunter,2@127.0.0.1:31998",
+    ] {
+        let err = server.ctl(line).await.err;
+        assert!(err.contains("***") && !err.contains("hunter"), "{err}");
+    }
+}

@@ -8,7 +8,7 @@ use baton_snapshot::{Restored, Safeguards};
 use clap::Args;
 
 use super::{in_file, input};
-use crate::commands::member::check_url;
+use crate::commands::member::check_listed_url;
 use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, print_stderr};
@@ -181,7 +181,7 @@ fn check_cluster(name: &str, urls: &[&str], cluster: &str) -> std::result::Resul
             .ok_or_else(|| {
                 format!("invalid --initial-cluster {cluster:?}: expected NAME=URL,...")
             })?;
-        if !all.insert(check_url(url)?) {
+        if !all.insert(check_listed_url(url, cluster)?) {
             return Err(format!(
                 "--initial-cluster has duplicate url {url}: each member needs its own peer URL"
             ));
