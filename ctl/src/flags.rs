@@ -16,6 +16,7 @@ use crate::arguments::Program;
 use crate::env_file;
 use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
+use crate::help::is_typo;
 use crate::output::{Format, Output, print_stderr};
 
 const CONNECTION: &str = "Connection";
@@ -414,6 +415,9 @@ type Values<'a> = BTreeMap<&'a str, String>;
 /// # Errors
 /// Fails if a flag is set both with one of [`PREFIXES`] and on the command line, because one value would be silently ignored.
 pub fn from_environment(command: &Command, matches: &ArgMatches) -> Result<Vec<String>> {
+    for (variable, _) in std::env::vars_os() {
+        warn_if_misspelled(&variable.to_string_lossy());
+    }
     let globals = command.get_arguments().filter(|arg| arg.is_global_set());
     let names: Vec<_> = globals.filter_map(Arg::get_long).collect();
     let is_typed = |name: &str| is_on_command_line(matches, &name.replace('-', "_"));
@@ -526,6 +530,18 @@ fn warn_if_sdks_differ(endpoints: &str, is_used: bool) {
     }
 }
 
+/// Warns about a `BATON_*` variable that is one typo away from one of [`SHARED_FLAGS`].
+fn warn_if_misspelled(variable: &str) {
+    let mut known = SHARED_FLAGS.into_iter().map(environment_name);
+    if let Some(typed) = variable.strip_prefix(SHARED_PREFIX)
+        && let Some(name) = known.find(|name| is_typo(typed, name))
+    {
+        print_stderr(format_args!(
+            "Warning: ignoring the unrecognized variable {variable}. Did you mean {SHARED_PREFIX}{name}?"
+        ));
+    }
+}
+
 /// Returns whether the selected subcommand has this flag.
 fn has_flag(command: &Command, matches: &ArgMatches, name: &str) -> bool {
     match matches.subcommand() {
@@ -549,6 +565,9 @@ fn values_of<'a>(
 
 fn from_file<'a>(path: &Path, names: &[&'a str]) -> Result<Values<'a>> {
     let variables = env_file::read(path)?;
+    for variable in variables.keys() {
+        warn_if_misspelled(variable);
+    }
     let get = |variable: &str| variables.get(variable).cloned();
     let mut values = with_shared(values_of(&PREFIXES, names, get), get, |_| false);
     for name in PATH_FLAGS {

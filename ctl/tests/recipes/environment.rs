@@ -103,3 +103,12 @@ async fn the_programs_name_decides_between_etcdctls_endpoints_and_the_shared_one
         assert!(err.contains(&format!("ignoring {ignored}")), "{err}");
     }
 }
+
+#[tokio::test]
+async fn only_a_misspelled_shared_variable_gets_a_warning() {
+    let variables = ["BATON_ENDPOINT", "BATON_ENDPOINT_ORDER", "BATON_DEV"].map(|it| (it, UNUSED));
+    assert_eq!(
+        ok(&variables, "version").await.err,
+        "Warning: ignoring the unrecognized variable BATON_ENDPOINT. Did you mean BATON_ENDPOINTS?\n"
+    );
+}
