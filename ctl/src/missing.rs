@@ -18,6 +18,8 @@ use crate::output::print_stderr;
 const PAGE: u32 = 1000;
 /// Maximum number of reads in the search for a suggestion.
 const PAGES_MAX: usize = 20;
+/// Maximum number of keys in [`job_queue::Dir::Config`].
+const QUEUE_SETTINGS_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
@@ -43,6 +45,8 @@ enum Kind {
 enum IfMissing {
     /// It may create the subject, so the lookup must precede it.
     Succeeds,
+    /// Like `Succeeds`, but the subject is usually new, so only a similar name is worth a warning.
+    Expected,
     #[default]
     Fails,
 }
@@ -50,10 +54,12 @@ enum IfMissing {
 /// Returns the kinds that a command changes, each with the ID of the argument that names it. A parent precedes its child.
 #[rustfmt::skip]
 fn subjects_of(command: &str, action: &str) -> (IfMissing, &'static [(Kind, &'static str)]) {
-    use IfMissing::{Fails, Succeeds};
+    use IfMissing::{Expected, Fails, Succeeds};
     match (command, action) {
         ("app", "remove") => (Fails, &[(Kind::User, "name")]),
+        ("barrier", "close") => (Expected, &[(Kind::Barrier, "name")]),
         ("barrier", "open") => (Succeeds, &[(Kind::Barrier, "name")]),
+        ("guard", "add") => (Expected, &[(Kind::Lock, "lock")]),
         ("guard", "remove") => (Fails, &[(Kind::Guard, "prefix")]),
         ("latch", "reset") => (Succeeds, &[(Kind::Latch, "name")]),
         ("lock", "release") => (Fails, &[(Kind::Lock, "name")]),
@@ -87,6 +93,8 @@ struct Missing<'a> {
     kind: Kind,
     name: &'a str,
     nearest: Option<String>,
+    /// Whether the subject is a queue that exists, but has only settings.
+    exists: bool,
 }
 
 impl Subjects {
@@ -121,7 +129,7 @@ impl Subjects {
         command: impl Future<Output = Result<()>>,
     ) -> Result<()> {
         let mut missing = None;
-        if self.if_missing == IfMissing::Succeeds {
+        if self.if_missing != IfMissing::Fails {
             match self.first_missing(&context.client).await {
                 // The command would wait just as long for the same error.
                 Err(failure) if failure.is_transient || failure.code == BAD_CONNECTION => {
@@ -136,16 +144,21 @@ impl Subjects {
                 kind,
                 name,
                 nearest,
+                exists,
             }) = missing
             {
                 let why = match kind {
-                    Kind::Queue => " (it had no jobs, waiting workers or settings)",
-                    Kind::Barrier => " or was already open",
-                    _ => "",
+                    Kind::Queue if exists => "has no jobs or waiting workers",
+                    Kind::Queue => "did not exist (it had no jobs, waiting workers or settings)",
+                    Kind::Barrier if self.if_missing == IfMissing::Succeeds => {
+                        "did not exist or was already open"
+                    }
+                    Kind::Lock => "is not held",
+                    _ => "did not exist",
                 };
                 let hint = nearest.map_or_else(String::new, |it| format!(" Did you mean {it:?}?"));
                 print_stderr(format_args!(
-                    "Warning: {} {name:?} did not exist{why}.{hint}",
+                    "Warning: {} {name:?} {why}.{hint}",
                     kind.noun()
                 ));
             }
@@ -166,16 +179,26 @@ impl Subjects {
 
     async fn first_missing(&self, client: &Client) -> Result<Option<Missing<'_>>> {
         for (kind, name) in &self.names {
-            let names = kind
+            let mut names = kind
                 .candidates(client, &self.names[0].1, name)
                 .await
                 .map_err(Failure::from)?;
-            if !names.contains(name) {
-                let (kind, nearest) = (*kind, nearest(name, names));
+            let exists = names.contains(name);
+            if exists {
+                if !kind.has_only_settings(client, name).await {
+                    continue;
+                }
+                names = all_directories(client, job_queue::PREFIX).await;
+                names = or_readable_queues(client, names).await;
+            }
+            let nearest = kind.nearest(client, name, names).await;
+            let is_usual = exists || self.if_missing == IfMissing::Expected;
+            if nearest.is_some() || !is_usual {
                 return Ok(Some(Missing {
-                    kind,
+                    kind: *kind,
                     name,
                     nearest,
+                    exists,
                 }));
             }
         }
@@ -193,18 +216,37 @@ impl Kind {
         }
     }
 
+    /// Returns whether `name` is a queue with nothing but settings, which an earlier typo may have created.
+    async fn has_only_settings(self, client: &Client, name: &str) -> bool {
+        if self != Self::Queue {
+            return false;
+        }
+        let range = Get::prefix(format!("{}{name}/", job_queue::PREFIX));
+        let found = keys(client, range, QUEUE_SETTINGS_MAX + 1)
+            .await
+            .unwrap_or_default();
+        let mut dirs = found.iter().map(|key| job_queue::split_key(key.as_bytes()));
+        !found.is_empty() && dirs.all(|it| matches!(it, Some((_, job_queue::Dir::Config))))
+    }
+
+    /// Returns the most similar name that is in use.
+    async fn nearest(self, client: &Client, typed: &str, names: Vec<String>) -> Option<String> {
+        for name in similar(typed, names).into_iter().take(PAGES_MAX) {
+            if name != typed && !self.has_only_settings(client, &name).await {
+                return Some(name);
+            }
+        }
+        None
+    }
+
     /// Returns existing names of this kind to compare `name` with. Only children use `parent`.
     async fn candidates(self, client: &Client, parent: &str, name: &str) -> Names {
         Ok(match self {
             Self::Latch => directories(client, latch::PREFIX, name).await?,
-            Self::Queue => match directories(client, job_queue::PREFIX, name).await? {
-                // Unlike a scan, this call serves a user who may read only some queues.
-                names if names.is_empty() => {
-                    let page = client.list_queues(pb::ListQueuesRequest::default()).await;
-                    each(page.unwrap_or_default().queues, |it| it.queue)
-                }
-                names => names,
-            },
+            Self::Queue => {
+                let names = directories(client, job_queue::PREFIX, name).await?;
+                or_readable_queues(client, names).await
+            }
             Self::Semaphore => directories(client, SEMAPHORES, name).await?,
             Self::ShardGroup => directories(client, shards::PREFIX, name).await?,
             Self::Task => directories(client, run_once::PREFIX, name).await?,
@@ -218,7 +260,13 @@ impl Kind {
                 names => names,
             },
             Self::Guard => each(client.guards().await?, |it| it.prefix),
-            Self::Instance => each(Service::new(client, parent)?.list().await?, |it| it.address),
+            Self::Instance => {
+                let instances = Service::new(client, parent)?.list().await?;
+                instances
+                    .into_iter()
+                    .flat_map(|it| [it.address, it.id])
+                    .collect()
+            }
             Self::Lock => {
                 let request = pb::ListLocksRequest {
                     most: PAGE,
@@ -271,6 +319,10 @@ async fn directories(client: &Client, prefix: &str, name: &str) -> Names {
     if !own.is_empty() {
         return Ok(vec![name.to_owned()]);
     }
+    Ok(all_directories(client, prefix).await)
+}
+
+async fn all_directories(client: &Client, prefix: &str) -> Vec<String> {
     let (mut names, mut range) = (Vec::new(), Get::prefix(prefix));
     for _ in 0..PAGES_MAX {
         let page = keys(client, range, PAGE).await.unwrap_or_default();
@@ -284,15 +336,26 @@ async fn directories(client: &Client, prefix: &str, name: &str) -> Names {
         };
         range = Get::range(prefix_end(format!("{prefix}{last}/")), prefix_end(prefix));
     }
-    Ok(names)
+    names
 }
 
-/// Returns the most similar name, allowing any change of case and one edit for every three characters, up to three.
-fn nearest(typed: &str, names: Vec<String>) -> Option<String> {
+/// Falls back to `ListQueues`, which, unlike a scan, serves a user who may read only some queues.
+async fn or_readable_queues(client: &Client, scanned: Vec<String>) -> Vec<String> {
+    if !scanned.is_empty() {
+        return scanned;
+    }
+    let page = client.list_queues(pb::ListQueuesRequest::default()).await;
+    each(page.unwrap_or_default().queues, |it| it.queue)
+}
+
+/// Returns the similar names, nearest first, allowing any change of case and one edit for every three characters, up to three.
+fn similar(typed: &str, names: Vec<String>) -> Vec<String> {
     let typed = typed.to_lowercase();
-    let scored = names
+    let mut scored: Vec<_> = names
         .into_iter()
-        .map(|name| (strsim::osa_distance(&typed, &name.to_lowercase()), name));
-    let (edits, name) = scored.min()?;
-    (edits <= (typed.chars().count() / 3).min(3)).then_some(name)
+        .map(|name| (strsim::osa_distance(&typed, &name.to_lowercase()), name))
+        .collect();
+    scored.retain(|(edits, _)| *edits <= (typed.chars().count() / 3).min(3));
+    scored.sort();
+    each(scored, |(_, name)| name)
 }

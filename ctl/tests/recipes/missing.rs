@@ -9,7 +9,11 @@ async fn a_misspelled_name_gets_a_suggestion_and_keeps_its_exit_code() {
         ("queue push * job", "queue purge *", 0),
         ("queue push * job", "quota set --queue=* --max-jobs=9", 0),
         ("queue push * job", "queue pause *", 0),
+        // The misspelled queue now has a setting.
+        ("queue push * job", "queue pause *", 0),
         ("barrier close *", "barrier open *", 0),
+        ("barrier close *", "barrier close *", 0),
+        (r#"put s/* {"Addr":"a:1"}"#, "service drain s *", 1),
         ("latch arrive * a --count=2", "latch reset *", 0),
         ("once * -- true", "once forget *", 0),
         ("semaphore limit * 1", "semaphore limit * 2", 0),
@@ -34,4 +38,12 @@ async fn a_queue_can_be_paused_before_its_first_job() {
     let paused = server.ok("queue pause new").await;
     assert!(paused.err.contains("did not exist"), "{paused}");
     assert!(server.ok("queue list new").await.out.contains("paused"));
+}
+
+#[tokio::test]
+async fn a_queue_with_only_settings_is_not_suggested() {
+    let server = Server::start().await;
+    server.ok("queue pause biling").await;
+    let paused = server.ok("queue pause billing").await;
+    assert!(!paused.err.contains("biling"), "{paused}");
 }
