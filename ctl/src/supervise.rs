@@ -217,7 +217,7 @@ pub async fn run_until(
 /// Describes why a command was stopped.
 pub fn describe_loss(reason: Option<LossReason>) -> String {
     reason.map_or_else(
-        || "the lease was not renewed in time".to_owned(),
+        || "the lease was not renewed in time (this process was paused, or the cluster was unavailable)".to_owned(),
         |reason| reason.to_string(),
     )
 }
