@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use jiff::fmt::rfc2822;
 use jiff::{Timestamp, ZonedDateTime, civil};
 
-/// Parses RFC 3339, ISO 8601, RFC 2822 or Unix seconds. A time before 1970 becomes the epoch.
+/// Parses RFC 3339, ISO 8601, RFC 2822, Unix seconds, or the default format of `date` or Go. A time before 1970 becomes the epoch.
 pub fn parse(text: &str) -> Result<SystemTime, &'static str> {
     let text = text.trim();
     match instant(text).and_then(|it| it.max(Timestamp::UNIX_EPOCH).try_into().ok()) {
@@ -29,6 +29,7 @@ fn instant(text: &str) -> Option<Timestamp> {
     if let Some(Ok(seconds)) = seconds.map(str::parse::<i64>) {
         return Timestamp::from_second(seconds).ok();
     }
+    let text = &*standardized(text);
     let iso = match text.rsplit_once(' ') {
         Some((time, "UTC" | "GMT" | "Z")) => format!("{time}Z"),
         Some((time, offset)) if offset.starts_with(['+', '-']) => format!("{time}{offset}"),
@@ -43,6 +44,25 @@ fn instant(text: &str) -> Option<Timestamp> {
     iso.parse()
         .ok()
         .or_else(|| Some(zoned().ok().filter(|_| !is_abbreviated)?.timestamp()))
+}
+
+/// Rewrites the output of `date` as RFC 2822, and drops the zone abbreviation that follows the offset in Go's format.
+fn standardized(text: &str) -> String {
+    let words: Vec<_> = text.split_whitespace().collect();
+    match words[..] {
+        [weekday, month, day, time, zone, year]
+            if time.contains(':') && weekday.starts_with(char::is_alphabetic) =>
+        {
+            let zone = if zone == "UTC" { "GMT" } else { zone };
+            format!("{weekday}, {day} {month} {year} {time} {zone}")
+        }
+        [date, time, offset, zone]
+            if offset.starts_with(['+', '-']) && zone.chars().all(char::is_alphabetic) =>
+        {
+            format!("{date} {time} {offset}")
+        }
+        _ => text.to_owned(),
+    }
 }
 
 /// Checks that a parsed time survives formatting. Called by a test and by a target in `tools/fuzz/`.
@@ -62,7 +82,7 @@ mod tests {
 
     use super::*;
 
-    const SPELLINGS: [&str; 11] = [
+    const SPELLINGS: [&str; 14] = [
         "2030-01-31T09:00:00Z",
         "2030-01-31t09:00z",
         "2030-01-31T11:00:00.000+02:00",
@@ -72,6 +92,9 @@ mod tests {
         "20300131T090000Z",
         "Thu, 31 Jan 2030 10:00:00 +0100",
         "Thu, 31 Jan 2030 09:00:00 GMT",
+        "Thu Jan 31 09:00:00 UTC 2030",
+        "2030-01-31 09:00:00 +0000 UTC",
+        "2030-01-31 10:00:00 +0100 CET",
         "@1896080400",
         "1896080400",
     ];
@@ -91,6 +114,7 @@ mod tests {
             "20300131",
             "01/02/2030",
             "31 Jan 2030 09:00 CET",
+            "Thu Jan 31 09:00:00 CST 2030",
         ] {
             assert!(parse(text).is_err(), "{text}");
         }
