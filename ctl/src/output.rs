@@ -19,6 +19,7 @@ use prost::Message;
 
 pub use json::{Object, Value};
 pub use sanitize::on_one_line;
+pub use simple::shown;
 
 use crate::error::{BAD_FEATURE, Failure, Result};
 

@@ -299,7 +299,7 @@ async fn get_user(context: &Context, name: &str, detail: bool) -> Result<()> {
     if !detail {
         return context.output.print(&Reply::User(name, &response));
     }
-    output::print(format!("User: {name}\n"))?;
+    output::print(format!("User: {}\n", output::shown(name)))?;
     for role in &response.roles {
         output::print("\n")?;
         get_role(context, role).await?;

@@ -1,18 +1,21 @@
 //! `--write-out=simple`: the default human-readable format, which scripts parse too.
 
+use std::io::IsTerminal;
+
 use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::{authpb, etcdserverpb as pb};
 use pb::response_op::Response;
 
-use super::{Reply, put, put_line, table};
+use super::{Reply, on_one_line, put, put_line, table};
 use crate::go;
 
 pub(super) fn write(out: &mut Vec<u8>, reply: &Reply<'_>, hex: bool, value_only: bool) {
     let pairs = Pairs { hex, value_only };
     match reply {
-        Reply::Done(_, text) | Reply::MembersChanged(_, text) => put_line!(out, "{text}"),
+        Reply::Done(_, text) => put_line!(out, "{}", shown(text)),
+        Reply::MembersChanged(_, text) => put_line!(out, "{text}"),
         Reply::Get(reply) => pairs.get(out, reply),
         Reply::Put(reply) => pairs.put(out, reply),
         Reply::Delete(reply) => pairs.deleted(out, reply),
@@ -66,10 +69,10 @@ pub(super) fn write(out: &mut Vec<u8>, reply: &Reply<'_>, hex: bool, value_only:
         Reply::Role(name, reply) => role(out, name, reply),
         Reply::RoleList(reply) => rows(out, reply.roles.iter().map(|name| vec![name.clone()])),
         Reply::User(name, reply) => {
-            put_line!(out, "User: {name}");
+            put_line!(out, "User: {}", shown(name));
             put!(out, "Roles:");
             for role in &reply.roles {
-                put!(out, " {role}");
+                put!(out, " {}", shown(role));
             }
             put_line!(out);
         }
@@ -90,9 +93,17 @@ pub(super) fn alarm_name(alarm: &pb::AlarmMember) -> String {
     }
 }
 
+/// Keeps text on one line on a terminal. A pipe gets the exact text, as from etcdctl.
+pub fn shown(text: &str) -> String {
+    match std::io::stdout().is_terminal() {
+        true => on_one_line(text),
+        false => text.to_owned(),
+    }
+}
+
 fn rows(out: &mut Vec<u8>, rows: impl IntoIterator<Item = Vec<String>>) {
     for row in rows {
-        put_line!(out, "{}", row.join(", "));
+        put_line!(out, "{}", shown(&row.join(", ")));
     }
 }
 
@@ -235,7 +246,7 @@ fn member_add(out: &mut Vec<u8>, reply: &pb::MemberAddResponse, name: &str) {
 }
 
 fn role(out: &mut Vec<u8>, name: &str, reply: &pb::AuthRoleGetResponse) {
-    put_line!(out, "Role {name}");
+    put_line!(out, "Role {}", shown(name));
     // The root role has all permissions implicitly.
     let all = [authpb::Permission {
         perm_type: Type::Readwrite.into(),

@@ -21,13 +21,16 @@ async fn a_value_is_exact_in_a_pipe_and_escaped_on_a_terminal() {
     let server = Server::start().await;
     server.ok("put k \x1b[2J").await;
     assert_eq!(server.ok("get k").await.out, "k\n\x1b[2J\n");
+    server.ok("role add a\nb").await;
+    assert_eq!(server.ok("role list").await.out, "a\nb\n");
     let get = format!(
-        "'{}' get k --print-value-only",
+        "'{0}' get k --print-value-only; '{0}' role list",
         env!("CARGO_BIN_EXE_batonctl")
     );
     let mut terminal =
         Background::start_program("script", &server.address, &["-qec", &get, "/dev/null"]);
     assert_eq!(terminal.line().await.trim_end(), r"\u001b[2J");
+    assert_eq!(terminal.line().await.trim_end(), r"a\nb");
 }
 
 #[tokio::test]
