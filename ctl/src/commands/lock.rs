@@ -142,7 +142,7 @@ Examples:
     Release {
         /// Lock name
         name: String,
-        /// Fencing token of the holder or waiter to remove, as printed by `lock show`
+        /// Fencing token of the holder or waiter to remove, as printed by `describe lock`
         #[arg(long, required_unless_present = "ask")]
         token: Option<i64>,
         /// Ask the holder to release the lock, with an optional reason
