@@ -285,6 +285,10 @@ impl Kind {
                 each(schedules, |it| it.schedule.unwrap_or_default().name)
             }
             Self::Service => {
+                // `ListServices` omits a service whose instances have no lease.
+                if !Service::new(client, name)?.list().await?.is_empty() {
+                    return Ok(vec![name.to_owned()]);
+                }
                 let request = pb::ListRequest {
                     most: PAGE,
                     ..Default::default()
