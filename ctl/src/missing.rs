@@ -45,8 +45,6 @@ enum Kind {
 enum IfMissing {
     /// It may create the subject, so the lookup must precede it.
     Succeeds,
-    /// Like `Succeeds`, but the subject is usually new, so only a similar name is worth a warning.
-    Expected,
     #[default]
     Fails,
 }
@@ -54,12 +52,10 @@ enum IfMissing {
 /// Returns the kinds that a command changes, each with the ID of the argument that names it. A parent precedes its child.
 #[rustfmt::skip]
 fn subjects_of(command: &str, action: &str) -> (IfMissing, &'static [(Kind, &'static str)]) {
-    use IfMissing::{Expected, Fails, Succeeds};
+    use IfMissing::{Fails, Succeeds};
     match (command, action) {
         ("app", "remove") => (Fails, &[(Kind::User, "name")]),
-        ("barrier", "close") => (Expected, &[(Kind::Barrier, "name")]),
         ("barrier", "open") => (Succeeds, &[(Kind::Barrier, "name")]),
-        ("guard", "add") => (Expected, &[(Kind::Lock, "lock")]),
         ("guard", "remove") => (Fails, &[(Kind::Guard, "prefix")]),
         ("latch", "reset") => (Succeeds, &[(Kind::Latch, "name")]),
         ("lock", "release") => (Fails, &[(Kind::Lock, "name")]),
@@ -129,7 +125,7 @@ impl Subjects {
         command: impl Future<Output = Result<()>>,
     ) -> Result<()> {
         let mut missing = None;
-        if self.if_missing != IfMissing::Fails {
+        if self.if_missing == IfMissing::Succeeds {
             match self.first_missing(&context.client).await {
                 // The command would wait just as long for the same error.
                 Err(failure) if failure.is_transient || failure.code == BAD_CONNECTION => {
@@ -150,10 +146,7 @@ impl Subjects {
                 let why = match kind {
                     Kind::Queue if exists => "has no jobs or waiting workers",
                     Kind::Queue => "did not exist (it had no jobs, waiting workers or settings)",
-                    Kind::Barrier if self.if_missing == IfMissing::Succeeds => {
-                        "did not exist or was already open"
-                    }
-                    Kind::Lock => "is not held",
+                    Kind::Barrier => "did not exist or was already open",
                     _ => "did not exist",
                 };
                 let hint = nearest.map_or_else(String::new, |it| format!(" Did you mean {it:?}?"));
@@ -192,8 +185,7 @@ impl Subjects {
                 names = or_readable_queues(client, names).await;
             }
             let nearest = kind.nearest(client, name, names).await;
-            let is_usual = exists || self.if_missing == IfMissing::Expected;
-            if nearest.is_some() || !is_usual {
+            if nearest.is_some() || !exists {
                 return Ok(Some(Missing {
                     kind: *kind,
                     name,

@@ -12,7 +12,6 @@ async fn a_misspelled_name_gets_a_suggestion_and_keeps_its_exit_code() {
         // The misspelled queue now has a setting.
         ("queue push * job", "queue pause *", 0),
         ("barrier close *", "barrier open *", 0),
-        ("barrier close *", "barrier close *", 0),
         (r#"put s/* {"Addr":"a:1"}"#, "service drain s *", 1),
         ("latch arrive * a --count=2", "latch reset *", 0),
         ("once * -- true", "once forget *", 0),
