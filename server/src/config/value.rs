@@ -41,8 +41,12 @@ pub(super) fn check(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Bytes if parse_number(kind, text).is_none() => {
             return Err("expected a number of bytes, such as 8589934592 or 8GiB".to_owned());
         }
-        Kind::Millis | Kind::Bytes => true,
-        Kind::Duration => parse_duration(text).is_some(),
+        Kind::Duration if parse_duration(text).is_none() => {
+            return Err(
+                "parse error: expected a duration with a unit, such as 30s or 10m".to_owned(),
+            );
+        }
+        Kind::Millis | Kind::Bytes | Kind::Duration => true,
         Kind::OneOf(words) if words.contains(&text) || text.is_empty() => true,
         Kind::OneOf(words) => return Err(format!("must be one of {}", words.join(", "))),
     };

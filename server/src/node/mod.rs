@@ -13,6 +13,8 @@ pub(crate) mod peer_handler;
 pub mod process;
 mod publish;
 pub(crate) mod recovery;
+#[allow(dead_code, reason = "batonctl uses the rest")]
+mod sanitize;
 #[cfg(feature = "sim")]
 pub mod sim;
 

@@ -20,6 +20,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::boot::{self, BootError};
 use super::dev::{self, DevProcess};
+use super::sanitize::{for_terminal, without_secrets};
 use crate::api::gate::{Gate, Phase};
 use crate::api::gateway::Gateway;
 use crate::api::grpc::{Direct, Services};
@@ -101,12 +102,19 @@ fn print(text: &str) -> ExitCode {
     }
 }
 
+/// Makes a startup error safe to show, because it may quote the offending setting.
+fn sanitized(message: String) -> String {
+    for_terminal(without_secrets(message).as_bytes())
+}
+
 fn usage_error(message: &str) -> ExitCode {
+    let message = sanitized(message.to_owned());
     let _ = writeln!(io::stderr(), "{message}\n{}", config::usage());
     ExitCode::from(EXIT_USAGE)
 }
 
 fn fail(logging: &Logging, error: &dyn Error) -> ExitCode {
+    let error = sanitized(error.to_string());
     tracing::error!(%error, "cannot start");
     logging.flush();
     ExitCode::FAILURE

@@ -188,6 +188,10 @@ async fn invalid_bootstrap_flags_fail_the_first_start() {
             "--initial-cluster=m0=127.0.0.1:1,m1=foo",
             "URL scheme must be http",
         ),
+        (
+            "--initial-cluster=m0=http://a:secret@127.0.0.1:1",
+            "http://***@127.0.0.1:1",
+        ),
         ("--discovery=http://127.0.0.1:1/token", "is not supported"),
         ("--discovery-srv=example.org", "Choose one of"),
         ("--discovery-token=t", "must be set"),
