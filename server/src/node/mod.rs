@@ -396,6 +396,7 @@ impl Node {
         }
         self.clear_divergence_alarm().await;
         self.activity.start(&options.metric_names);
+        core.forget_startup_lag();
         core.shared.ready.send_replace(true);
     }
 

@@ -19,11 +19,6 @@ use super::types::{
 use super::{Raft, View};
 use crate::peer::Peers;
 
-/// Number of committed but unapplied entries from which a member lets the others campaign first.
-const LAG_ENTRIES: u64 = 1000;
-/// Heartbeat intervals without a leader after which such a member campaigns anyway, because the others may lag too.
-const LAG_HEARTBEATS: u32 = 5;
-
 /// The result of a pre-vote.
 enum PreVoteResult {
     /// A quorum would vote for this member.
@@ -121,18 +116,16 @@ impl Raft {
         self.voters() == [self.member_id]
     }
 
-    /// Whether to let another member campaign first, because this one could not serve yet. It may be the only member that can win,
+    /// Whether to let another member campaign first, because this one could not serve. It may be the only member that can win,
     /// though, and then replicates its entries and transfers leadership.
     fn defers_campaign(&self) -> bool {
-        let (view, metrics) = (self.view(), self.inner.metrics());
-        let applied = metrics
-            .borrow_watched()
-            .last_applied
-            .map_or(0, |id| id.index);
-        let lags = view.committed > applied + LAG_ENTRIES
-            && self.timers.is_campaign_early(&view)
-            && self.timers.silence() < LAG_HEARTBEATS * self.heartbeat_interval;
-        (lags || !self.apply_loop.state.loaded().has_keys()) && !self.timers.blocks_candidate(&view)
+        let (view, has_keys) = (self.view(), self.apply_loop.state.loaded().has_keys());
+        (!has_keys || self.timers.campaigns_last(&view)) && !self.timers.blocks_candidate(&view)
+    }
+
+    /// Records whether this member is out of service, and would therefore transfer leadership at once.
+    pub(crate) fn set_out_of_service(&self, is_out: bool) {
+        self.timers.set_out_of_service(is_out);
     }
 
     async fn campaign(&self, peers: &Peers) {

@@ -19,6 +19,8 @@ pub const RESPONSE_TIMEOUTS: u32 = 10;
 
 /// Maximum jitter added to the wait before a campaign, in election timeouts.
 const JITTER_MAX: u32 = 2;
+/// Heartbeat intervals after a leader's exit in which a member that is out of service lets the others campaign.
+const OUT_OF_SERVICE_HEARTBEATS: u32 = 5;
 
 /// The recent events that determine this member's heartbeat and election timing.
 pub struct Timers {
@@ -60,6 +62,7 @@ struct Inner {
     has_lost_quorum: bool,
     /// Number of leadership transfers in progress.
     transfers: u32,
+    is_out_of_service: bool,
 }
 
 impl Timers {
@@ -85,6 +88,7 @@ impl Timers {
                 probe_acked: now,
                 has_lost_quorum: false,
                 transfers: 0,
+                is_out_of_service: false,
             }),
         }
     }
@@ -159,6 +163,20 @@ impl Timers {
     /// Whether a campaign would now be an [early](Self::early_campaign) one.
     pub fn is_campaign_early(&self, view: &View) -> bool {
         self.early_campaign(&self.inner.lock(), view).is_some()
+    }
+
+    /// Records whether this member is out of service.
+    pub fn set_out_of_service(&self, is_out: bool) {
+        self.inner.lock().is_out_of_service = is_out;
+    }
+
+    /// Whether this member is out of service, and the others still have time to campaign after the leader's exit.
+    pub fn campaigns_last(&self, view: &View) -> bool {
+        let inner = self.inner.lock();
+        inner.is_out_of_service
+            && inner.leader_has_exited(view)
+            && inner.leader_contact.1.elapsed()
+                < OUT_OF_SERVICE_HEARTBEATS * self.heartbeat_interval
     }
 
     /// Records the start of a campaign for `term`. Returns false if this member has heard from a leader, voted or deferred to
@@ -352,6 +370,24 @@ mod tests {
             timers.skip_campaign(&view);
             assert!(timers.next_campaign(&view, &mut rng).0 >= now + timeout);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_that_is_out_of_service_defers_its_campaign_for_a_limited_time() {
+        let interval = Duration::from_millis(100);
+        let timers = Timers::new(interval, 10 * interval);
+        let view = View {
+            term: 1,
+            leader: 2,
+            ..View::default()
+        };
+        timers.record_leader_contact(1);
+        timers.record_leader_exit(1);
+        assert!(!timers.campaigns_last(&view));
+        timers.set_out_of_service(true);
+        assert!(timers.campaigns_last(&view));
+        tokio::time::advance(OUT_OF_SERVICE_HEARTBEATS * interval).await;
+        assert!(!timers.campaigns_last(&view));
     }
 
     #[tokio::test(start_paused = true)]

@@ -144,6 +144,23 @@ impl Core {
         THRESHOLD_MIN.max(2 * self.identity().election_timeout)
     }
 
+    /// Puts a member into service that has caught up after its start. Otherwise it would refuse its first clients, even their
+    /// renewals, while an operator who sees it ready stops the next member.
+    pub(crate) fn forget_startup_lag(&self) {
+        self.shared.health.verdict.lock().forget_lag();
+        self.publish_verdict(false);
+    }
+
+    /// Publishes a change of the verdict. With `repeats`, also that this member is still out of service.
+    fn publish_verdict(&self, repeats: bool) {
+        let health = &self.shared.health;
+        let is_out = health.verdict.lock().is_out_of_service;
+        self.shared.raft.set_out_of_service(is_out);
+        let update =
+            |known: &mut bool| std::mem::replace(known, is_out) != is_out || is_out && repeats;
+        health.is_out_of_service.send_if_modified(update);
+    }
+
     async fn sample_forever(&self) {
         let interval = self.stall_threshold() / SAMPLES_PER_THRESHOLD;
         let mut before = HealthReport::default();
@@ -152,10 +169,7 @@ impl Core {
             // The nominal interval counts, so that a pause of the whole process does not look like a stall.
             self.sample(interval);
             let now = self.health_report();
-            let is_out = now.is_out_of_service;
-            if is_out != before.is_out_of_service || is_out && sample == 0 {
-                self.shared.health.is_out_of_service.send_replace(is_out);
-            }
+            self.publish_verdict(sample == 0);
             log_changes(&before, &now);
             before = now;
         }

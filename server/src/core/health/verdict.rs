@@ -60,6 +60,17 @@ struct Stall {
 }
 
 impl Verdict {
+    /// Forgets that the member has lagged behind the Raft log. A stall of its disk still counts.
+    pub(super) fn forget_lag(&mut self) {
+        if self.stall.is_none_or(|it| it.stage == Stage::Apply) {
+            let [sync, store, _] = self.delays;
+            *self = Self {
+                delays: [sync, store, Delay::default()],
+                ..Self::default()
+            };
+        }
+    }
+
     /// Updates the verdict, `elapsed` after the previous update. `is_replaceable` tells whether the other members form a quorum
     /// that is much faster than the given delay.
     pub(super) fn update(
