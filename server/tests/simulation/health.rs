@@ -30,7 +30,7 @@ pub async fn under_load(cluster: &Arc<Cluster>) -> [u64; 3] {
     roles
 }
 
-async fn until_out_of_service(core: &Core, expected: bool) {
+pub async fn until_out_of_service(core: &Core, expected: bool) {
     let mut is_out = core.out_of_service();
     let reached = timeout(15 * ELECTION, is_out.wait_for(|it| *it == expected));
     reached.await.expect("the verdict changes").unwrap();
