@@ -6,7 +6,7 @@ use batond::core::proposal::INTERNAL_CALLER;
 use futures_util::stream;
 use tokio::time::{sleep, timeout};
 
-use crate::health::{under_load, until_out_of_service};
+use crate::health::until_out_of_service;
 use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, put_request, services, with_seeds};
 
 /// Returns the followers, of which the first has stored so much that it will join Raft before it loads its keys.
@@ -109,9 +109,11 @@ fn a_member_without_its_keys_does_not_block_an_election_with_its_longer_log() {
 #[test]
 fn a_member_that_was_slow_to_load_is_in_service_once_it_is_ready() {
     with_seeds(3, |_, cluster| async move {
-        under_load(&cluster).await;
         let [loading, ..] = with_large_store(&cluster).await;
         cluster.crash(loading).await;
+        let leader = cluster.core(cluster.leader()).unwrap();
+        let put = leader.propose(INTERNAL_CALLER, put_request("missed"));
+        put.await.unwrap();
         cluster.disks(loading).hang_flusher(true);
         cluster.start_member(loading).await;
         let core = cluster.core(loading).unwrap();
