@@ -18,7 +18,7 @@ use baton_snapshot::Summary;
 use prost::Message;
 
 pub use json::{Object, Value};
-pub use sanitize::on_one_line;
+pub use sanitize::{on_one_line, url_list_error};
 pub use simple::shown;
 
 use crate::error::{BAD_FEATURE, Failure, Result};
@@ -242,7 +242,7 @@ fn write_stdout(bytes: &[u8]) -> Result<()> {
 
 /// Writes a line to standard error, escaped and without secrets. Ignores errors.
 pub fn print_stderr(text: impl std::fmt::Display) {
-    let text = sanitize::for_terminal(sanitize::without_secrets(text.to_string()).as_bytes());
+    let text = sanitize::sanitized(text.to_string());
     let _ = writeln!(std::io::stderr().lock(), "{text}");
 }
 

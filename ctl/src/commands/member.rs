@@ -14,7 +14,7 @@ use super::{is_serializable, text};
 use crate::arguments::Program;
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::Reply;
+use crate::output::{Reply, url_list_error};
 use lookup::Lookup;
 
 /// How long `member add` waits for the cluster to become healthy.
@@ -211,12 +211,9 @@ fn urls(list: &str) -> Result<Vec<String>> {
         .map_err(Failure::error)
 }
 
-/// Validates one peer URL of a comma-separated `list`. A comma may have split a password, so the error quotes no part of a login.
+/// Validates one peer URL of a comma-separated `list`.
 pub fn check_listed_url<'a>(url: &'a str, list: &str) -> std::result::Result<&'a str, String> {
-    check_url(url).map_err(|error| match list.contains('@') {
-        true => "invalid peer URL ***@HOST: the URL must not contain a user or password".to_owned(),
-        false => error,
-    })
+    check_url(url).map_err(|error| url_list_error(list, error))
 }
 
 /// Validates a peer URL with etcdctl's error messages. The server would reject it later, or without giving a reason.

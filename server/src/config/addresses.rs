@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::settings::Settings;
 use super::url::Url;
+use crate::node::sanitize::url_list_error;
 
 /// This member's listen and advertise URLs.
 #[derive(Clone, Debug)]
@@ -59,7 +60,10 @@ fn peer_proxies(list: &str) -> Result<BTreeMap<String, String>, String> {
             Url::parse(proxy)?.to_string(),
         ))
     };
-    list.split_terminator(',').map(parse).collect()
+    list.split_terminator(',')
+        .map(parse)
+        .collect::<Result<_, String>>()
+        .map_err(|error| url_list_error(list, error))
 }
 
 fn urls(settings: &Settings, flag: &str) -> Result<Vec<Url>, String> {

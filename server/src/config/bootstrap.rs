@@ -6,6 +6,7 @@ use baton_snapshot::Restored;
 use sha1::{Digest, Sha1};
 
 use super::url::Url;
+use crate::node::sanitize::url_list_error;
 
 /// A member listed in `--initial-cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -106,15 +107,17 @@ fn leading_u64(hash: Sha1) -> u64 {
 /// Parses `n1=url,n2=url`. A repeated name gives that member several URLs.
 pub(super) fn parse_initial_cluster(text: &str) -> Result<BTreeMap<String, Vec<Url>>, String> {
     let mut cluster: BTreeMap<String, Vec<Url>> = BTreeMap::new();
+    let masked = |error| url_list_error(text, error);
     for pair in text.split(',').map(str::trim).filter(|p| !p.is_empty()) {
         let (name, url) = pair
             .split_once('=')
             .filter(|(name, url)| !name.is_empty() && !url.is_empty())
-            .ok_or_else(|| format!("empty URL or name given for {pair:?} in --initial-cluster"))?;
+            .ok_or_else(|| format!("empty URL or name given for {pair:?} in --initial-cluster"))
+            .map_err(masked)?;
         cluster
             .entry(name.to_owned())
             .or_default()
-            .push(Url::parse(url)?);
+            .push(Url::parse(url).map_err(masked)?);
     }
     for urls in cluster.values_mut() {
         urls.sort();

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::IpAddr;
 
+use crate::node::sanitize::url_list_error;
+
 /// The scheme of a listen or advertise URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Scheme {
@@ -62,7 +64,7 @@ impl Url {
     /// Parses a comma-separated list and sorts it, as etcd does.
     ///
     /// # Errors
-    /// Returns the [`parse`](Self::parse) error of the first invalid URL.
+    /// Returns the [`parse`](Self::parse) error of the first invalid URL, unless it could quote a password.
     pub fn parse_list(text: &str) -> Result<Vec<Self>, String> {
         if text.trim().is_empty() {
             return Ok(Vec::new());
@@ -70,7 +72,8 @@ impl Url {
         let mut urls = text
             .split(',')
             .map(Self::parse)
-            .collect::<Result<Vec<_>, _>>()?;
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(|error| url_list_error(text, error))?;
         urls.sort();
         Ok(urls)
     }
@@ -181,6 +184,14 @@ mod tests {
         ] {
             let refusal = Url::parse(text).unwrap_err();
             assert!(refusal.contains(error), "{text}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn an_error_quotes_no_part_of_a_password_with_a_comma() {
+        for list in ["http://app:hunter,2@a:1", "http://app:2,hunter@a:1"] {
+            let error = Url::parse_list(list).unwrap_err();
+            assert!(!error.contains("hunter"), "{error}");
         }
     }
 

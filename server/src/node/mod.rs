@@ -14,7 +14,7 @@ pub mod process;
 mod publish;
 pub(crate) mod recovery;
 #[allow(dead_code, reason = "batonctl uses the rest")]
-mod sanitize;
+pub(crate) mod sanitize;
 #[cfg(feature = "sim")]
 pub mod sim;
 

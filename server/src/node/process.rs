@@ -20,7 +20,7 @@ use tower::util::BoxCloneSyncService;
 
 use super::boot::{self, BootError};
 use super::dev::{self, DevProcess};
-use super::sanitize::{for_terminal, without_secrets};
+use super::sanitize::sanitized;
 use crate::api::gate::{Gate, Phase};
 use crate::api::gateway::Gateway;
 use crate::api::grpc::{Direct, Services};
@@ -100,11 +100,6 @@ fn print(text: &str) -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(_) => ExitCode::FAILURE,
     }
-}
-
-/// Makes a startup error safe to show, because it may quote the offending setting.
-fn sanitized(message: String) -> String {
-    for_terminal(without_secrets(message).as_bytes())
 }
 
 fn usage_error(message: &str) -> ExitCode {

@@ -42,6 +42,22 @@ fn is_control(character: char) -> bool {
         || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
+/// Masks secrets and escapes control characters in a message that may quote the user's input.
+pub fn sanitized(message: String) -> String {
+    for_terminal(without_secrets(message).as_bytes())
+}
+
+/// Returns the error to show for an invalid item of a comma-separated `list` of URLs.
+///
+/// A comma may have split a password, whose parts [`sanitized`] cannot recognize. If the list may contain a login, the result
+/// therefore quotes nothing.
+pub fn url_list_error(list: &str, error: String) -> String {
+    if list.contains('@') {
+        return "invalid URL ***@HOST: the URL must not contain a user or password".to_owned();
+    }
+    error
+}
+
 /// Settings that end up in another setting's value when a script misplaces a quote or a line ending.
 const ASSIGNMENTS: [&str; 6] = [
     "PASSWORD=",
@@ -56,7 +72,7 @@ const ASSIGNMENTS: [&str; 6] = [
 ///
 /// Secrets are recognized by their context. A misplaced one is not known as a secret, and masking every occurrence of a password
 /// such as `root` would reveal it.
-pub fn without_secrets(mut text: String) -> String {
+fn without_secrets(mut text: String) -> String {
     mask(&mut text, "PRIVATE KEY-----", |rest| rest.find("-----END"));
     mask(&mut text, "://", |rest| {
         let url = rest.split(char::is_whitespace).next()?;
@@ -94,8 +110,8 @@ mod tests {
     fn no_message_can_control_the_terminal() {
         let samples = ["a\x1b[0m\r\u{9b}\u{202e}\n", "\"x://é:é@h PASSWORD=é\": a"];
         for input in inputs(&samples.map(str::as_bytes), 5_000) {
-            let masked = without_secrets(String::from_utf8_lossy(&input).into_owned());
-            let text = for_terminal(&input) + &for_terminal(masked.as_bytes());
+            let masked = sanitized(String::from_utf8_lossy(&input).into_owned());
+            let text = for_terminal(&input) + &masked;
             assert!(!text.replace(['\n', '\t'], "").contains(is_control));
         }
     }

@@ -189,8 +189,8 @@ async fn invalid_bootstrap_flags_fail_the_first_start() {
             "URL scheme must be http",
         ),
         (
-            "--initial-cluster=m0=http://a:secret@127.0.0.1:1",
-            "http://***@127.0.0.1:1",
+            "--initial-cluster=m0=http://a:sec,ret@127.0.0.1:1",
+            "invalid URL ***@HOST",
         ),
         ("--discovery=http://127.0.0.1:1/token", "is not supported"),
         ("--discovery-srv=example.org", "Choose one of"),
