@@ -1,4 +1,4 @@
-//! Types of flag values and their parsers: Go's syntax, plus units for sizes and milliseconds.
+//! Types of flag values and their parsers: Go's syntax, plus units for sizes and times.
 
 #[path = "../go_syntax.rs"]
 mod go_syntax;
@@ -20,6 +20,8 @@ pub(super) enum Kind {
     Uint,
     /// An integer number of milliseconds, or a duration of whole milliseconds.
     Millis,
+    /// A non-negative integer number of seconds, or a duration of whole seconds.
+    Seconds,
     /// A number of bytes, optionally with a unit: `8GB`, `8GiB`, `512M`.
     Bytes,
     /// `1h30m`, `100ms`, `0`.
@@ -38,6 +40,9 @@ pub(super) fn check(kind: Kind, text: &str) -> Result<(), String> {
         Kind::Millis if parse_number(kind, text).is_none() => {
             return Err("expected a number of milliseconds, such as 100 or 100ms".to_owned());
         }
+        Kind::Seconds if parse_number(kind, text).is_none_or(|n| n < 0) => {
+            return Err("parse error: expected whole seconds, such as 300 or 5m".to_owned());
+        }
         Kind::Bytes if parse_number(kind, text).is_none() => {
             return Err("expected a number of bytes, such as 8589934592 or 8GiB".to_owned());
         }
@@ -46,7 +51,7 @@ pub(super) fn check(kind: Kind, text: &str) -> Result<(), String> {
                 "parse error: expected a duration with a unit, such as 30s or 10m".to_owned(),
             );
         }
-        Kind::Millis | Kind::Bytes | Kind::Duration => true,
+        Kind::Millis | Kind::Seconds | Kind::Bytes | Kind::Duration => true,
         Kind::OneOf(words) if words.contains(&text) || text.is_empty() => true,
         Kind::OneOf(words) => return Err(format!("must be one of {}", words.join(", "))),
     };
@@ -71,6 +76,9 @@ pub(super) fn parse_number(kind: Kind, text: &str) -> Option<i128> {
             let is_whole = Duration::from_millis(u64::try_from(millis).ok()?) == duration;
             i128::try_from(millis).ok().filter(|_| is_whole)
         }
+        Kind::Seconds => parse_duration(text)
+            .filter(|duration| duration.subsec_nanos() == 0)
+            .map(|duration| i128::from(duration.as_secs())),
         Kind::Bytes => parse_size(text),
         _ => None,
     })
@@ -128,6 +136,9 @@ mod tests {
             (Kind::Millis, "100ms", Some(100)),
             (Kind::Millis, "1.5s", Some(1500)),
             (Kind::Millis, "1us", None),
+            (Kind::Seconds, "300", Some(300)),
+            (Kind::Seconds, "5m", Some(300)),
+            (Kind::Seconds, "500ms", None),
             (Kind::Bytes, "8GB", Some(8_000_000_000)),
             (Kind::Bytes, "8GiB", Some(8 << 30)),
             (Kind::Bytes, "2Gi", Some(2 << 30)),

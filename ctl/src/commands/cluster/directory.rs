@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use baton_client::Credentials;
-use clap::{Args, value_parser};
+use clap::Args;
 use serde::{Deserialize, Serialize};
 
 use super::ca::{self, Ca, MEMBER_NAME};
@@ -14,6 +14,7 @@ use crate::commands::random_secret;
 use crate::env_file::{self, APPS_DIRECTORY, CA_FILE};
 use crate::error::{Failure, Result};
 use crate::files::{self, PUBLIC, SECRET};
+use crate::go;
 
 const MANIFEST_FILE: &str = "cluster.json";
 const ADMIN_FILE: &str = "admin.env";
@@ -30,9 +31,30 @@ pub struct Issuing {
     /// Directory of the cluster's CA and generated files
     #[arg(long, default_value = "baton-cluster")]
     pub dir: PathBuf,
-    /// Validity of the members' certificates, in days
-    #[arg(long, default_value = "365", value_parser = value_parser!(u32).range(1..=i64::from(ca::DAYS)))]
+    /// Validity of the members' certificates, in days or as a duration such as 12w
+    #[arg(long, default_value = "365", value_parser = parse_days)]
     pub days: u32,
+}
+
+/// Parses a number of days, or a duration of whole days.
+fn parse_days(text: &str) -> std::result::Result<u32, String> {
+    const DAY_NANOS: u128 = 86_400 * 1_000_000_000;
+    let unit = if text.contains(char::is_alphabetic) {
+        ""
+    } else {
+        "d"
+    };
+    go::parse_duration(&format!("{text}{unit}"))
+        .ok()
+        .filter(|time| time.as_nanos().is_multiple_of(DAY_NANOS))
+        .and_then(|time| u32::try_from(time.as_nanos() / DAY_NANOS).ok())
+        .filter(|days| (1..=ca::DAYS).contains(days))
+        .ok_or_else(|| {
+            format!(
+                "expected 1 to {} whole days, such as 90, 90d or 12w",
+                ca::DAYS
+            )
+        })
 }
 
 /// The settings from which a member's directory is generated.
@@ -282,4 +304,23 @@ fn extend_join(config: &str, members: &[Member]) -> String {
         )
     });
     lines.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_validity_is_whole_days_with_or_without_a_unit() {
+        for (text, days) in [
+            ("30", Some(30)),
+            ("30d", Some(30)),
+            ("2w", Some(14)),
+            ("36h", None),
+            ("0", None),
+            ("86400", None),
+        ] {
+            assert_eq!(parse_days(text).ok(), days, "{text}");
+        }
+    }
 }

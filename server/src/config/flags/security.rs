@@ -2,7 +2,7 @@
 
 use super::Effect::{Honored, Ignored};
 use super::{Flag, flag};
-use crate::config::value::Kind::{Bool, OneOf, Text, Uint};
+use crate::config::value::Kind::{Bool, OneOf, Seconds, Text, Uint};
 
 const TLS_VERSIONS: &[&str] = &["TLS1.2", "TLS1.3"];
 const NOT_DIALED: &str = "the server never connects to its own client ports";
@@ -188,9 +188,9 @@ pub(in crate::config) const SECURITY: &[Flag] = &[
     flag(
         "auth-token-ttl",
         "300",
-        Uint,
+        Seconds,
         Honored,
-        "Idle time after which a simple token expires, in seconds.",
+        "Idle time after which a simple token expires, in seconds or as a duration such as 5m.",
     ),
     flag(
         "bcrypt-cost",
