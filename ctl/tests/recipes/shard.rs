@@ -153,16 +153,20 @@ async fn a_replaced_worker_exits_with_76() {
 #[tokio::test]
 async fn show_and_owner_describe_the_workers_and_their_shards() {
     let server = with_group("--count=2 --rejoin-delay=1m").await;
-    let mut worker = worker(&server, "--id=a --address=h:80 --weight=2", COOPERATIVE);
+    let mut worker = worker(
+        &server,
+        "--id=a --address=h:80 --weight=2 --label=web-1",
+        COOPERATIVE,
+    );
     worker.read_pid().await;
     worker.read_pid().await;
     server.ok("shard drain g b").await;
     assert_eq!(
         server.ok("shard show g").await.out,
         "Shard group g: 2 shards, 0 without an owner; drain timeout 30s, rejoin delay 1m0s\n\
-         WORKER  ADDRESS  WEIGHT  SHARDS  STATUS\n\
-         a       h:80          2       2  active\n\
-         b       -             1       0  drained, not a member\n"
+         WORKER  ADDRESS  WEIGHT  SHARDS  STATUS                 LABEL\n\
+         a       h:80          2       2  active                 web-1\n\
+         b       -             1       0  drained, not a member  -\n"
     );
     server.ok("shard undrain g b").await;
     let shown = json(&server, "shard show g").await;

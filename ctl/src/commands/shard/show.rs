@@ -1,14 +1,21 @@
 //! `batonctl shard show`, `list` and `owner`.
 
 use baton_client::v1::ShardFailure;
-use baton_recipes::{OwnershipState, ShardGroup, ShardGroupInfo, ShardOwner, ShardWorkerInfo};
+use baton_recipes::{
+    OwnershipState, SessionId, ShardGroup, ShardGroupInfo, ShardOwner, ShardWorkerInfo,
+};
+use baton_recipes_core::wait_queue::keys;
 use clap::Args;
+use futures_util::{StreamExt, stream};
 
 use super::explain;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go;
 use crate::output::{self, Column, Value, json_line, on_one_line, table_or_columns};
+
+/// Maximum number of concurrent reads of session labels.
+const CONCURRENT_READS: usize = 16;
 
 /// Show a group's settings, workers and recent failures
 #[derive(Args, Debug)]
@@ -65,7 +72,7 @@ impl Show {
         }
         match self.owners {
             true => print_owners(context, &info.owners)?,
-            false => print_workers(context, &info.workers)?,
+            false => print_workers(context, &info.workers).await?,
         }
         if info.failures.is_empty() || self.owners {
             return Ok(());
@@ -107,15 +114,31 @@ pub async fn list(context: &Context) -> Result<()> {
     table_or_columns(&context.output, &[Column::Text("GROUP")], rows)
 }
 
-fn print_workers(context: &Context, workers: &[ShardWorkerInfo]) -> Result<()> {
+/// Returns the label of a session, if it has one that the user can read.
+async fn label_of(context: &Context, session: Option<SessionId>) -> Option<String> {
+    let key = keys::session(session?.lease());
+    let found = context.client.get(key).await.ok()?;
+    Some(String::from_utf8_lossy(&found.kvs.first()?.value).into_owned())
+}
+
+async fn print_workers(context: &Context, workers: &[ShardWorkerInfo]) -> Result<()> {
+    let reads: Vec<_> = workers
+        .iter()
+        .map(|worker| label_of(context, worker.session))
+        .collect();
+    let labels: Vec<_> = stream::iter(reads)
+        .buffered(CONCURRENT_READS)
+        .collect()
+        .await;
     let columns = [
         Column::Text("WORKER"),
         Column::Text("ADDRESS"),
         Column::Number("WEIGHT"),
         Column::Number("SHARDS"),
         Column::Text("STATUS"),
+        Column::Text("LABEL"),
     ];
-    let row = |worker: &ShardWorkerInfo| {
+    let row = |(worker, label): (&ShardWorkerInfo, Option<String>)| {
         let status = match (worker.is_draining, worker.session, worker.shards) {
             (true, None, 0) => "drained, not a member",
             (true, _, 0) => "drained",
@@ -129,9 +152,11 @@ fn print_workers(context: &Context, workers: &[ShardWorkerInfo]) -> Result<()> {
             worker.weight.to_string(),
             worker.shards.to_string(),
             status.to_owned(),
+            or_dash(&label.unwrap_or_default()),
         ]
     };
-    table_or_columns(&context.output, &columns, workers.iter().map(row).collect())
+    let rows = workers.iter().zip(labels).map(row).collect();
+    table_or_columns(&context.output, &columns, rows)
 }
 
 fn print_owners(context: &Context, owners: &[ShardOwner]) -> Result<()> {
