@@ -18,8 +18,6 @@ use crate::output::print_stderr;
 const PAGE: u32 = 1000;
 /// Maximum number of reads in the search for a suggestion.
 const PAGES_MAX: usize = 20;
-/// Maximum number of keys in [`job_queue::Dir::Config`].
-const QUEUE_SETTINGS_MAX: u32 = 3;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
@@ -214,9 +212,7 @@ impl Kind {
             return false;
         }
         let range = Get::prefix(format!("{}{name}/", job_queue::PREFIX));
-        let found = keys(client, range, QUEUE_SETTINGS_MAX + 1)
-            .await
-            .unwrap_or_default();
+        let found = keys(client, range, PAGE).await.unwrap_or_default();
         let mut dirs = found.iter().map(|key| job_queue::split_key(key.as_bytes()));
         !found.is_empty() && dirs.all(|it| matches!(it, Some((_, job_queue::Dir::Config))))
     }

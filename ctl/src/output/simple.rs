@@ -1,6 +1,7 @@
 //! `--write-out=simple`: the default human-readable format, which scripts parse too.
 
 use std::io::IsTerminal;
+use std::sync::LazyLock;
 
 use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
@@ -95,7 +96,8 @@ pub(super) fn alarm_name(alarm: &pb::AlarmMember) -> String {
 
 /// Keeps text on one line on a terminal. A pipe gets the exact text, as from etcdctl.
 pub fn shown(text: &str) -> String {
-    match std::io::stdout().is_terminal() {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| std::io::stdout().is_terminal());
+    match *IS_TERMINAL {
         true => on_one_line(text),
         false => text.to_owned(),
     }
