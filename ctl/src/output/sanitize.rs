@@ -1,1 +1,1 @@
-../../../server/src/node/sanitize.rs
+../../../server/src/base/sanitize.rs

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::settings::Settings;
 use super::url::Url;
-use crate::node::sanitize::url_list_error;
+use crate::base::sanitize::url_list_error;
 
 /// This member's listen and advertise URLs.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ use baton_snapshot::Restored;
 use sha1::{Digest, Sha1};
 
 use super::url::Url;
-use crate::node::sanitize::url_list_error;
+use crate::base::sanitize::url_list_error;
 
 /// A member listed in `--initial-cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,8 +13,6 @@ pub(crate) mod peer_handler;
 pub mod process;
 mod publish;
 pub(crate) mod recovery;
-#[allow(dead_code, reason = "batonctl uses the rest")]
-pub(crate) mod sanitize;
 #[cfg(feature = "sim")]
 pub mod sim;
 

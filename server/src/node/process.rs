@@ -20,7 +20,6 @@ use tower::util::BoxCloneSyncService;
 
 use super::boot::{self, BootError};
 use super::dev::{self, DevProcess};
-use super::sanitize::sanitized;
 use crate::api::gate::{Gate, Phase};
 use crate::api::gateway::Gateway;
 use crate::api::grpc::{Direct, Services};
@@ -32,6 +31,7 @@ use crate::api::transport::{
 use crate::api::ui;
 use crate::api::v2::{self, V2};
 use crate::base::core_thread::{self, pausable};
+use crate::base::sanitize::sanitized;
 use crate::base::{memory, platform};
 use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
 use crate::coordination::inspect::monitoring::ProcessInfo;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use baton_client::{Client, Error, Get, Identity, Options, Put, Tls, Watch};
 
+use crate::base::sanitize::url_list_error;
 use crate::config::{Bootstrap, Config, Registry, member_id};
 
 /// Minimum keepalive interval. Servers disconnect clients that ping more often.
@@ -20,7 +21,8 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Registers this member and waits until all members have registered.
 pub(super) async fn join(config: &Config, registry: &Registry) -> Result<Bootstrap, String> {
-    let client = client(registry).map_err(|error| error.to_string())?;
+    let client = client(registry)
+        .map_err(|error| url_list_error(&registry.endpoints.join(","), error.to_string()))?;
     let token = &registry.token;
     let own = member_id(&config.advertised_peer_urls(), token, None);
     let prefix = format!("/_etcd/registry/{token}");
