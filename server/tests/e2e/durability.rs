@@ -706,3 +706,38 @@ async fn disk_space_is_reclaimed_automatically_after_a_compaction() -> Result {
     fill(&cluster.members[0], "later", 5).await?;
     assert_restart_keeps_keys(&mut cluster, |_| Ok(())).await
 }
+
+#[tokio::test]
+async fn a_compaction_that_keeps_most_rows_of_large_revisions_does_not_rewrite_the_store() -> Result
+{
+    let cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
+    let client = cluster.members[0].client();
+    let mut random = StdRng::seed_from_u64(1);
+    let puts = (0..128).map(|key| {
+        let mut value = vec![0; 8 << 10];
+        random.fill_bytes(&mut value);
+        let put = pb::PutRequest {
+            key: key.to_string().into(),
+            value: value.into(),
+            ..Default::default()
+        };
+        pb::RequestOp {
+            request: Some(pb::request_op::Request::RequestPut(put)),
+        }
+    });
+    let txn = pb::TxnRequest {
+        success: puts.collect(),
+        ..Default::default()
+    };
+    for _ in 0..120 {
+        client.kv().txn(txn.clone()).await?;
+    }
+    let stores = in_member_dir(&cluster.members[0], "state-");
+    let (revision, physical) = (10, true);
+    client
+        .kv()
+        .compact(pb::CompactionRequest { revision, physical })
+        .await?;
+    assert_eq!(in_member_dir(&cluster.members[0], "state-"), stores);
+    Ok(())
+}

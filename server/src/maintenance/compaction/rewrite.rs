@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use baton_state_machine::{CompactCursor, State, rows_before};
+use baton_state_machine::{CompactCursor, HistorySize, HistorySurvey, rows_before};
 
 use crate::core::Core;
 use crate::core::admission::Admission;
@@ -41,7 +41,8 @@ pub async fn before_removal(
         let quota = core.identity().quota_bytes;
         !admission.is_nearly_full() && quota.is_none_or(|quota| used + live_bytes < quota)
     };
-    let rewritten = rewrite(core, compactor, revision, has_room).await;
+    let live_bytes = measure_live_bytes(core, revision);
+    let rewritten = rewrite(core, compactor, revision, live_bytes, has_room).await;
     let core = core.clone();
     Box::new(move |rows| {
         if rewritten != Some(core.history().ring().generation()) {
@@ -52,7 +53,9 @@ pub async fn before_removal(
 
 /// Rewrites the state store after the removal, concurrently with later compactions. Returns whether it did.
 pub async fn after_removal(core: &Core, compactor: &Compactor, revision: i64) -> bool {
-    rewrite(core, compactor, revision, |_| true).await.is_some()
+    let live_bytes = async { core.state().read().size_bytes() };
+    let rewritten = rewrite(core, compactor, revision, live_bytes, |_| true);
+    rewritten.await.is_some()
 }
 
 /// Rewrites the state store with only the rows that survive a compaction at `revision`, if they are few and `may_copy` accepts
@@ -61,25 +64,35 @@ async fn rewrite(
     core: &Core,
     compactor: &Compactor,
     revision: i64,
+    live_bytes: impl Future<Output = u64>,
     may_copy: impl Fn(u64) -> bool,
 ) -> Option<u64> {
     core.state().loaded().require(0).await;
     let _one = core.rewriting()?;
     let generation = core.history().ring().generation();
-    let before = core.disk_bytes();
-    let live_bytes = estimate_live_bytes(core, revision);
-    if !is_mostly_unused(before, live_bytes) || !may_copy(live_bytes) {
+    let is_worthwhile = |live_bytes: u64| {
+        is_mostly_unused(core.disk_bytes(), live_bytes)
+            && live_bytes <= LIVE_BYTES_MAX.min(core.free_disk_bytes().unwrap_or(0) / 2)
+            && may_copy(live_bytes)
+    };
+    // Measuring may take a pass over all keys.
+    if !is_worthwhile(0) {
+        return None;
+    }
+    let live_bytes = live_bytes.await;
+    if !is_worthwhile(live_bytes) {
         return None;
     }
     for _ in 0..members_before(core) * (1 + (live_bytes / STAGGER_BYTES) as u32) {
         if compactor.rest(STAGGER).await {
             break;
         }
-        if !may_copy(live_bytes) {
+        if !is_worthwhile(live_bytes) {
             return None;
         }
     }
     let needed = find_live_rows(core, revision).await?;
+    let before = core.disk_bytes();
     match core.retain_rows(needed, generation).await {
         Ok(()) => {
             tracing::info!(before, after = core.disk_bytes(), "reclaimed disk space");
@@ -98,40 +111,24 @@ async fn rewrite(
     }
 }
 
-/// Estimates the bytes that survive a compaction at `revision`, from the mean row size.
-fn estimate_live_bytes(core: &Core, revision: i64) -> u64 {
-    let state = core.state().read();
-    estimate_recent_bytes(&state, revision) + mean_row(&state) * state.key_count() as u64
+/// Returns the size of the state after a compaction at `revision`. No estimate will do: a revision has one row or thousands.
+async fn measure_live_bytes(core: &Core, revision: i64) -> u64 {
+    let mut survey = HistorySurvey::new(revision - 1, revision);
+    core.in_slices(|state| survey.step(state, KEY_BATCH)).await;
+    let freed = survey.point_for(HistorySize::default()).freed;
+    core.state().read().size_bytes().saturating_sub(freed.bytes)
 }
 
-/// Like [`estimate_live_bytes`], but excludes the surviving rows below `revision`.
-fn estimate_recent_bytes(state: &State, revision: i64) -> u64 {
-    let later = u64::try_from(state.revision() - revision).unwrap_or(0);
-    state.size_bytes() - state.changes_size().bytes + mean_row(state) * later
-}
-
-fn mean_row(state: &State) -> u64 {
-    let size = state.changes_size();
-    size.bytes / size.rows.max(1)
-}
-
-/// Lists the rows that survive a compaction at `revision`. Returns `None` if there are too many, or too little space would be
-/// freed.
+/// Lists the rows that survive a compaction at `revision`. Returns `None` if there are too many.
 async fn find_live_rows(core: &Core, revision: i64) -> Option<LiveRows> {
-    let (occupied, free) = (core.disk_bytes(), core.free_disk_bytes().ok()?);
-    let mut live_bytes = estimate_recent_bytes(&core.state().read(), revision);
     let (mut cursor, mut keys) = (CompactCursor::new(), Vec::new());
-    let mut is_little = true;
     core.in_slices(|state| {
-        live_bytes += state.left_step(&mut cursor, KEY_BATCH, revision, &mut keys);
-        is_little = is_mostly_unused(occupied, live_bytes)
-            && live_bytes <= LIVE_BYTES_MAX.min(free / 2)
-            && keys.len() <= LIVE_ROWS_MAX;
-        cursor.is_done() || !is_little
+        state.left_step(&mut cursor, KEY_BATCH, revision, &mut keys);
+        cursor.is_done() || keys.len() > LIVE_ROWS_MAX
     })
     .await;
     let behind = rows_before(revision);
-    is_little.then_some(LiveRows { keys, behind })
+    (keys.len() <= LIVE_ROWS_MAX).then_some(LiveRows { keys, behind })
 }
 
 /// Returns this member's position in the stagger: the number of members with a lower ID.
