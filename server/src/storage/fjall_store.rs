@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use baton_state_machine::{Arena, RowChange, Table};
 use bytes::Bytes;
+use fjall::compaction::Leveled;
 use fjall::config::BlockSizePolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
 use futures_util::future::{BoxFuture, join};
@@ -46,12 +47,17 @@ const JOURNAL_BYTES: u64 = 128 << 20;
 const MEMTABLE_BYTES: u64 = 2 << 20;
 /// Writes wait for a flush once a memtable has reached the memory limit divided by this.
 const MEMTABLE_DIVISOR: u64 = 32;
+/// Number of flushed memtables that start a merge. During a compaction, each one spans the oldest and the newest revisions, so a merge
+/// rewrites the whole first level. fjall's default of 4 suits far larger memtables, and it stalls writes at 20.
+const MERGED_MEMTABLES: u8 = 12;
+/// Size of the files that a merge writes. The first level holds [`MERGED_MEMTABLES`] of them. A store keeps both settings from its
+/// creation.
+const MERGED_FILE_BYTES: u64 = 20 << 20;
 /// Data block size. Startup and backups scan rows sequentially, which is faster with large blocks.
 const BLOCK_BYTES: u32 = 16 << 10;
 /// Rows per batch when writing to a staged store.
 const BATCH_ROWS: usize = 4096;
-/// Maximum number of cached file descriptors. Only a state of several gigabytes has more files, and opening one takes
-/// microseconds.
+/// Maximum number of cached file descriptors. A large state has more files, but opening one takes microseconds.
 const OPEN_FILES_MAX: usize = 32;
 /// Free space that a copy leaves for the live store and the WAL, because a write that fails there stops the member.
 const COPY_RESERVE_BYTES: u64 = 8 << 20;
@@ -199,9 +205,13 @@ impl OpenDatabase {
             .max_cached_files(Some(OPEN_FILES_MAX))
             .journal_compression(fjall::CompressionType::None)
             .open()?;
-        // See `flush_large_memtables`.
         let options = || {
+            let merges = Leveled::default()
+                .with_l0_threshold(MERGED_MEMTABLES)
+                .with_table_target_size(MERGED_FILE_BYTES);
             KeyspaceCreateOptions::default()
+                .compaction_strategy(Arc::new(merges))
+                // See `flush_large_memtables`.
                 .max_memtable_size(u64::MAX)
                 // Point reads only ask for rows that are known to exist.
                 .expect_point_read_hits(true)
