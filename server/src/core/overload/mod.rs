@@ -42,7 +42,7 @@ const TIGHT_WINDOW_PER_MS: u64 = 512;
 const NARROW_DIVISOR: u64 = 4;
 /// Time for which the window stays narrow. Narrowing ends the delays, so a short time would make the window oscillate.
 const NARROW_TIME: Duration = Duration::from_secs(30);
-/// Time after a leader change in which a member that is short of capacity holds back queue work. An SDK would time out after 1.5 s.
+/// The first part of a failover, in which a member that is short of capacity holds back queue work. An SDK would time out after 1.5 s.
 const FAILOVER_PAUSE: Duration = Duration::from_secs(1);
 /// Replaces the windows and the response budget while renewals are slow. Any request fills it, so they run one at a time.
 const MINIMAL_CAPACITY: u64 = 1;

@@ -17,6 +17,10 @@ const SLOW: Duration = Duration::from_millis(250);
 const DELAYED_PER_SECOND: Duration = Duration::from_millis(15);
 /// Shorter TTLs count as this many seconds, so that one tenant's choice cannot narrow the windows of a healthy member.
 const TTL_MIN: i64 = 3;
+/// Time after a leader change in which the clients of the previous leader reconnect.
+const RECONNECT_TIME: Duration = Duration::from_secs(2);
+/// The clients of fewer leases reconnect in next to no time.
+const MANY_LEASES: usize = 100;
 
 /// RAII guard that records the duration of renewals, also if their clients give up.
 pub(crate) struct RenewalTimer<'a> {
@@ -59,6 +63,17 @@ impl Drop for RenewalTimer<'_> {
 }
 
 impl Core {
+    /// Returns the start of the failover, while many sessions may be reconnecting after a leader change. A member that has no clients
+    /// yet cannot tell that from its renewals.
+    pub(super) fn failover(&self) -> Option<Instant> {
+        let began = self.shared.leadership.borrow().since;
+        let leases = || {
+            self.lease_view()
+                .read_ttls(i64::MIN, MANY_LEASES, |leases| leases.count())
+        };
+        (began.elapsed() < RECONNECT_TIME && leases() == MANY_LEASES).then_some(began)
+    }
+
     /// Starts timing a request that renews `count` leases.
     pub(crate) fn time_renewals(&self, count: usize) -> RenewalTimer<'_> {
         RenewalTimer {

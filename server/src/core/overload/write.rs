@@ -188,8 +188,9 @@ impl Core {
             () = self.until_stalled(), if demand.is_patient => return Err(ProposeError::Timeout),
         };
         if matches!(pool.class, Class::Jobs | Class::Bulk) {
-            if demand.is_patient {
-                let leader_changed = self.shared.leadership.borrow().since;
+            if demand.is_patient
+                && let Some(leader_changed) = self.failover()
+            {
                 overload.after_failover(leader_changed).await;
             }
             // A session that fails over needs a handshake before it can renew.
