@@ -14,7 +14,7 @@ use crate::output::{self, Column, json_line, table_or_columns};
 #[derive(Args, Debug)]
 #[command(after_help = "\
 Recording is off until you enable it with --keep. Compaction does not affect the records.
-Timestamps come from the clock of the member that served each request.
+Timestamps use the cluster time.
 
 Examples:
   batonctl history --keep=10000

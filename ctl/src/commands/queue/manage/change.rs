@@ -13,7 +13,7 @@ use crate::error::{Failure, Result};
 use crate::output::{self, json_line};
 use crate::progress::Progress;
 
-/// Delete jobs in any state
+/// Delete jobs that have not completed
 #[derive(Args, Debug)]
 #[command(after_help = "\
 The worker of a claimed job loses its claim and cannot acknowledge the job. If some jobs do not
