@@ -193,6 +193,8 @@ pub(super) async fn run(core: &Core, compactor: &Compactor, settings: Compaction
         }
         let started = Instant::now();
         match pressure.plan(core).await {
+            // Another member has compacted during the survey. A second compaction would cost every member a pass over all keys.
+            _ if core.state().read().compact_revision() != pressure.compact_revision => {}
             Some((point, reason)) => compact(core, &pressure, point, reason).await,
             None => {
                 fruitless = Some(pressure);
