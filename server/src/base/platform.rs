@@ -4,10 +4,12 @@
 //! none either: on macOS, `File::sync_all` and `File::sync_data` issue `F_FULLFSYNC`.
 
 use std::ffi::OsStr;
-use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::SocketAddr;
+use std::{fs, io};
+
+use rustix::process::{Pid, getpriority_process, setpriority_process};
 
 /// `OPEN_MAX` of macOS, which reports an unlimited hard limit of open files, but may reject a soft limit above this.
 const OPEN_MAX: u64 = 10_240;
@@ -34,6 +36,23 @@ pub fn unix_address(path: &[u8]) -> io::Result<SocketAddr> {
         return SocketAddr::from_abstract_name(name);
     }
     SocketAddr::from_pathname(OsStr::from_bytes(path))
+}
+
+/// Sets the nice value of this process's threads with this `name` to `increment` above the calling thread's. Fails without `/proc`.
+pub fn lower_thread_priority(name: &str, increment: i32) -> io::Result<()> {
+    if fs::read_link("/proc/self")?.to_string_lossy() != std::process::id().to_string() {
+        return Err(io::Error::other("/proc belongs to another PID namespace"));
+    }
+    let nice = getpriority_process(None)? + increment;
+    for thread in fs::read_dir("/proc/self/task")?.flatten() {
+        let id = thread.file_name().to_string_lossy().parse().ok();
+        if let Some(id) = id.and_then(Pid::from_raw)
+            && fs::read_to_string(thread.path().join("comm")).is_ok_and(|it| it.trim_end() == name)
+        {
+            setpriority_process(Some(id), nice)?;
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

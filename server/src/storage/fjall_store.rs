@@ -27,7 +27,7 @@ use super::{
     StagedStore, StateStore, out_of_space,
 };
 use crate::base::chaos::{Point, point};
-use crate::base::memory;
+use crate::base::{memory, platform};
 
 /// File that names the live state directory.
 const CURRENT: &str = "CURRENT";
@@ -53,6 +53,11 @@ const MERGED_MEMTABLES: u8 = 12;
 /// Size of the files that a merge writes. The first level holds [`MERGED_MEMTABLES`] of them. A store keeps both settings from its
 /// creation.
 const MERGED_FILE_BYTES: u64 = 20 << 20;
+/// Name of the thread on which fjall flushes memtables and merges files.
+const WORKER_THREAD: &str = "fjall:worker";
+/// Added to that thread's nice value. A merge cannot be paused, and all members merge at once during a compaction, so on busy cores
+/// merges would take CPU time from renewals. If the thread falls behind, [writes wait](MEMTABLE_DIVISOR).
+const WORKER_NICE: i32 = 10;
 /// Data block size. Startup and backups scan rows sequentially, which is faster with large blocks.
 const BLOCK_BYTES: u32 = 16 << 10;
 /// Rows per batch when writing to a staged store.
@@ -290,6 +295,10 @@ impl OpenDatabase {
         }
         if marking.bytes < MARK_INTERVAL_BYTES {
             return Ok(());
+        }
+        // Not when the database opens, because a new thread sets its name asynchronously.
+        if let Err(error) = platform::lower_thread_priority(WORKER_THREAD, WORKER_NICE) {
+            tracing::debug!(%error, "cannot lower the priority of the state store's merges");
         }
         #[allow(clippy::disallowed_methods, reason = "real file system only")]
         let mut mark: Mark = rand::random();
