@@ -741,3 +741,36 @@ async fn a_compaction_that_keeps_most_rows_of_large_revisions_does_not_rewrite_t
     assert_eq!(in_member_dir(&cluster.members[0], "state-"), stores);
     Ok(())
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn only_the_thread_that_merges_files_runs_at_a_lower_priority() -> Result {
+    let cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
+    let member = &cluster.members[0];
+    for _ in 0..20 {
+        put(&member.client(), "key", vec![0; 1 << 20]).await?;
+    }
+    // Defragmentation waits until the store has all rows.
+    member
+        .client()
+        .maintenance()
+        .defragment(pb::DefragmentRequest {})
+        .await?;
+    let own = rustix::process::getpriority_process(None)?;
+    let pid = member.pid().expect("the member is running");
+    let threads = fs::read_dir(format!("/proc/{pid}/task"))?;
+    let stats = threads.filter_map(|it| fs::read_to_string(it.ok()?.path().join("stat")).ok());
+    let mut workers = 0;
+    for stat in stats {
+        let is_worker = stat.contains("(fjall:worker)");
+        let nice = stat
+            .rsplit(") ")
+            .next()
+            .and_then(|it| it.split(' ').nth(16));
+        let expected = if is_worker { 19.min(own + 10) } else { own };
+        assert_eq!(nice, Some(&*expected.to_string()), "{stat}");
+        workers += usize::from(is_worker);
+    }
+    assert_eq!(workers, 1);
+    Ok(())
+}
