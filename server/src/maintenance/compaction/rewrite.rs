@@ -71,27 +71,36 @@ async fn rewrite(
     let _one = core.rewriting()?;
     let generation = core.history().ring().generation();
     let is_worthwhile = |live_bytes: u64| {
-        is_mostly_unused(core.disk_bytes(), live_bytes)
+        may_copy(live_bytes)
+            && is_mostly_unused(core.disk_bytes(), live_bytes)
             && live_bytes <= LIVE_BYTES_MAX.min(core.free_disk_bytes().unwrap_or(0) / 2)
-            && may_copy(live_bytes)
     };
     // Measuring may take a pass over all keys.
     if !is_worthwhile(0) {
         return None;
     }
     let live_bytes = live_bytes.await;
-    if !is_worthwhile(live_bytes) {
+    let measured_size = core.state().read().size_bytes();
+    // Everything that is written from now on survives too.
+    let is_still_worthwhile = || {
+        let size = core.state().read().size_bytes();
+        is_worthwhile(live_bytes + size.saturating_sub(measured_size))
+    };
+    if !is_still_worthwhile() {
         return None;
     }
     for _ in 0..members_before(core) * (1 + (live_bytes / STAGGER_BYTES) as u32) {
         if compactor.rest(STAGGER).await {
             break;
         }
-        if !is_worthwhile(live_bytes) {
+        if !is_still_worthwhile() {
             return None;
         }
     }
     let needed = find_live_rows(core, revision).await?;
+    if !is_still_worthwhile() {
+        return None;
+    }
     let before = core.disk_bytes();
     match core.retain_rows(needed, generation).await {
         Ok(()) => {
