@@ -192,6 +192,7 @@ async fn invalid_bootstrap_flags_fail_the_first_start() {
             "--initial-cluster=m0=http://a:sec,ret@127.0.0.1:1",
             "invalid URL ***@HOST",
         ),
+        ("--log-level=http://a:secret@127.0.0.1:1", "***@127.0.0.1:1"),
         ("--discovery=http://127.0.0.1:1/token", "is not supported"),
         ("--discovery-srv=example.org", "Choose one of"),
         ("--discovery-token=t", "must be set"),
