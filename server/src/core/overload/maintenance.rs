@@ -21,8 +21,8 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 impl Overload {
     /// Pauses background work that has run for `worked`. `if_delayed` is the factor outside a [failover](Core::failover).
-    async fn pause(&self, worked: Duration, failover: Option<Instant>, if_delayed: u32) {
-        let factor = if failover.is_some() || self.slow_renewals.is_present() {
+    async fn pause(&self, worked: Duration, is_failover: bool, if_delayed: u32) {
+        let factor = if is_failover || self.slow_renewals.is_present() {
             PAUSE_IN_FAILOVER
         } else if self.delayed_renewals.is_present() {
             if_delayed
@@ -39,14 +39,17 @@ impl Overload {
 impl Core {
     /// Pauses background work that has just run for `worked`, but only in a failover. For work that others wait for.
     pub(crate) async fn yield_to_failover(&self, worked: Duration) {
-        self.shared.overload.pause(worked, self.failover(), 0).await;
+        self.shared
+            .overload
+            .pause(worked, self.failover().is_some(), 0)
+            .await;
     }
 
     /// Like [`yield_to_failover`](Self::yield_to_failover), but also pauses while renewals are delayed, which can last as long as
     /// the load does.
     pub(crate) async fn yield_to_sessions(&self, worked: Duration) {
-        let (overload, failover) = (&self.shared.overload, self.failover());
-        overload.pause(worked, failover, PAUSE_IF_DELAYED).await;
+        let (overload, is_failover) = (&self.shared.overload, self.failover().is_some());
+        overload.pause(worked, is_failover, PAUSE_IF_DELAYED).await;
     }
 
     /// Calls `step` until it returns true. Holds the state's read lock for one [`TimeSlice`] at a time.
@@ -77,8 +80,9 @@ mod tests {
     async fn pause_ms(overload: &Overload, worked_ms: u64, are_reconnecting: bool) -> u128 {
         let worked = Duration::from_millis(worked_ms);
         let began = Instant::now();
-        let failover = are_reconnecting.then_some(began);
-        overload.pause(worked, failover, PAUSE_IF_DELAYED).await;
+        overload
+            .pause(worked, are_reconnecting, PAUSE_IF_DELAYED)
+            .await;
         began.elapsed().as_millis()
     }
 
