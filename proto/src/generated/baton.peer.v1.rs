@@ -288,6 +288,9 @@ pub struct VoteResponse {
     pub granted: bool,
     #[prost(message, optional, tag = "3")]
     pub last_log_id: ::core::option::Option<super::super::log::v1::LogId>,
+    /// In the response to a pre-vote: the leader's heartbeats to this member are overdue. Always false before release 0.1.3.
+    #[prost(bool, tag = "4")]
+    pub is_leader_silent: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TransferRequest {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use baton_proto::peer::{Purpose, call, reply};
+use baton_proto::peer::{self, Purpose, call, reply};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -67,6 +67,7 @@ impl Raft {
                     }
                     continue;
                 }
+                () = self.timers.until_rival() => continue,
                 () = tokio::time::sleep_until(wake_at) => {}
             }
             if last_reset == Some(self.timers.last_reset()) {
@@ -77,34 +78,44 @@ impl Raft {
 
     /// Sends heartbeats if the timers allow it, and returns when the next ones are due.
     async fn send_heartbeat(&self, view: &View, peers: &Peers) -> Instant {
-        if self.timers.may_send_heartbeat(view) || self.probe_quorum(view, peers).await {
+        if self.timers.may_send_heartbeat(view) || self.probe_quorum(peers).await {
             let _ = self.inner.trigger().heartbeat().await;
         }
         Instant::now() + self.heartbeat_interval
     }
 
-    /// Whether this leader can reach a quorum. Probes with a pre-vote for the current term, which does not count as a heartbeat
-    /// and so resets no election timer.
-    async fn probe_quorum(&self, view: &View, peers: &Peers) -> bool {
+    /// Whether this leader can reach a quorum.
+    async fn probe_quorum(&self, peers: &Peers) -> bool {
+        let is_quorum = self.probe(peers, |_| true).await;
+        if is_quorum {
+            self.timers.record_probe_ack();
+        }
+        is_quorum
+    }
+
+    /// Whether this member and a quorum miss the leader's heartbeats. False if this member is merely cut off.
+    pub(crate) async fn is_quorum_leaderless(&self, peers: &Peers) -> bool {
+        self.is_leader_silent() && self.probe(peers, |it| it.is_leader_silent).await
+    }
+
+    /// Whether this member and the voters whose response `counts` form a quorum. Probes with a pre-vote for term 0, which is never
+    /// granted, and so resets no election timer.
+    async fn probe(&self, peers: &Peers, counts: fn(&peer::VoteResponse) -> bool) -> bool {
         let membership = self.membership();
-        let mut responses = self.request_pre_votes(peers, &membership, view.term);
-        let mut responded = BTreeSet::from([self.member_id]);
+        let mut responses = self.request_pre_votes(peers, &membership, 0);
+        let mut counted = BTreeSet::from([self.member_id]);
         let is_quorum = async {
-            while !is_quorum(&membership, &responded) {
+            while !is_quorum(&membership, &counted) {
                 match responses.next().await {
-                    Some((id, Some(_))) => responded.insert(id),
-                    Some((_, None)) => continue,
+                    Some((id, Some(response))) if counts(&response) => counted.insert(id),
+                    Some(_) => continue,
                     None => return false,
                 };
             }
             true
         };
         let limit = self.timers.election_timeout() / 2;
-        let is_quorum = tokio::time::timeout(limit, is_quorum).await == Ok(true);
-        if is_quorum {
-            self.timers.record_probe_ack();
-        }
-        is_quorum
+        tokio::time::timeout(limit, is_quorum).await == Ok(true)
     }
 
     /// Whether `members` form a quorum.
@@ -182,11 +193,15 @@ impl Raft {
         let limit = tokio::time::sleep(self.timers.election_timeout());
         tokio::pin!(limit);
         loop {
+            let view = self.view();
+            // The votes for the previous campaign were merely late.
+            if view.leads {
+                return PreVoteResult::Wait;
+            }
             if is_quorum(&membership, &granted) {
                 return PreVoteResult::Campaign;
             }
             // A peer that has refused may notice the leader's exit a moment later. A retry is faster than that leader's restart.
-            let view = self.view();
             let is_settled = |id: u64| id == view.leader || responded.contains(&id);
             if self.timers.is_campaign_early(&view)
                 && is_quorum(&membership, &responded)
@@ -205,7 +220,7 @@ impl Raft {
                     false => PreVoteResult::NoQuorum,
                 };
             };
-            let Some(response) = reply else {
+            let Some(response) = reply.as_ref().and_then(vote_response) else {
                 continue;
             };
             responded.insert(id);
@@ -227,14 +242,14 @@ impl Raft {
         peers: &Peers,
         membership: &StoredMembership,
         term: u64,
-    ) -> FuturesUnordered<impl Future<Output = (u64, Option<VoteResponse>)>> {
+    ) -> FuturesUnordered<impl Future<Output = (u64, Option<peer::VoteResponse>)>> {
         let vote = Vote::new(Term(term), self.member_id);
         let request = vote_request_to_proto(&VoteRequest::new(vote, self.last_log_id()));
         let others = membership.voter_ids().filter(|id| *id != self.member_id);
         let request_vote = |id| async move {
             let question = call::Question::PreVote(request);
             match peers.call(id, Purpose::Heartbeats, question).await {
-                Ok(reply::Answer::Vote(response)) => (id, vote_response(&response)),
+                Ok(reply::Answer::Vote(response)) => (id, Some(response)),
                 _ => (id, None),
             }
         };

@@ -111,6 +111,7 @@ mod tests {
                     vote,
                     granted: true,
                     last_log_id: id,
+                    is_leader_silent: true,
                 })),
             }),
         ];

@@ -536,6 +536,11 @@ impl Raft {
         self.timers.silence()
     }
 
+    /// Whether this member does not lead, and a leader's heartbeats are overdue.
+    fn is_leader_silent(&self) -> bool {
+        self.timers.is_heartbeat_overdue() && !self.view().leads
+    }
+
     /// Handles a peer's Raft RPC. Returns `None` for any other call.
     pub async fn handle_rpc(&self, call: &Call) -> Option<Reply> {
         let reply = match call.question.as_ref()? {
@@ -545,7 +550,9 @@ impl Raft {
             }
             call::Question::PreVote(request) => {
                 let response = self.handle_pre_vote(&vote_request(request)?);
-                reply::Answer::Vote(vote_response_to_proto(&response))
+                let mut response = vote_response_to_proto(&response);
+                response.is_leader_silent = self.is_leader_silent();
+                reply::Answer::Vote(response)
             }
             call::Question::Append(request) => {
                 reply::Answer::Append(self.handle_heartbeat(request.clone()).await?)
@@ -566,6 +573,9 @@ impl Raft {
         if !request.leadership_transfer && self.timers.has_leader(&self.view()) {
             return Some(self.vote_reply(false));
         }
+        if !self.wins_tie(&request) {
+            self.timers.record_rival(request.vote.leader_id.term.0);
+        }
         // Bypass openraft's own leader lease check, because `Timers` has already decided.
         request.leadership_transfer = true;
         let started = tokio::time::Instant::now();
@@ -582,14 +592,19 @@ impl Raft {
             request.vote.leader_id.voted_for,
             request.vote.leader_id.term.0,
         );
-        let last = self.last_log_id();
-        let is_up_to_date = request.last_log_id >= last;
-        let wins_tie = request.last_log_id > last || from > self.member_id;
+        let is_up_to_date = request.last_log_id >= self.last_log_id();
+        let wins_tie = self.wins_tie(request);
         let timers = &self.timers;
         if !is_up_to_date {
             timers.record_outdated_candidate(term);
         }
         self.vote_reply(is_up_to_date && timers.grants_pre_vote(&self.view(), from, term, wins_tie))
+    }
+
+    /// Whether the candidate of `request` takes precedence over this member, if both campaign at once.
+    fn wins_tie(&self, request: &VoteRequest) -> bool {
+        (request.last_log_id, request.vote.leader_id.voted_for)
+            > (self.last_log_id(), self.member_id)
     }
 
     fn vote_reply(&self, granted: bool) -> VoteResponse {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use rand::Rng;
 use rand::rngs::SmallRng;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::View;
@@ -27,6 +28,7 @@ pub struct Timers {
     heartbeat_interval: Duration,
     election_timeout: Duration,
     inner: Mutex<Inner>,
+    rival_found: Notify,
 }
 
 struct Inner {
@@ -48,6 +50,8 @@ struct Inner {
     in_pre_vote: bool,
     /// The term of this member's candidacy. openraft reports it only once the vote is durable.
     candidacy: u64,
+    /// The term of this member's candidacy, if it has a rival that loses the tie and this member has yet to retry.
+    contested: Option<u64>,
     /// The latest term for which this member refused a pre-vote because its own log is more recent.
     outdated_candidacy: u64,
     /// Candidates deferred to since a leader was last heard from. Each gets that only once, because it may be unable to win.
@@ -71,6 +75,7 @@ impl Timers {
         Self {
             heartbeat_interval,
             election_timeout,
+            rival_found: Notify::new(),
             inner: Mutex::new(Inner {
                 started: now,
                 leader_contact: (0, now),
@@ -81,6 +86,7 @@ impl Timers {
                 vote_time: Duration::ZERO,
                 in_pre_vote: false,
                 candidacy: 0,
+                contested: None,
                 outdated_candidacy: 0,
                 deferred_to: BTreeSet::new(),
                 campaigns: 0,
@@ -122,7 +128,24 @@ impl Timers {
 
     /// Records the start of a pre-vote.
     pub fn begin_pre_vote(&self) {
-        self.inner.lock().in_pre_vote = true;
+        let mut inner = self.inner.lock();
+        inner.in_pre_vote = true;
+        inner.contested = None;
+    }
+
+    /// Records a vote request for `term` from a candidate that loses the tie with this member. With five voters, two pre-votes can
+    /// succeed at once, and the four survivors of a leader can then split their votes.
+    pub fn record_rival(&self, term: u64) {
+        let mut inner = self.inner.lock();
+        if inner.candidacy == term {
+            inner.contested = Some(term);
+            self.rival_found.notify_one();
+        }
+    }
+
+    /// Waits until a rival has brought the [next campaign](Self::next_campaign) forward.
+    pub async fn until_rival(&self) {
+        self.rival_found.notified().await;
     }
 
     /// Records that a due campaign did not take place, and restarts the timer.
@@ -147,6 +170,11 @@ impl Timers {
     /// exited.
     fn heartbeat_deadline(&self, inner: &Inner) -> Instant {
         inner.leader_contact.1 + 2 * self.heartbeat_interval
+    }
+
+    /// Whether a live leader would have sent another heartbeat by now.
+    pub fn is_heartbeat_overdue(&self) -> bool {
+        self.heartbeat_deadline(&self.inner.lock()) <= Instant::now()
     }
 
     /// Returns when to campaign without waiting for the election timeout, because the leader's process has exited. Returns `None`
@@ -252,7 +280,15 @@ impl Timers {
         let last_reset = inner.last_reset();
         if let Some(at) = self.early_campaign(&inner, view) {
             let wait = rng.random_range(Duration::ZERO..=self.heartbeat_interval / 2);
-            return (at + wait, last_reset);
+            // A large process takes long to exit, so `at` may have passed on all members. They still need the jitter.
+            let exited = inner.leader_exit.map_or(at, |(_, exited)| exited);
+            return (at.max(exited) + wait, last_reset);
+        }
+        // Allow time for the votes, and then for the new leader's first entry, to become durable.
+        let voted = inner.voted + 4 * inner.vote_time;
+        if inner.contested == Some(view.term) && view.campaigns {
+            // Only one rival retries this early. If the votes are merely slow, that costs one more round.
+            return (voted + 2 * self.heartbeat_interval, last_reset);
         }
         if last_reset == inner.started {
             // Campaign soon after startup: an existing leader rejects the pre-vote, and a cluster that just started has none.
@@ -263,10 +299,7 @@ impl Timers {
         let jitter_max = self.election_timeout * (1 + 2 * inner.campaigns) / 3;
         let jitter_max = jitter_max.min(self.election_timeout * JITTER_MAX);
         let wait = self.election_timeout + rng.random_range(Duration::ZERO..=jitter_max);
-        // Allow time for the votes, and then for the new leader's first entry, to become durable.
-        let after_vote = inner.voted + wait + 4 * inner.vote_time;
-        let at = after_vote.max(inner.leader_contact.1 + wait);
-        (at, last_reset)
+        (voted.max(inner.leader_contact.1) + wait, last_reset)
     }
 
     /// Returns when this member last heard from a leader or voted.

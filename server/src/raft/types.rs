@@ -382,6 +382,7 @@ pub fn vote_response_to_proto(r: &VoteResponse) -> peer::VoteResponse {
         vote: Some(vote_to_proto(&r.vote)),
         granted: r.vote_granted,
         last_log_id: r.last_log_id.map(log_id_to_proto),
+        is_leader_silent: false,
     }
 }
 

@@ -166,6 +166,7 @@ pub enum RpcError {
     LeaderLost,
     Stopped,
     TooManyRequests,
+    AwaitingLeader,
     RateLimited(Arc<str>),
     Timeout,
     TimeoutLeaderFailed,
@@ -440,6 +441,10 @@ impl RpcError {
             // `baton-client` matches these two as prefixes.
             Self::QuotaExceeded(_) => (ResourceExhausted, "baton: quota exceeded"),
             Self::RateLimited(_) => (ResourceExhausted, "baton: rate limit exceeded"),
+            Self::AwaitingLeader => (
+                Unavailable,
+                "baton: the cluster is waiting for a leader; retry on the same connection",
+            ),
             Self::QuotaNotFound => (
                 NotFound,
                 "baton: no quota is set on exactly this prefix, queue or user",
@@ -789,7 +794,9 @@ impl RpcError {
             | Self::HistoryLost
             | Self::WatchCanceled
             | Self::PartlyPushed(Code::Unavailable, _) => Reason::OutcomeUnknown,
-            Self::TooManyRequests | Self::RateLimited(_) => Reason::Overloaded,
+            Self::TooManyRequests | Self::RateLimited(_) | Self::AwaitingLeader => {
+                Reason::Overloaded
+            }
             Self::NoSpace | Self::QuotaExceeded(_) | Self::ReclaimNeedsSpace => {
                 Reason::QuotaExceeded
             }

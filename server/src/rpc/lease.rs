@@ -151,7 +151,11 @@ impl Context {
         // On the leader, the lease must not expire while its renewal waits for the batch.
         self.lessor.extend(id);
         let ttl = self.core.lease_view().ttl(id).unwrap_or_default();
-        self.renewals.renew(self, id, ttl).await
+        tokio::select! {
+            biased;
+            renewed = self.renewals.renew(self, id, ttl) => renewed,
+            () = self.core.until_renewal_retry(ttl) => Err(RpcError::AwaitingLeader),
+        }
     }
 
     /// Returns the exact TTL of a lease that was just renewed.

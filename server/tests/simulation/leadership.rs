@@ -237,6 +237,23 @@ fn a_crashed_leader_is_replaced_before_the_election_timeout() {
 }
 
 #[test]
+fn a_split_vote_does_not_cost_an_election_timeout() {
+    let has_split = |seed| {
+        with_cluster(seed, |cluster| async move {
+            let (lost, term) = leader_and_term(&cluster, cluster.leader());
+            let other = cluster.core(lost % MEMBERS + 1).unwrap();
+            // Uneven delays let two pre-votes succeed at once.
+            cluster.net.set_delay((Duration::ZERO, ELECTION / 25));
+            cluster.crash(lost).await;
+            let replaced = timeout(ELECTION, successor(&other, lost)).await;
+            assert!(replaced.is_ok(), "seed {seed}");
+            leader_and_term(&cluster, other.member_id()).1 > term + 1
+        })
+    };
+    assert!((0..2000).any(has_split), "no seed splits the vote");
+}
+
+#[test]
 fn a_leadership_transfer_to_a_stopped_member_fails_without_disruption() {
     with_cluster(2, |cluster| async move {
         let leader = cluster.leader();

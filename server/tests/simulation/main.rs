@@ -6,6 +6,7 @@ mod feature_levels;
 mod health;
 mod holds;
 mod key_memory;
+mod leader_outage;
 mod leadership;
 mod leases;
 mod lost_data;

@@ -5,6 +5,7 @@
 //! so bulk work gets all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`renewals`] apply them.
 //! [`maintenance`] paces background work.
 
+mod leader_outage;
 mod maintenance;
 mod read;
 mod renewals;
@@ -103,6 +104,7 @@ pub struct Overload {
     responses: Pool,
     delayed_renewals: Congestion,
     slow_renewals: Congestion,
+    outage_probes: Mutex<leader_outage::OutageProbes>,
     fastest_commit: LowestLatency,
     fastest_renewal: LowestLatency,
     /// The latest start of a read barrier that a queued read has passed.
@@ -197,6 +199,7 @@ impl Overload {
             responses: pool("response bytes", bulk, budget, reads(u64::MAX)),
             delayed_renewals: Congestion::default(),
             slow_renewals: Congestion::default(),
+            outage_probes: Mutex::default(),
             fastest_commit: LowestLatency::default(),
             fastest_renewal: LowestLatency::default(),
             barrier_passed: Mutex::default(),

@@ -1,0 +1,57 @@
+//! Keeps sessions on their connections while the cluster has no leader.
+//!
+//! An SDK whose renewal times out fails over. If the leader is at fault, no other member can help, and the TLS handshakes of all
+//! clients at once delay the election and the renewals after it. A busy member therefore asks its clients to retry just before they
+//! would time out. It first checks that a quorum has lost the leader too, because the clients of a partitioned member must leave.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::core::Core;
+
+/// An SDK times out a renewal after the TTL divided by this, or after [`ATTEMPT_TIMEOUT_MAX`].
+const ATTEMPTS_PER_TTL: u32 = 5;
+const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_millis(1500);
+/// Interval between probes of the other voters, and between a waiting renewal's checks of their result.
+const PROBE_INTERVAL: Duration = Duration::from_millis(50);
+/// Time for which a confirmed outage lasts. It covers the backlog of renewals that the next leader starts with.
+const LINGER: Duration = Duration::from_millis(500);
+
+/// The probes that a member's waiting renewals share.
+#[derive(Default)]
+pub(super) struct OutageProbes {
+    started: Option<Instant>,
+    confirmed: Option<Instant>,
+}
+
+impl Core {
+    /// Returns when the client of a pending renewal with this `ttl` should be told to retry. That may be never.
+    pub(crate) async fn until_renewal_retry(&self, ttl: Duration) {
+        sleep(ATTEMPT_TIMEOUT_MAX.min(ttl / ATTEMPTS_PER_TTL) * 2 / 3).await;
+        let overload = &self.shared.overload;
+        // Without a leader, renewals count as slow only once their clients give up.
+        let is_busy = || overload.is_short_of_capacity() || overload.slow_renewals.is_present();
+        while !(self.is_in_leader_outage() && is_busy()) {
+            sleep(PROBE_INTERVAL).await;
+        }
+    }
+
+    /// Returns the result of the recent probes, and starts another if it is due.
+    fn is_in_leader_outage(&self) -> bool {
+        let mut probes = self.shared.overload.outage_probes.lock();
+        if probes
+            .started
+            .is_none_or(|at| at.elapsed() >= PROBE_INTERVAL)
+        {
+            probes.started = Some(Instant::now());
+            let shared = self.shared.clone();
+            tokio::spawn(async move {
+                if shared.raft.is_quorum_leaderless(&shared.peers).await {
+                    shared.overload.outage_probes.lock().confirmed = Some(Instant::now());
+                }
+            });
+        }
+        probes.confirmed.is_some_and(|at| at.elapsed() < LINGER)
+    }
+}
