@@ -35,9 +35,11 @@ pub fn frame(input: &[u8]) {
             }
         }
         frame::Kind::Reply(sent) => {
-            let Some(reply::Answer::Vote(sent)) = sent.answer else {
+            let Some(reply::Answer::Vote(mut sent)) = sent.answer else {
                 return;
             };
+            // Not part of openraft's type.
+            sent.is_leader_silent = false;
             if let Some(read) = vote_response(&sent) {
                 assert_eq!(vote_response_to_proto(&read), sent);
             }
