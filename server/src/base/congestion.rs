@@ -9,14 +9,17 @@ use tokio::time::Instant;
 const WINDOW: Duration = Duration::from_millis(500);
 /// Number of late renewals in a window that can mean congestion. A few slow clients do not.
 const LATE_MIN: usize = 20;
-/// Percentage of late renewals that means congestion.
+/// Percentage of late renewals that means congestion by default.
 const LATE_PERCENT: usize = 10;
 /// Time for which congestion lasts after its last sign.
 const LINGER: Duration = Duration::from_secs(1);
 
 /// See the module documentation.
-#[derive(Debug, Default)]
-pub struct Congestion(Mutex<Counts>);
+#[derive(Debug)]
+pub struct Congestion {
+    late_percent: usize,
+    counts: Mutex<Counts>,
+}
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -26,23 +29,37 @@ struct Counts {
     congested_until: Option<Instant>,
 }
 
+impl Default for Congestion {
+    fn default() -> Self {
+        Self::new(LATE_PERCENT)
+    }
+}
+
 impl Congestion {
+    /// Creates a detector for which this percentage of late renewals means congestion.
+    pub fn new(late_percent: usize) -> Self {
+        Self {
+            late_percent,
+            counts: Mutex::default(),
+        }
+    }
+
     /// Counts `count` renewals.
     pub fn record(&self, count: usize, is_late: bool) {
-        let (now, mut counts) = (Instant::now(), self.0.lock());
+        let (now, mut counts) = (Instant::now(), self.counts.lock());
         if counts.window_end.is_none_or(|end| end <= now) {
             (counts.window_end, counts.renewals, counts.late) = (Some(now + WINDOW), 0, 0);
         }
         counts.renewals += count;
         counts.late += count * usize::from(is_late);
-        if counts.late >= LATE_MIN && counts.late * 100 >= counts.renewals * LATE_PERCENT {
+        if counts.late >= LATE_MIN && counts.late * 100 >= counts.renewals * self.late_percent {
             counts.congested_until = Some(now + LINGER);
         }
     }
 
     /// Records congestion that another member has found.
     pub fn adopt(&self) {
-        self.0.lock().congested_until = Some(Instant::now() + LINGER);
+        self.counts.lock().congested_until = Some(Instant::now() + LINGER);
     }
 
     /// Whether many renewals have been late recently.
@@ -52,7 +69,7 @@ impl Congestion {
 
     /// Whether congestion is present, or ended less than `time` ago.
     pub fn was_present_within(&self, time: Duration) -> bool {
-        let until = self.0.lock().congested_until;
+        let until = self.counts.lock().congested_until;
         until.is_some_and(|until| Instant::now() < until + time)
     }
 }

@@ -45,6 +45,8 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// A stopping member closes up to this many connections at once, without a drain.
 const DRAIN_MIN: usize = 100;
+/// Number of client connections from which a drain lasts long enough for its pace to adapt.
+const LONG_DRAIN_MIN: usize = 800;
 /// Interval between the progress messages of a drain.
 const DRAIN_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum wait for streams after the last batch. It exceeds the renewal interval of a session with the default TTL.
@@ -143,6 +145,11 @@ impl ConnectionLimiter {
         let limiter = Self::within(limit);
         client_capacity::set_connections_max(limiter.shared.clients_end - needed / 3);
         Ok(limiter)
+    }
+
+    /// Whether a [drain](Self::drain) would take more than a few seconds.
+    pub(crate) fn needs_long_drain(&self) -> bool {
+        self.open_clients().len() >= LONG_DRAIN_MIN
     }
 
     /// Closes the clients' connections at a [safe pace](drain_pace), and waits until few remain. A client fails over at its next

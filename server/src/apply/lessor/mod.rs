@@ -52,6 +52,8 @@ const TIMER_BATCH_MAX: usize = 2000;
 const RETRY: Duration = Duration::from_millis(200);
 /// Percentage of its TTL after which an unrenewed lease counts as quiet.
 const QUIET_PERCENT: u32 = 40;
+/// Percentage of late renewals that means congestion. The first to be late are those of the few clients that wait for a handshake.
+const LATE_PERCENT: usize = 1;
 /// Time after a sign of congestion, in election timeouts, during which no lease is announced.
 const CONGESTED_TIMEOUTS: u32 = 5;
 /// Maximum delay of an expiry, in election timeouts, while a blocked thread may have unread renewals.
@@ -265,7 +267,7 @@ impl Lessor {
             queued: Notify::new(),
             ended: Notify::new(),
             unapplied: Mutex::default(),
-            congestion: Congestion::default(),
+            congestion: Congestion::new(LATE_PERCENT),
             renewed: counter!("etcd_debugging_lease_renewed_total"),
         }
     }
@@ -695,6 +697,25 @@ mod tests {
         });
         assert!(tokio::time::timeout(until, run).await.is_err());
         ends.into_inner()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_late_renewals_of_a_small_share_of_the_leases_are_congestion() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, (0..1000).map(|id| (id, 9)));
+        for (pause_ms, ids) in [
+            (0, 0..1000),
+            (3000, 0..1000),
+            (3000, 20..1000),
+            (400, 0..20),
+        ] {
+            assert!(!lessor.congestion().is_present());
+            tokio::time::advance(Duration::from_millis(pause_ms)).await;
+            for id in ids {
+                lessor.renew(id).await.unwrap();
+            }
+        }
+        assert!(lessor.congestion().is_present());
     }
 
     #[tokio::test(start_paused = true)]
