@@ -13,13 +13,14 @@ use baton_state_machine::{Arena, RowChange, Table};
 use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::config::BlockSizePolicy;
-use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode, Readable};
+use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use futures_util::future::{BoxFuture, join};
 use futures_util::{FutureExt, StreamExt};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use super::fjall_journal::{self, MARK_INTERVAL_BYTES, Mark, journal_number};
+use super::fjall_view::FjallView;
 use super::fs_util::{self, sync_dir};
 use super::state_store::resume_after;
 use super::{
@@ -332,7 +333,7 @@ impl OpenDatabase {
 
     fn snapshot(self: Arc<Self>) -> Arc<dyn Snapshot> {
         Arc::new(FjallSnapshot {
-            view: self.view(),
+            view: FjallView::new(self.view(), self.rev.clone(), self.meta.clone()),
             open: self,
         })
     }
@@ -849,24 +850,22 @@ impl StagedStore for StagedDatabase {
 }
 
 struct FjallSnapshot {
-    view: fjall::Snapshot,
+    view: FjallView,
     open: Arc<OpenDatabase>,
 }
 
 impl Snapshot for FjallSnapshot {
     fn get(&self, table: Table, key: &[u8]) -> io::Result<Option<Bytes>> {
-        let value = self.view.get(self.open.table(table), key).map_err(to_io)?;
+        let value = self.view.get(table, key).map_err(to_io)?;
         Ok(value.map(|value| Bytes::copy_from_slice(&value)))
     }
 
     fn scan(&self, table: Table, from: Bound<&[u8]>, limit: usize) -> io::Result<Rows> {
-        let range = (from, Bound::Unbounded);
         let mut rows = Rows::new();
         let mut copies = Arena::default();
         let mut bytes = 0;
-        let found = self.view.range::<&[u8], _>(self.open.table(table), range);
-        for row in found.take(limit) {
-            let (key, value) = row.into_inner().map_err(to_io)?;
+        for row in self.view.scan(table, from).take(limit) {
+            let (key, value) = row.map_err(to_io)?;
             bytes += key.len() + value.len();
             rows.push((copies.of(&key), copies.of(&value)));
             if bytes >= SCAN_BYTES {
@@ -877,8 +876,8 @@ impl Snapshot for FjallSnapshot {
     }
 
     fn each(&self, table: Table, row: &mut EachRow<'_>) -> io::Result<()> {
-        for found in self.view.iter(self.open.table(table)) {
-            let (key, value) = found.into_inner().map_err(to_io)?;
+        for found in self.view.scan(table, Bound::Unbounded) {
+            let (key, value) = found.map_err(to_io)?;
             row(&key, &value)?;
         }
         Ok(())

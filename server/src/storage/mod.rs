@@ -13,6 +13,7 @@ mod disk;
 pub mod etcd;
 mod fjall_journal;
 mod fjall_store;
+mod fjall_view;
 pub mod flusher;
 mod fs_util;
 mod identity;
