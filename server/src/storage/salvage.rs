@@ -16,7 +16,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::backup::Backup;
 use super::fs_util::{sync_dir, write_atomically};
 use super::state_digest::compact_revision;
-use crate::storage::{Snapshot, read_position};
+use crate::storage::{AllRows, Snapshot, read_position};
 
 /// Maximum number of saved states. None is ever deleted automatically, so a member that keeps diverging stops at this limit
 /// instead of filling its disk.
@@ -109,9 +109,15 @@ fn is_contradicted(own: &dyn Snapshot, later: &dyn Snapshot) -> io::Result<bool>
     // Below its compact revision, the later state still has the changes that nothing has overwritten.
     let only_ours = ours + 1..=theirs.min(newest);
     if !only_ours.is_empty() {
+        // A merge join, because point reads are slow in a view that has been scanned.
+        let mut own_rows = AllRows::of(own);
         later.each(Table::Rev, &mut |key, value| {
             if Rev::from_row_key(key).is_some_and(|(rev, _)| only_ours.contains(&rev.main)) {
-                is_contradicted |= own.get(Table::Rev, key)?.as_deref() != Some(value);
+                let next =
+                    own_rows.find(|row| !matches!(row, Ok((Table::Rev, at, _)) if at[..] < *key));
+                is_contradicted |= next.transpose()?.is_none_or(|(table, at, stored)| {
+                    (table, &at[..], &stored[..]) != (Table::Rev, key, value)
+                });
             }
             Ok(())
         })?;
