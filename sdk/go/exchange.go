@@ -131,6 +131,9 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 	if req.fencingToken != 0 {
 		out.Header.Set("Grpc-Metadata-Baton-Fencing-Token", strconv.FormatInt(req.fencingToken, 10))
 	}
+	if req.attemptTimeout != 0 {
+		out.Header.Set("Grpc-Metadata-Baton-Attempt-Timeout", strconv.FormatInt(req.attemptTimeout.Milliseconds(), 10)+"m")
+	}
 	if req.needsLeader {
 		out.Header.Set("Grpc-Metadata-Hasleader", "true")
 	}

@@ -6541,9 +6541,9 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "OpenSession"));
             self.inner.unary(req, path, codec).await
         }
-        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never rate limited, and never shed
-        /// while the cluster can serve them. During a leader outage, a busy member may respond with the reason `OVERLOADED`: retry on the
-        /// same connection. Fails with `NOT_FOUND` if the session has expired, in which case its holds are lost.
+        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never shed or rate limited. Fails with
+        /// `NOT_FOUND` if the session has expired, in which case its holds are lost. If the client sends `baton-attempt-timeout` metadata, a
+        /// busy member that a leader outage has delayed may respond with `OVERLOADED` before that timeout: retry on the same connection.
         ///
         /// POST /v1/session/renew
         pub async fn renew_session(
@@ -7894,9 +7894,9 @@ pub mod baton_server {
             tonic::Response<super::OpenSessionResponse>,
             tonic::Status,
         >;
-        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never rate limited, and never shed
-        /// while the cluster can serve them. During a leader outage, a busy member may respond with the reason `OVERLOADED`: retry on the
-        /// same connection. Fails with `NOT_FOUND` if the session has expired, in which case its holds are lost.
+        /// Renews a session and all of its holds. Call it every third of the TTL. Renewals are never shed or rate limited. Fails with
+        /// `NOT_FOUND` if the session has expired, in which case its holds are lost. If the client sends `baton-attempt-timeout` metadata, a
+        /// busy member that a leader outage has delayed may respond with `OVERLOADED` before that timeout: retry on the same connection.
         ///
         /// POST /v1/session/renew
         async fn renew_session(

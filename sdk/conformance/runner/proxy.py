@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import math
+import re
 import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
@@ -11,6 +12,13 @@ from .system import HOST, free_port
 from .tls import Certificates
 from .waiting import now
 
+_ATTEMPT_TIMEOUT = re.compile(rb"\r\ngrpc-metadata-baton-attempt-timeout: (\w+)\r\n", re.IGNORECASE)
+_OVERLOADED_BODY = b'{"code":14,"message":"baton: the cluster is waiting for a leader","reason":"OVERLOADED"}'
+_OVERLOADED = (
+    b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\nRetry-After: 1\r\n"
+    b"Content-Length: %d\r\n\r\n%s" % (len(_OVERLOADED_BODY), _OVERLOADED_BODY)
+)
+
 
 @dataclass(eq=False)
 class _Link:
@@ -18,6 +26,7 @@ class _Link:
     member: asyncio.StreamWriter | None = None
     is_dead: bool = False
     is_streaming: bool = False
+    renewals: int = 0
 
 
 class Proxy:
@@ -33,6 +42,10 @@ class Proxy:
         #: Whether to discard logins over HTTP/1.1, as an overloaded member would, and how many were discarded.
         self.drops_logins = False
         self.dropped_logins = 0
+        #: Whether each connection's first renewal over HTTP/1.1 gets `OVERLOADED`, as in a leader outage.
+        self.refuses_first_renewals = False
+        #: The attempt timeout that a renewal announced on a connection that had been refused one.
+        self.retry_timeout = ""
         #: The bandwidth of each connection in each direction.
         self.bytes_per_second = math.inf
         self._target = target
@@ -145,12 +158,20 @@ class Proxy:
                     self.has_swallowed = True
                     self.reset()
                     return
-                sink.write(data)
+                sink.write(self._refuse_first_renewal(link, data) if self.refuses_first_renewals else data)
                 await sink.drain()
                 await asyncio.sleep(len(data) / self.bytes_per_second)
         await self._flowing.wait()
         if not link.is_dead:
             sink.close()
+
+    def _refuse_first_renewal(self, link: _Link, data: bytes) -> bytes:
+        """Returns the bytes to forward instead of `data`."""
+        if data.startswith(b"POST /v1/session/renew") and (header := _ATTEMPT_TIMEOUT.search(data)):
+            link.renewals += 1
+            if link.renewals > 1:
+                self.retry_timeout = header[1].decode()
+        return _OVERLOADED if link.renewals == 1 and data.startswith(b"HTTP/1.1 ") else data
 
 
 def _abort(link: _Link) -> None:

@@ -464,6 +464,7 @@ export class Transport {
     const token = this.#tokenFor(call.path);
     if (requestId !== undefined) headers["Grpc-Metadata-Baton-Request-Id"] = requestId;
     if (fencingToken !== undefined) headers["Grpc-Metadata-Baton-Fencing-Token"] = fencingToken.toString();
+    if (renewalTimeout !== undefined) headers["Grpc-Metadata-Baton-Attempt-Timeout"] = `${String(Math.round(renewalTimeout))}m`;
     const growthMax = renewalTimeout === undefined ? ATTEMPT_GROWTH_MAX : 2;
     const growth = Math.min(2 ** (call.timeouts.get(route.endpoint) ?? 0), growthMax);
     onSend?.();

@@ -147,14 +147,18 @@ impl Context {
     }
 
     /// Like [`renew`](Self::renew), but may wait briefly to share its request with concurrent renewals.
-    pub(crate) async fn renew_in_batch(&self, id: i64) -> Result<i64, RpcError> {
+    pub(crate) async fn renew_in_batch(
+        &self,
+        id: i64,
+        attempt_timeout: Option<Duration>,
+    ) -> Result<i64, RpcError> {
         // On the leader, the lease must not expire while its renewal waits for the batch.
         self.lessor.extend(id);
         let ttl = self.core.lease_view().ttl(id).unwrap_or_default();
         tokio::select! {
             biased;
             renewed = self.renewals.renew(self, id, ttl) => renewed,
-            () = self.core.until_renewal_retry(ttl) => Err(RpcError::AwaitingLeader),
+            () = self.core.until_renewal_retry(attempt_timeout) => Err(RpcError::AwaitingLeader),
         }
     }
 

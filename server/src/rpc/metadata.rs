@@ -25,6 +25,8 @@ pub(crate) const FENCING_TOKEN: &str = "baton-fencing-token";
 pub(crate) const REQUEST_ID: &str = "baton-request-id";
 /// Metadata key with which a client asks for a snapshot that contains every acknowledged write.
 pub(crate) const LINEARIZABLE: &str = "baton-linearizable";
+/// Metadata key for the time after which a client abandons a renewal and fails over. Unlike `grpc-timeout`, it is not a deadline.
+const ATTEMPT_TIMEOUT: &str = "baton-attempt-timeout";
 /// Maximum length of a request ID.
 const REQUEST_ID_BYTES_MAX: usize = 64;
 
@@ -99,6 +101,25 @@ fn fencing_tokens(metadata: &MetadataMap) -> Result<Vec<i64>, RpcError> {
     }
     Ok(tokens)
 }
+
+/// Returns the attempt timeout that the client has announced, if any.
+///
+/// # Errors
+/// The value does not have the format of `grpc-timeout`.
+pub(crate) fn attempt_timeout(metadata: &MetadataMap) -> Result<Option<Duration>, RpcError> {
+    let Some(value) = metadata.get(ATTEMPT_TIMEOUT) else {
+        return Ok(None);
+    };
+    let timeout = value.to_str().ok().and_then(parse_timeout);
+    timeout.map(Some).ok_or_else(|| {
+        let why = format!("{ATTEMPT_TIMEOUT} is {value:?}, but must be {TIMEOUT_FORMAT}");
+        RpcError::InvalidField(why.into())
+    })
+}
+
+/// Describes the values that [`parse_timeout`] accepts.
+pub(crate) const TIMEOUT_FORMAT: &str =
+    "a number of up to eight digits with a unit, such as 5S or 100m";
 
 /// Parses a `grpc-timeout` value: a number followed by a unit letter.
 pub fn parse_timeout(text: &str) -> Option<Duration> {
@@ -228,6 +249,15 @@ mod tests {
         ] {
             assert_eq!(parse_timeout(text), timeout, "{text}");
         }
+    }
+
+    #[test]
+    fn an_attempt_timeout_without_a_unit_is_rejected() {
+        let mut metadata = MetadataMap::new();
+        metadata.insert(ATTEMPT_TIMEOUT, "600".parse().unwrap());
+        let status = tonic::Status::from(attempt_timeout(&metadata).unwrap_err());
+        let cause = "baton-attempt-timeout is \"600\", but must be";
+        assert!(status.message().contains(cause), "{status}");
     }
 
     #[test]

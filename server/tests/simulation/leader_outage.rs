@@ -12,8 +12,17 @@ use crate::sim_cluster::{Cluster, MEMBERS, serve, with_cluster, with_seeds};
 
 const SESSIONS: u32 = 400;
 const TTL: Duration = Duration::from_secs(3);
-/// An SDK's timeout for a renewal with this TTL.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(600);
+
+#[derive(Clone, Copy)]
+struct Client {
+    timeout: Duration,
+    announced_timeout: Option<&'static str>,
+}
+
+const SDK: Client = Client {
+    timeout: Duration::from_millis(600),
+    announced_timeout: Some("600m"),
+};
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -22,10 +31,10 @@ struct Counts {
 }
 
 /// Cuts the links that `is_cut(leader, follower, ends)` selects, and renews each of the follower's sessions once, spread over a
-/// third of the TTL. A client retries after `OVERLOADED`, and gives up after `limit`.
+/// third of the TTL. A client retries after `OVERLOADED`, and gives up after its timeout.
 async fn renew_in_partition(
     cluster: &Cluster,
-    limit: Duration,
+    kind: Client,
     is_cut: fn(u64, u64, [u64; 2]) -> bool,
 ) -> Counts {
     cluster.publish_all().await;
@@ -47,7 +56,12 @@ async fn renew_in_partition(
         sleep(TTL / 3 * n / SESSIONS).await;
         let mut client = client.clone();
         loop {
-            match timeout(limit, client.renew_session(RenewSessionRequest { session })).await {
+            let mut request = tonic::Request::new(RenewSessionRequest { session });
+            if let Some(announced) = kind.announced_timeout {
+                let metadata = request.metadata_mut();
+                metadata.insert("baton-attempt-timeout", announced.parse().unwrap());
+            }
+            match timeout(kind.timeout, client.renew_session(request)).await {
                 Ok(Ok(_)) => return,
                 Ok(Err(status)) => {
                     assert_eq!(status.metadata().get("baton-error").unwrap(), "OVERLOADED");
@@ -64,10 +78,8 @@ async fn renew_in_partition(
 #[test]
 fn only_the_first_few_renewals_time_out_while_the_leader_is_silent() {
     with_seeds(3, |seed, cluster| async move {
-        let counts = renew_in_partition(&cluster, ATTEMPT_TIMEOUT, |leader, _, ends| {
-            ends.contains(&leader)
-        })
-        .await;
+        let counts =
+            renew_in_partition(&cluster, SDK, |leader, _, ends| ends.contains(&leader)).await;
         // The election alone would let at least 30% time out.
         assert!(
             counts.timeouts.get() < SESSIONS / 5,
@@ -77,10 +89,28 @@ fn only_the_first_few_renewals_time_out_while_the_leader_is_silent() {
 }
 
 #[test]
-fn clients_that_can_wait_for_the_next_leader_get_no_error() {
+fn a_client_that_announces_no_timeout_is_never_asked_to_retry() {
     with_cluster(1, |cluster| async move {
+        let kind = Client {
+            announced_timeout: None,
+            ..SDK
+        };
         let counts =
-            renew_in_partition(&cluster, TTL, |leader, _, ends| ends.contains(&leader)).await;
+            renew_in_partition(&cluster, kind, |leader, _, ends| ends.contains(&leader)).await;
+        assert!(counts.timeouts.get() > SESSIONS / 5, "{counts:?}");
+        assert_eq!(counts.retries.get(), 0);
+    });
+}
+
+#[test]
+fn a_member_whose_clients_do_not_time_out_asks_none_to_retry() {
+    with_cluster(1, |cluster| async move {
+        let kind = Client {
+            timeout: TTL,
+            ..SDK
+        };
+        let counts =
+            renew_in_partition(&cluster, kind, |leader, _, ends| ends.contains(&leader)).await;
         assert_eq!((counts.timeouts.get(), counts.retries.get()), (0, 0));
     });
 }
@@ -88,10 +118,8 @@ fn clients_that_can_wait_for_the_next_leader_get_no_error() {
 #[test]
 fn an_isolated_member_lets_its_clients_fail_over() {
     with_cluster(1, |cluster| async move {
-        let counts = renew_in_partition(&cluster, ATTEMPT_TIMEOUT, |_, follower, ends| {
-            ends.contains(&follower)
-        })
-        .await;
+        let counts =
+            renew_in_partition(&cluster, SDK, |_, follower, ends| ends.contains(&follower)).await;
         assert_eq!((counts.timeouts.get(), counts.retries.get()), (SESSIONS, 0));
     });
 }
@@ -99,7 +127,7 @@ fn an_isolated_member_lets_its_clients_fail_over() {
 #[test]
 fn a_member_that_alone_has_lost_the_leader_lets_its_clients_fail_over() {
     with_cluster(1, |cluster| async move {
-        let counts = renew_in_partition(&cluster, ATTEMPT_TIMEOUT, |leader, follower, ends| {
+        let counts = renew_in_partition(&cluster, SDK, |leader, follower, ends| {
             ends.contains(&leader) && ends.contains(&follower)
         })
         .await;

@@ -70,6 +70,24 @@ async def _restart(t: Trial, how: str, downtime: float, member: int) -> None:
     await t.cluster.control("restart", member)
 
 
+@case(5, quick=True, seconds=8)
+async def renewal_awaits_leader(t: Trial) -> None:
+    """A renewal announces its attempt timeout, and is retried on the same connection after OVERLOADED."""
+    if t.language.grpc:
+        t.notes.append("renews on a keepalive stream")
+        return
+    driver, proxy = await t.proxied(ttl=t.ttl, terminate_tls=True)
+    proxy.refuses_first_renewals = True
+    work = await driver.hold(t.name("lock"))
+
+    async def has_retried() -> bool:
+        return proxy.retry_timeout != ""
+
+    await until("a retry on the connection of the refused renewal", has_retried)
+    expect(proxy.retry_timeout == "1500m", f"the renewal announced a timeout of {proxy.retry_timeout} instead of 1500m")
+    await work.leave()
+
+
 @case(5, seconds=15, cluster=ClusterOptions())
 async def rolling_restart(t: Trial) -> None:
     """A rolling restart changes no token and no position, and causes no error."""

@@ -43,7 +43,7 @@ use super::http::{
 use crate::base::ack_timeout::AckTimeout;
 use crate::base::core_thread::pausable;
 use crate::core::overload::Reservation;
-use crate::rpc::metadata::parse_timeout;
+use crate::rpc::metadata::{TIMEOUT_FORMAT, parse_timeout};
 use crate::rpc::reason::with_reason;
 use crate::rpc::row::Audit;
 use crate::rpc::table;
@@ -355,7 +355,7 @@ fn metadata(headers: &HeaderMap) -> Result<HeaderMap, Status> {
         let timeout = timeout.to_str().unwrap_or_default();
         if parse_timeout(timeout).is_none() {
             return Err(Status::invalid_argument(format!(
-                "invalid grpc-timeout: {timeout:?} is not a number of up to eight digits with a unit, such as 5S or 100m"
+                "invalid grpc-timeout: {timeout:?} is not {TIMEOUT_FORMAT}"
             )));
         }
     }

@@ -13,6 +13,8 @@ mod stream_pacer;
 mod target;
 mod watch;
 
+use std::time::Duration;
+
 use baton_proto::log::{BindSession, Caller};
 use baton_proto::v1 as pb;
 use baton_recipes_core::priority::Priority;
@@ -82,11 +84,12 @@ pub(crate) async fn renew(
     coordinator: &Coordinator,
     caller: &Caller,
     token_hash: Bytes,
+    attempt_timeout: Option<Duration>,
     request: pb::RenewSessionRequest,
 ) -> Result<pb::RenewSessionResponse, RpcError> {
     let (rpc, lease) = (&coordinator.rpc, check_session(request.session)?);
     rpc.check_lease(caller, Access::Write, lease)?;
-    if !planted(Mutant::RenewalSkipped) && rpc.renew_in_batch(lease).await? == 0 {
+    if !planted(Mutant::RenewalSkipped) && rpc.renew_in_batch(lease, attempt_timeout).await? == 0 {
         return Err(RpcError::LeaseNotFound);
     }
     binding::refresh(coordinator, caller, lease, token_hash);

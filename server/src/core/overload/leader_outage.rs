@@ -4,15 +4,13 @@
 //! clients at once delay the election and the renewals after it. A busy member therefore asks its clients to retry just before they
 //! would time out. It first checks that a quorum has lost the leader too, because the clients of a partitioned member must leave.
 
+use std::future::pending;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
 use crate::core::Core;
 
-/// An SDK times out a renewal after the TTL divided by this, or after [`ATTEMPT_TIMEOUT_MAX`].
-const ATTEMPTS_PER_TTL: u32 = 5;
-const ATTEMPT_TIMEOUT_MAX: Duration = Duration::from_millis(1500);
 /// Interval between probes of the other voters, and between a waiting renewal's checks of their result.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
 /// Time for which a confirmed outage lasts. It covers the backlog of renewals that the next leader starts with.
@@ -26,9 +24,13 @@ pub(super) struct OutageProbes {
 }
 
 impl Core {
-    /// Returns when the client of a pending renewal with this `ttl` should be told to retry. That may be never.
-    pub(crate) async fn until_renewal_retry(&self, ttl: Duration) {
-        sleep(ATTEMPT_TIMEOUT_MAX.min(ttl / ATTEMPTS_PER_TTL) * 2 / 3).await;
+    /// Returns when the client of a pending renewal should be told to retry. That may be never.
+    pub(crate) async fn until_renewal_retry(&self, attempt_timeout: Option<Duration>) {
+        // A client that announces no timeout relies on the promise that renewals are never shed.
+        let Some(attempt_timeout) = attempt_timeout else {
+            return pending().await;
+        };
+        sleep(attempt_timeout * 2 / 3).await;
         let overload = &self.shared.overload;
         // Without a leader, renewals count as slow only once their clients give up.
         let is_busy = || overload.is_short_of_capacity() || overload.slow_renewals.is_present();

@@ -31,7 +31,9 @@ pub(super) async fn renew(
     request: Request<pb::RenewSessionRequest>,
 ) -> Result<Response<pb::RenewSessionResponse>, RpcError> {
     let token = binding::renewal_token_hash(&request);
-    let response = sessions::renew(coordinator, &caller, token, request.into_inner()).await?;
+    let timeout = metadata::attempt_timeout(request.metadata())?;
+    let request = request.into_inner();
+    let response = sessions::renew(coordinator, &caller, token, timeout, request).await?;
     Ok(Response::new(response))
 }
 

@@ -78,6 +78,10 @@ pub fn is_result(message: &[u8]) -> bool {
     message.starts_with(br#"{"result""#)
 }
 
+fn renewal_timeout(ttl: Duration) -> Duration {
+    ATTEMPT_TIMEOUT.min(ttl / 5)
+}
+
 pub struct Transport {
     pub process: Rc<Process>,
     route: watch::Sender<Route>,
@@ -86,18 +90,21 @@ pub struct Transport {
     endpoints: Vec<SocketAddr>,
     /// The Authorization header. A rejected token is kept until a login succeeds, because renewals can still use it.
     authorization: RefCell<String>,
+    renewal_metadata: String,
 }
 
 impl Transport {
     pub fn new(process: Rc<Process>, number: u32) -> Self {
         let mut endpoints = process.plan.endpoints.clone();
         endpoints.shuffle(&mut rand::rng());
+        let millis = renewal_timeout(process.plan.ttl).as_millis();
         Self {
             process,
             route: watch::Sender::default(),
             source: Ipv4Addr::from_bits(Ipv4Addr::new(127, 1, 0, 1).to_bits() + number % (1 << 16)),
             endpoints,
             authorization: RefCell::default(),
+            renewal_metadata: format!("Grpc-Metadata-Baton-Attempt-Timeout: {millis}m\r\n"),
         }
     }
 
@@ -147,7 +154,7 @@ impl Transport {
         lane.route = route;
         let is_reused = lane.connection.is_some();
         let base = match path {
-            RENEW => ATTEMPT_TIMEOUT.min(self.process.plan.ttl / 5),
+            RENEW => renewal_timeout(self.process.plan.ttl),
             _ => ATTEMPT_TIMEOUT,
         };
         let limit = base * (1 << (retries.timeouts / self.endpoints.len()).min(3));
@@ -204,15 +211,16 @@ impl Transport {
                 (timeout(limit, Box::pin(opening)).await??, started.elapsed())
             }
         };
-        let (query, require_leader) = match path {
+        let (query, metadata) = match path {
             LOGIN => ("", ""),
             PROBE => ("", REQUIRE_LEADER),
             WATCH => (STRICT, REQUIRE_LEADER),
+            RENEW => (STRICT, &*self.renewal_metadata),
             _ => (STRICT, ""),
         };
         let request = format!(
             "POST {path}{query} HTTP/1.1\r\nHost: {endpoint}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\
-             {require_leader}{}\r\n{body}",
+             {metadata}{}\r\n{body}",
             body.len(),
             if path == LOGIN {
                 String::new()

@@ -132,9 +132,11 @@ final class Http {
     }
 
     private static String headers(Call call, String token) {
+        long attemptMillis = call.attemptTimeout / Clock.millis(1);
         return (token.isEmpty() ? "" : "Authorization: " + token + "\r\n")
                 + (call.requestId == null ? "" : "Grpc-Metadata-Baton-Request-Id: " + call.requestId + "\r\n")
                 + (call.fencingToken == 0 ? "" : "Grpc-Metadata-Baton-Fencing-Token: " + call.fencingToken + "\r\n")
+                + (attemptMillis == 0 ? "" : "Grpc-Metadata-Baton-Attempt-Timeout: " + attemptMillis + "m\r\n")
                 + (call.onMessage == null && call.lane != Call.Lane.PROBE ? "" : "Grpc-Metadata-Hasleader: true\r\n");
     }
 
