@@ -539,8 +539,16 @@ class Session:
             await wait_any(due)
 
     def _renewal_request(self, deadline: float, *until: Signal) -> Request:
-        body, timeout = {"session": self.id}, min(self._ttl / 5, ATTEMPT_TIMEOUT)
-        return Request("/v1/session/renew", body, deadline=deadline, until=until, urgent=True, attempt_timeout=timeout)
+        timeout = min(self._ttl / 5, ATTEMPT_TIMEOUT)
+        return Request(
+            "/v1/session/renew",
+            {"session": self.id},
+            headers={"Grpc-Metadata-Baton-Attempt-Timeout": f"{round(timeout * 1000)}m"},
+            deadline=deadline,
+            until=until,
+            urgent=True,
+            attempt_timeout=timeout,
+        )
 
     async def _watch(self) -> None:
         failures = 0

@@ -583,8 +583,6 @@ async def _exchange(connection: Connection, request: Request, token: str, served
     headers = {**request.headers, **({"Authorization": token} if token else {})}
     if request.on_message:
         headers.update(_REQUIRE_LEADER)
-    if request.path in _RENEWALS:
-        headers["Grpc-Metadata-Baton-Attempt-Timeout"] = f"{round(request.attempt_timeout * 1000)}m"
     await connection.post(request.path + ("?fieldValidation=Strict" if native else ""), headers, request.encoded)
     request.status = connection.status
     if connection.status == 200:
