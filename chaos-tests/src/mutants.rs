@@ -1,6 +1,6 @@
 //! Mutation testing of the harness: the server's mutants, and the checkers that must catch each.
 //!
-//! A `batond` built with the `chaos` feature contains the mutants. Each trial aims workloads and faults at one mutant, and one
+//! The `batond` from `mutants/build` contains the mutants. Each trial aims workloads and faults at one mutant, and one
 //! of its checkers must report a violation within a given number of runs.
 
 mod conduct;

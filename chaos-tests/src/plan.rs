@@ -105,7 +105,7 @@ pub struct Server {
     /// File descriptor limit of each member. Defaults to the host's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_files: Option<u64>,
-    /// Name of the mutant to activate, in a build with the `chaos` feature.
+    /// Name of the mutant to activate, in a server from `mutants/build`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mutant: Option<String>,
 }

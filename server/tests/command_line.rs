@@ -106,14 +106,9 @@ fn inspecting_takes_exactly_one_directory() {
 }
 
 #[test]
-fn only_chaos_builds_contain_failpoints_and_mutants() {
+fn a_test_build_contains_failpoints_but_no_mutants() {
     let program = std::fs::read(env!("CARGO_BIN_EXE_batond")).expect("the binary is readable");
-    for name in [
-        "BATON_CHAOS_POINTS",
-        "BATON_CHAOS_MUTANT",
-        "log.before_sync",
-    ] {
-        let present = memchr::memmem::find(&program, name.as_bytes()).is_some();
-        assert_eq!(present, cfg!(feature = "chaos"), "{name}");
-    }
+    let contains = |name: &str| memchr::memmem::find(&program, name.as_bytes()).is_some();
+    assert!(contains("BATON_CHAOS_POINTS") && contains("log.before_sync"));
+    assert!(!contains("BATON_CHAOS_MUTANT"));
 }

@@ -7,7 +7,7 @@ use chaos_tests::check;
 use chaos_tests::history::History;
 use chaos_tests::report::campaign::Campaign;
 
-use crate::{failpoints, generate};
+use crate::generate;
 
 /// Number of seeds from which full coverage is required.
 const ENOUGH: usize = 200;
@@ -19,7 +19,7 @@ pub fn missing(campaign: &Campaign, messages: &BTreeMap<String, u64>) -> Vec<Str
     }
     let totals = &campaign.totals;
     let mut missing = Vec::new();
-    for kind in kinds() {
+    for kind in generate::kinds() {
         if !totals.proved.contains_key(&kind) {
             missing.push(format!("no {kind} fault was proved"));
         }
@@ -46,15 +46,6 @@ pub fn missing(campaign: &Campaign, messages: &BTreeMap<String, u64>) -> Vec<Str
         }
     }
     missing
-}
-
-/// Returns the fault kinds that plans can contain in this build.
-fn kinds() -> BTreeSet<String> {
-    let mut kinds = generate::kinds();
-    if !failpoints::BUILT_IN {
-        kinds.remove("point");
-    }
-    kinds
 }
 
 /// Returns the checkers that simulated workloads must exercise.
@@ -85,7 +76,7 @@ mod tests {
             judgement
         });
         let verdict = Verdict::of(judged.collect(), &[]);
-        let proved = kinds().into_iter().filter(|kind| kind != unmet);
+        let proved = generate::kinds().into_iter().filter(|kind| kind != unmet);
         let totals = Totals {
             leader_changes: u64::from(unmet != "leader"),
             unknown: 1,

@@ -1,16 +1,15 @@
-//! Arms the server's failpoints and mutants in simulation. Requires the `chaos` feature.
+//! Arms the server's failpoints and mutants in simulation.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batond::base::chaos::simulate;
 use chaos_tests::history::Member;
 use chaos_tests::plan::PointAction;
 use parking_lot::Mutex;
-
-/// Whether this build has failpoints.
-pub const BUILT_IN: bool = cfg!(feature = "chaos");
 
 /// The armed failpoints of all members. Cheap to clone.
 #[derive(Clone, Default)]
@@ -93,35 +92,20 @@ impl Failpoints {
 
     /// Installs these failpoints for the current thread.
     pub fn take_over(&self) {
-        #[cfg(feature = "chaos")]
-        {
-            let points = self.clone();
-            batond::base::chaos::simulate(Some(std::rc::Rc::new(
-                move |point: batond::base::chaos::Point| points.reached(point.name()),
-            )));
-        }
+        let points = self.clone();
+        simulate(Some(Rc::new(move |point| points.reached(point.name()))));
     }
 }
 
 /// Activates the named mutant, replacing the previous one.
 pub fn plant(mutant: Option<&str>) -> anyhow::Result<()> {
-    #[cfg(feature = "chaos")]
-    {
-        use batond::base::chaos::Mutant;
-        let named = |name: &str| {
-            let found = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
-            found.ok_or_else(|| anyhow::anyhow!("unknown mutant {name}"))
-        };
-        batond::base::chaos::plant(mutant.map(named).transpose()?.copied());
-        Ok(())
+    if let Some(name) = mutant {
+        anyhow::ensure!(
+            baton_mutants::ARE_APPLIED,
+            "this build lacks the mutant {name}: run chaos-tests/mutants/build, and use its `chaos`"
+        );
     }
-    #[cfg(not(feature = "chaos"))]
-    match mutant {
-        None => Ok(()),
-        Some(name) => {
-            anyhow::bail!(
-                "cannot enable the mutant {name}: this build has no mutants; rebuild with --features chaos"
-            )
-        }
-    }
+    let mutant = mutant.map(str::parse).transpose();
+    baton_mutants::activate(mutant.map_err(anyhow::Error::msg)?);
+    Ok(())
 }

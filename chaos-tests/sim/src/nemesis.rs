@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use crate::client_net::ClientNet;
 use crate::cluster::{Cluster, Control, DELAY, POLL_INTERVAL, ProcessCommand};
-use crate::failpoints::{self, Failpoints};
+use crate::failpoints::Failpoints;
 
 /// Workload name of the nemesis's calls.
 const NEMESIS: &str = "nemesis";
@@ -775,9 +775,6 @@ impl Injection {
 
     /// Arms a failpoint. A crash kills the process or cuts the machine's power.
     async fn point(&mut self, target: Target, point: &str, action: PointAction) {
-        if !failpoints::BUILT_IN {
-            return self.skip("this build has no failpoints");
-        }
         if !self.aim(target) {
             return;
         }

@@ -33,7 +33,7 @@ use super::delete_notify::DeleteNotifier;
 use super::lessor::LeaseView;
 use super::lock_traffic::LockTraffic;
 use super::pending_proposals::{Outcome, PendingProposals};
-use crate::base::chaos::{Mutant, Point, planted, planted_once, point, reach};
+use crate::base::chaos::{Point, point, reach};
 use crate::base::state_lock::StateLock;
 use crate::base::{core_thread, feature_level};
 use crate::storage::compactor::Removal;
@@ -463,21 +463,12 @@ impl ApplyLoop {
                 applied.effects.push(Effect::TermBegun);
                 applied
             }
-            Payload::Command(mut command) => {
-                let is_put = matches!(command.op, Some(Op::Put(_)));
-                if is_put && planted_once(Mutant::SkipEntry) {
-                    command.op = None;
-                }
+            Payload::Command(command) => {
                 let is_awaited =
                     command.origin == self.member_id && self.waiters.is_waiting(command.request_id);
                 let started = Instant::now();
                 let mut applied =
                     state.apply_reading(entry.id.term, &command, &*self.history, is_awaited);
-                if is_put && planted_once(Mutant::ApplyTwice) {
-                    let again = state.apply_reading(entry.id.term, &command, &*self.history, false);
-                    applied.events.extend(again.events);
-                    applied.rows.extend(again.rows);
-                }
                 self.times.record(&command, &applied, started.elapsed());
                 if is_awaited {
                     outcomes.push((command.request_id, Outcome::of(&mut applied)));
@@ -663,7 +654,6 @@ fn load(
     let state = storage::load::whole(view, values)?;
     let (_, membership) = read_position(|key| view.get(Table::Meta, key))?;
     let hash = view.get(Table::Meta, STATE_HASH_KEY)?;
-    let hash = hash.filter(|_| !planted(Mutant::TornSnapshot));
     let hash = state_hash::decode(hash, last)?;
     Ok((state, membership, hash))
 }

@@ -24,7 +24,6 @@ pub use rate_limits::{RateLimited, RateLimits};
 pub use session_token::PresentedToken;
 pub use simple_tokens::{SimpleTokens, UnindexedToken, UnknownToken};
 
-use crate::base::chaos::{Mutant, planted};
 use crate::base::state_lock::StateLock;
 
 /// Token and password settings.
@@ -131,7 +130,6 @@ impl Auth {
                         tokens.assign(user, token_hash);
                     }
                 }
-                Effect::TokensEnded { .. } if planted(Mutant::TokenOutlivesPassword) => {}
                 Effect::TokensEnded { user } => {
                     self.revocations.lock().of_users.insert(user.clone(), now);
                     if let Tokens::Simple(tokens) = &self.tokens {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use parking_lot::RwLock;
 
-use super::chaos::{Mutant, planted};
 use super::clock::{millis, unix_time, uptime};
 
 /// Maximum difference between clocks that agree.
@@ -53,12 +52,7 @@ impl ClusterClock {
     pub fn now(&self) -> Duration {
         let own = unix_time();
         match self.reference.read().map(|it| it.reading.now_ms()) {
-            Some(time)
-                if time.abs_diff(millis(own)) > SKEW_MAX_MS
-                    && !planted(Mutant::OutlierClockUsed) =>
-            {
-                Duration::from_millis(time)
-            }
+            Some(time) if time.abs_diff(millis(own)) > SKEW_MAX_MS => Duration::from_millis(time),
             _ => own,
         }
     }

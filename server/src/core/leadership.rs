@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 use super::{Core, Leadership};
 use crate::apply::lessor::Lessor;
-use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::peer::CallError;
 use crate::raft::{ReadRequester, TransferFailure};
 
@@ -316,9 +316,6 @@ impl Core {
         ids: &[i64],
         requester: Option<ReadRequester>,
     ) -> Option<Vec<i64>> {
-        if planted(Mutant::RenewalBehindApply) {
-            self.caught_up().await?;
-        }
         ids.iter().for_each(|id| lessor.extend(*id));
         let committed = self.shared.raft.committed().await?;
         if self.applied_index() < committed.index {

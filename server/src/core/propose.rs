@@ -19,7 +19,7 @@ use super::overload::Proposer;
 use super::proposal::Proposal;
 use super::{Committed, Core, Leadership, ProposeError};
 use crate::apply::pending_proposals::Outcome;
-use crate::base::chaos::{Point, guess_revision, reach};
+use crate::base::chaos::{Point, reach};
 use crate::base::core_thread;
 use crate::base::feature_level;
 use crate::peer::CallError;
@@ -323,11 +323,6 @@ impl Core {
                 .is_err()
             {
                 return Outcome::NotProposed;
-            }
-            if let Some(revision) = guess_revision(command, || shared.waiters.count(), self.state())
-            {
-                let response = baton_state_machine::Response::Put(Default::default());
-                return Outcome::Applied(Ok(Committed { response, revision }));
             }
             return outcome.await.unwrap_or(Outcome::Unknown);
         }

@@ -11,7 +11,7 @@ use metrics::counter;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::peer::Peers;
 use crate::raft::{Leadership, Raft};
 
@@ -166,9 +166,7 @@ impl Rounds {
             return;
         }
         let mut applied = self.applied.clone();
-        let caught_up = applied.wait_for(|applied| {
-            planted(Mutant::ReadBeforeApply) || applied.is_some_and(|id| covers(id, read))
-        });
+        let caught_up = applied.wait_for(|applied| applied.is_some_and(|id| covers(id, read)));
         if caught_up.await.is_ok() {
             for tx in waiting {
                 let _ = tx.send(Ok(()));

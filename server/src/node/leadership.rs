@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::apply::activity::Activity;
 use crate::apply::lessor::Lessor;
-use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::base::core_thread::pausable;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, Leadership, ProposeError};
@@ -169,9 +169,6 @@ async fn propose(core: &Core, lessor: &Lessor, expire: Expire) -> Result<(), Pro
         term, lease_ids, ..
     } = expire.clone();
     let superseded = async move {
-        if planted(Mutant::StaleExpiry) {
-            std::future::pending::<()>().await;
-        }
         tokio::select! {
             _ = leadership.wait_for(|l| l.term != term) => {}
             () = lessor.outdated(&lease_ids) => {}

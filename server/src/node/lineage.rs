@@ -12,7 +12,6 @@ use prost::Message;
 
 use super::NodeOptions;
 use super::recovery::Recovered;
-use crate::base::chaos::{Mutant, planted};
 use crate::base::incarnation::Incarnation;
 use crate::core::{Core, Identity};
 use crate::peer::{Lineage, LineageConflict};
@@ -92,9 +91,7 @@ pub(super) fn on_stale(
         None => REPLACE_MEMBER_HELP,
     };
     Arc::new(move |finding| {
-        if !planted(Mutant::RollbackForgotten) {
-            record(marker.as_ref(), &finding);
-        }
+        record(marker.as_ref(), &finding);
         fatal(format!("{finding}. {help}"));
     })
 }
@@ -120,9 +117,8 @@ pub(super) fn update(lineage: &mut Lineage, identity: &Identity, state: &State) 
 /// Refuses a stream whose lineage conflicts with this member's. Stops this member if it is the one that has lost its data.
 pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::Result<()> {
     let conflict = core.shared.peers.lineage().lock().conflict(hello);
-    let is_skipped = planted(Mutant::EmptyMemberVotes) || planted(Mutant::AutopilotKeepsId);
     let (from, me) = (hello.from, hello.to);
-    match conflict.filter(|_| !is_skipped) {
+    match conflict {
         None => return Ok(()),
         Some(LineageConflict::ForeignCaller) => {
             return Err(io::Error::other(format!(
@@ -152,7 +148,5 @@ pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::
 ///
 /// A member that joined has no such gap, because a quorum confirmed that it had not served. Its log is empty, without entry 0.
 pub(super) fn may_have_lost_data(core: &Core) -> bool {
-    core.shared.raft.has_only_initial_entries()
-        && core.shared.peers.lineage().lock().is_new
-        && !planted(Mutant::EmptyMemberVotes)
+    core.shared.raft.has_only_initial_entries() && core.shared.peers.lineage().lock().is_new
 }

@@ -40,7 +40,6 @@ use crate::apply::apply_thread::ApplyThread;
 use crate::apply::lessor::{LeaseView, Lessor};
 use crate::apply::pending_proposals::PendingProposals;
 use crate::auth::{Auth, AuthOptions};
-use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread::{self, pausable};
 use crate::base::state_lock::StateLock;
 use crate::config::MetricNames;
@@ -189,7 +188,7 @@ impl Node {
             peers.set_urls(*id, urls.clone());
         }
         let recovered = recovery::recover(&options, &peers, &log, &store, loaded).await?;
-        if recovered.membership.removed.contains(&me) && !planted(Mutant::RemovedVotes) {
+        if recovered.membership.removed.contains(&me) {
             if identity.autopilot.is_none() {
                 tracing::warn!(error = REMOVED_MEMBER_ERROR, "server error");
                 return Err(io::Error::other(REMOVED_MEMBER_HELP));
@@ -325,8 +324,6 @@ impl Node {
         }
         if !options.has_joined {
             raft.initialize(options.members).await?;
-        } else if planted(Mutant::JoinerFounds) {
-            raft.initialize(BTreeMap::from([(me, Vec::new())])).await?;
         }
         Ok(node)
     }
@@ -630,9 +627,7 @@ fn effects(
                     }
                     drop(state);
                     for id in &members.lock().removed {
-                        if !planted(Mutant::RemovedVotes) {
-                            peers.forget(*id);
-                        }
+                        peers.forget(*id);
                     }
                 }
                 _ => {}

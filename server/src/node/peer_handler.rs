@@ -20,7 +20,7 @@ use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::lineage;
 use crate::apply::lessor::Lessor;
-use crate::base::chaos::{Mutant, Point, apply_twice, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::base::core_thread::pausable;
 use crate::base::log_throttle::LogThrottle;
 use crate::core::{Core, Shared};
@@ -138,7 +138,7 @@ impl Acceptor {
                 hello.cluster_id
             ));
         }
-        if self.is_unknown_to_single_member(hello.from) && !planted(Mutant::JoinerFounds) {
+        if self.is_unknown_to_single_member(hello.from) {
             if self.core.shared.peers.lineage().lock().is_forced {
                 return refused("the caller belongs to the cluster that --force-new-cluster has replaced: see docs/recovery.md#two-clusters".to_owned());
             }
@@ -152,7 +152,7 @@ impl Acceptor {
             return refused("this member has lost its data".to_owned());
         }
         // Before the addressee is checked, because all the members that the caller knows may have been replaced.
-        if self.core.was_removed(hello.from) && !planted(Mutant::RemovedVotes) {
+        if self.core.was_removed(hello.from) {
             return Err(io::Error::new(
                 REMOVED,
                 "the member was removed from the cluster",
@@ -490,7 +490,6 @@ impl Acceptor {
         if serial < *settled {
             return not_leader();
         }
-        apply_twice(|| raft.propose(request.command.clone(), request.term, |_| {})).await;
         if raft
             .propose(request.command, request.term, done)
             .await

@@ -21,7 +21,6 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::tls::Connector;
 use super::traffic::Traffic;
 use super::{FRAMES_BUFFERED, PeerNet, PeerStream, REMOVED, round_trip_max};
-use crate::base::chaos::{Mutant, planted};
 use crate::tls::{self, Tls};
 
 /// Maximum frame size. Snapshot chunks and entry batches are far smaller, but a single entry with the largest allowed
@@ -121,7 +120,7 @@ impl GrpcNet {
             .map_err(|status| {
                 // A refusal can come from another server that has taken over the peer's address. That connection is healthy, so
                 // only a new channel resolves the name again. Open streams keep the old connection.
-                if status.source().is_none() && !planted(Mutant::StaleAddressKept) {
+                if status.source().is_none() {
                     self.channels.lock().remove(&(url.to_owned(), class));
                 }
                 let kind = match status.code() {

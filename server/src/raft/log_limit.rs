@@ -16,7 +16,6 @@ use openraft::storage::RaftStateMachine;
 use tokio::sync::watch;
 
 use super::types::TypeConfig;
-use crate::base::chaos::{Mutant, planted};
 use crate::storage::wal::WeakLog;
 
 /// Minimum size of a span, unless the quota is small.
@@ -125,9 +124,7 @@ pub(super) async fn run<S: RaftStateMachine<TypeConfig>>(
         if let (Some(previous), Some(snapshot)) = (previous.replace(end), snapshot) {
             let index = snapshot.index.min(previous);
             let _ = raft.trigger().purge_log(index).await;
-            if !planted(Mutant::SlowFollowerPinsLog) {
-                purges.send_replace(index);
-            }
+            purges.send_replace(index);
         }
         let _ = raft.trigger().snapshot().await;
     }

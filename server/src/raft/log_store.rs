@@ -12,7 +12,7 @@ use super::types::{
     Entry, LogId, TypeConfig, Vote, entry_from_wal, entry_to_wal, log_id_from_wal, log_id_to_wal,
     vote_from_wal, vote_to_wal,
 };
-use crate::base::chaos::{Mutant, Point, ack_before_sync, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::storage::wal::{self as wal, Log};
 
 /// Maximum size of one read and of one replication message: large enough to fill a link, small enough to interleave.
@@ -131,9 +131,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         reach(Point::VoteBeforeSave).await;
-        if planted(Mutant::VoteNotSaved) && !vote.committed {
-            return Ok(());
-        }
         let (vote, saved) = (vote_to_wal(vote), self.log.state().vote);
         let voted = |vote: wal::Vote| (vote.term, vote.member_id);
         if vote.committed && saved.map(voted) == Some(voted(vote)) {
@@ -164,8 +161,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: Send,
     {
         let entries = entries.into_iter().map(entry_to_wal).collect();
-        let mut done: wal::Done = Box::new(|result| callback.io_completed(result));
-        ack_before_sync(&mut done);
+        let done: wal::Done = Box::new(|result| callback.io_completed(result));
         self.log.append(entries, done);
         Ok(())
     }

@@ -14,7 +14,6 @@ use openraft::{ChangeMembers, EntryPayload};
 
 use super::types::{Membership, PeerNode, TypeConfig, log_id};
 use super::{Raft, seeded};
-use crate::base::chaos::{Mutant, delay_membership_change, planted};
 
 /// Why a membership change did not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +46,6 @@ impl Raft {
             // This member has been removed and is about to step down.
             return Err(ChangeMembersError::NotLeader);
         }
-        delay_membership_change().await;
         let preconditions = [
             Precondition::<TypeConfig>::CommittedLeaderId {
                 committed_leader_id: log_id(log::LogId { term, index: 0 }).leader_id,
@@ -56,11 +54,6 @@ impl Raft {
                 last_membership_log_id: base,
             },
         ];
-        let is_checked = |of: &Precondition<TypeConfig>| {
-            let is_of_members = matches!(of, Precondition::LastMembershipLogId { .. });
-            !(is_of_members && planted(Mutant::MembersOvertaken))
-        };
-        let preconditions = preconditions.into_iter().filter(is_checked);
         let written = match next(current.membership(), change) {
             Next::Members(members) => {
                 let appended =

@@ -18,7 +18,7 @@ use super::types::{
     stored_membership_to_proto, vote, vote_to_proto,
 };
 use crate::apply::apply_loop::Prepared;
-use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::peer::send_paced;
 use crate::storage::state_hash;
 use crate::storage::{
@@ -86,9 +86,6 @@ pub async fn send(tx: &mpsc::Sender<Frame>, leader: Vote, snapshot: &Snapshot) -
             last = Some(key.clone());
             let mut chunk = SnapshotChunk::default();
             for (key, value) in rows {
-                if planted(Mutant::SnapshotWithoutLeases) && key.starts_with(b"lease/") {
-                    continue;
-                }
                 let row = SnapshotRow {
                     table: table as u32,
                     key,
@@ -154,9 +151,6 @@ pub async fn receive(
 
 /// Checks that the rows are the state after the entry `last`. Installing any other state would apply entries twice or skip them.
 fn check_position(rows: &dyn View, last: Option<log::LogId>) -> io::Result<()> {
-    if planted(Mutant::TornSnapshot) {
-        return Ok(());
-    }
     let (applied, _) = read_position(|key| rows.get(Table::Meta, key))?;
     if applied != last {
         let [applied, last] = [applied, last].map(|id| id.unwrap_or_default().index);

@@ -16,7 +16,7 @@ use super::types::{
     membership_to_proto, stored_membership,
 };
 use crate::apply::apply_loop::{ApplyLoop, Entry, Payload};
-use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::base::feature_level;
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::storage::{self, LiveRows, read_position};
@@ -194,10 +194,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     /// Returns a fresh view, which is at least as new as the last snapshot. No view is retained, because an open view keeps the
     /// store from reclaiming space.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
-        let mut snapshot = snapshot_of(self.apply_loop.store.snapshot())?;
-        if planted(Mutant::TornSnapshot) {
-            snapshot.snapshot = SnapshotData::View(self.apply_loop.flusher.snapshot().await?);
-        }
+        let snapshot = snapshot_of(self.apply_loop.store.snapshot())?;
         Ok(Some(snapshot).filter(|now| now.meta.last_log_id.is_some()))
     }
 }

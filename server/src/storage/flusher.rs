@@ -16,7 +16,7 @@ use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::base::chaos::{Point, point, split_off_positions};
+use crate::base::chaos::{Point, point};
 use crate::base::memory;
 use crate::storage::{Replacement, Snapshot, StateStore};
 
@@ -425,10 +425,6 @@ impl Work {
             }
         }
         point(Point::FlushBeforeWrite);
-        if let Some(positions) = split_off_positions(batch) {
-            self.store.write(positions)?;
-            point(Point::FlushAfterWrite);
-        }
         self.store.write(std::mem::take(batch))?;
         point(Point::FlushAfterWrite);
         self.unsynced += *bytes;

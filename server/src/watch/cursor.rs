@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::history::History;
 use super::hub::{Due, Registered, Watcher};
 use super::ring::{FindPair, Recorded, encode_event};
-use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::base::state_lock::StateLock;
 use crate::storage::compactor::{Pin, ReadPins};
 
@@ -104,11 +104,7 @@ impl Cursor {
     ///
     /// `compact_revision` is the store's compact revision at registration.
     pub fn new(watcher: &Watcher, with_prev: bool, compact_revision: i64) -> Self {
-        let Registered { mut from, to, .. } = watcher.registered();
-        if from <= to {
-            from += i64::from(planted(Mutant::WatchGap));
-            from -= i64::from(planted(Mutant::WatchDuplicate));
-        }
+        let Registered { from, to, .. } = watcher.registered();
         Self {
             with_prev,
             compacted_before: compact_revision,

@@ -19,7 +19,6 @@ use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
 use crate::dedup::{DedupRules, RetryableRequest};
 use crate::entry::with_value;
-use crate::mutants::{Mutant, planted};
 use crate::revision::NextRevision;
 use crate::txn::{self, Branches};
 use crate::{Applied, ApplyError, Archive, Effect, Lease, Response, State, rows};
@@ -347,7 +346,7 @@ impl State {
         changes: &mut Changes,
     ) -> Result<Response, ApplyError> {
         self.alarms.admit()?;
-        if expire.term == term || planted(Mutant::StaleExpiry) {
+        if expire.term == term {
             for id in &expire.lease_ids {
                 self.end_lease(*id, changes);
             }

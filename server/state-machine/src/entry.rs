@@ -4,7 +4,6 @@ use bytes::{Buf, Bytes};
 
 use crate::Archive;
 use crate::changes::{Change, Changes, Encoded, NUMBERS, number};
-use crate::mutants::{Mutant, planted};
 use crate::sorted::Item;
 
 /// A key, its newest change and its cached value (if any), in one allocation:
@@ -240,10 +239,7 @@ impl KeyEntry {
     /// Removes up to `max` superseded changes, oldest first, that are not visible at or above `revision`. Keeps every change
     /// *at* `revision`. Returns true if the entry has no changes left.
     pub fn compact(&mut self, revision: i64, max: usize, removed: &mut Vec<Change>) -> bool {
-        let drops = |change: &Change| {
-            planted(Mutant::DropTombstone) && change.is_tombstone() && change.main == revision
-        };
-        let is_below = |change: &Change| change.main < revision || drops(change);
+        let is_below = |change: &Change| change.main < revision;
         let newest = self.newest();
         if let Some(older) = &mut self.older {
             let gone = if is_below(&newest) {

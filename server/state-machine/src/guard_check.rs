@@ -9,7 +9,6 @@ use baton_proto::log::{AddGuard, Caller};
 use bytes::Bytes;
 
 use crate::applied::Changes;
-use crate::mutants::{Mutant, planted};
 use crate::txn::{Branches, taken};
 use crate::{Access, ApplyError, Holder, KeyRange, NotHeld, Response, State};
 
@@ -102,7 +101,6 @@ impl<'a> Claim<'a> {
         for op in taken(txn, succeeded) {
             match &op.request {
                 Some(Request::RequestPut(put)) => self.check(&put.key, &Bytes::new())?,
-                Some(Request::RequestDeleteRange(_)) if planted(Mutant::GuardIgnored) => {}
                 Some(Request::RequestDeleteRange(delete)) => {
                     self.check(&delete.key, &delete.range_end)?;
                 }

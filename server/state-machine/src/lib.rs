@@ -36,7 +36,6 @@ mod lease;
 mod load;
 mod members;
 mod memory;
-pub mod mutants;
 mod partial_history;
 mod prefixes;
 mod queue;

@@ -11,7 +11,6 @@ use prost::Message;
 
 use crate::changes::Change;
 use crate::index_builder::IndexBuilder;
-use crate::mutants::{Mutant, planted};
 use crate::rows::name_of;
 use crate::{OlderHistory, Rev, RowChange, State, Table, ValueCacheLimits, rows, v2};
 
@@ -125,7 +124,7 @@ impl Loading {
         state.quotas.recount(&state.index);
         state.revision = state.revision.max(state.compact_revision);
         for (lease, key) in attached {
-            if !state.leases.attach(lease, key.clone()) && !planted(Mutant::SnapshotWithoutLeases) {
+            if !state.leases.attach(lease, key.clone()) {
                 return Err(LoadError::LeaseMissing { key, lease });
             }
         }
@@ -164,9 +163,7 @@ impl Loading {
         if tombstone && (change.version, change.lease, kv.value.len()) != (0, 0, 0) {
             return Err(malformed("the tombstone is not empty"));
         }
-        if !(tombstone && planted(Mutant::RevisionReused)) {
-            self.state.revision = self.state.revision.max(rev.main);
-        }
+        self.state.revision = self.state.revision.max(rev.main);
         self.keys.add(&change, &kv.key, &kv.value);
         Ok(())
     }

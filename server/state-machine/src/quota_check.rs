@@ -11,7 +11,6 @@ use baton_proto::log::{QuotaLimits, QuotaSubject, RemoveQuota, SetQuota};
 use bytes::Bytes;
 
 use crate::applied::Changes;
-use crate::mutants::{Mutant, planted};
 use crate::prefixes::prefixes_of;
 use crate::quota_usage::{QUOTA_METADATA_LEVEL, QuotaExceeded, Resource, Usage};
 use crate::quotas::{QUOTAS_MAX, Quotas, value_len};
@@ -119,7 +118,6 @@ impl<'a> Writes<'a> {
     fn txn(&mut self, txn: &'a TxnRequest, branches: &mut impl Iterator<Item = bool>) {
         for op in taken(txn, branches.next().unwrap_or_default()) {
             match &op.request {
-                Some(Request::RequestPut(_)) if planted(Mutant::QuotaIgnored) => {}
                 Some(Request::RequestPut(put)) => self.put(put),
                 Some(Request::RequestDeleteRange(delete)) => {
                     let range = KeyRange::new(delete.key.clone(), delete.range_end.clone());

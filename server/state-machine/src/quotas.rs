@@ -11,7 +11,6 @@ use prost::Message;
 
 use crate::entry::KeyEntry;
 use crate::index::Index;
-use crate::mutants::{Mutant, planted};
 use crate::prefixes::prefixes_of;
 use crate::quota_usage::Usage;
 use crate::{Event, EventKind, KeyRange, RowChange, rows};
@@ -132,9 +131,7 @@ impl Quotas {
             if event.kind == EventKind::Put {
                 quota.usage += Usage::of(key, event.kv.value.len());
             }
-            let is_leaked =
-                planted(Mutant::QuotaLeaks) && event.lease_before() != 0 && event.kv.lease == 0;
-            if let Some(previous) = event.previous.as_ref().filter(|_| !is_leaked) {
+            if let Some(previous) = &event.previous {
                 let value_len = rows::value_len(key.len(), previous.known(), previous.bytes());
                 quota.usage -= Usage::of(key, value_len);
             }

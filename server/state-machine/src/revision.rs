@@ -10,7 +10,6 @@ use crate::applied::Changes;
 use crate::archive::ResponseContext;
 use crate::index::Written;
 use crate::key_range::KeyRange;
-use crate::mutants::revoke_unordered;
 use crate::{Effect, Event, EventKind, Rev, RevisionEvents, RowChange, State, rows};
 
 /// A revision under construction. If nothing is written through it, the store revision does not change. The caller must have
@@ -191,7 +190,6 @@ impl State {
         changes.rows.push(rows::removed_lease(id));
         changes.effects.push(Effect::LeaseRevoked { id });
         let mut next = NextRevision::begin(self, changes);
-        revoke_unordered(&lease.keys, |key| next.delete_key(key));
         for key in lease.keys {
             next.delete_key(key);
         }

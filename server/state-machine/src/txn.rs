@@ -11,7 +11,6 @@ use baton_proto::etcdserverpb::{
 use crate::archive::{NoArchive, ResponseContext};
 use crate::entry::{Visible, with_value};
 use crate::key_range::KeyRange;
-use crate::mutants::{Mutant, planted};
 use crate::range_scan::RangeScan;
 use crate::revision::NextRevision;
 use crate::{ApplyError, Archive, State};
@@ -141,9 +140,6 @@ fn holds_for(compare: &Compare, pair: Option<Visible<'_>>, archive: &dyn Archive
                 }
             }),
         ),
-        Ok(CompareTarget::Mod) if planted(Mutant::CompareIgnored) && pair.is_some() => {
-            std::cmp::Ordering::Equal
-        }
         Ok(CompareTarget::Mod) => number(
             change.map(|change| change.main),
             expected.and_then(|expected| {

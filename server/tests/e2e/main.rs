@@ -23,6 +23,7 @@ mod etcd_import;
 mod etcdctl;
 mod etcdctl_failover;
 mod extreme_requests;
+mod failpoints;
 mod field_limits;
 mod field_validation;
 mod file_descriptors;

@@ -228,10 +228,7 @@ const HTTP_ROWS: &[(&str, &str, Access)] = &[
     ("GET", "/metrics", Anyone),
     ("GET", "/debug/vars", Root),
     ("GET", "/debug/state-hashes", Root),
-    #[cfg(feature = "chaos")]
     ("GET PUT", "/debug/chaos/points", Root),
-    #[cfg(feature = "chaos")]
-    ("GET", "/debug/chaos/mutants", Root),
     // Static files. The web UI gets its data from the RPCs.
     ("GET HEAD", "/ui", Anyone),
     ("GET HEAD", "/ui/main.js", Anyone),

@@ -2,13 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use chaos_tests::mutants::{Mode, TRIALS, Trial, TrialResult};
 use chaos_tests::real::interrupt;
 use chaos_tests::verdict::Outcome;
-use serde::Deserialize;
 
 use super::series::{Series, SeriesOptions};
 
@@ -101,27 +100,13 @@ impl MutantRunner {
     }
 }
 
-/// Builds `batond` and `chaos` with failpoints and mutants in a separate target directory. Returns the server's path.
-pub fn build() -> Result<PathBuf> {
-    #[derive(Deserialize)]
-    struct Metadata {
-        target_directory: PathBuf,
-    }
-    let metadata = Command::new("cargo")
-        .args(["metadata", "--format-version=1", "--no-deps"])
+/// Builds `batond` and `chaos` from a copy of the source with mutants. Returns the server's path.
+fn build() -> Result<PathBuf> {
+    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../mutants/build");
+    let built = Command::new(script)
+        .stderr(Stdio::inherit())
         .output()
-        .context("cannot run cargo")?;
-    let Metadata { target_directory } = serde_json::from_slice(&metadata.stdout)
-        .context("not in the project's directory: give the server's path with --bin")?;
-    let target = target_directory.join("chaos");
-    let status = Command::new("cargo")
-        .args(["build", "--package=batond", "--package=chaos"])
-        .arg("--features=batond/chaos,chaos/chaos")
-        .arg("--target-dir")
-        .arg(&target)
-        .status()?;
-    if !status.success() {
-        bail!("failed to build batond with the `chaos` feature");
-    }
-    Ok(target.join("debug/batond"))
+        .with_context(|| format!("cannot run {script}: give the server's path with --bin"))?;
+    ensure!(built.status.success(), "cannot build the mutants");
+    Ok(String::from_utf8(built.stdout)?.trim_end().into())
 }

@@ -33,7 +33,7 @@ pub struct Soak {
     /// Index of the first run, for resuming a stopped soak test.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// A server executable built with the features `batond/chaos,chaos/chaos`, with the matching `chaos` next to it. Every fourth
+    /// A server executable from `chaos-tests/mutants/build`, with the matching `chaos` next to it. Every fourth
     /// run then crashes or stalls this server at failpoints, and a mutant is enabled periodically, which a checker must catch.
     #[arg(long, value_name = "PATH")]
     planted_bin: Option<PathBuf>,

@@ -10,7 +10,6 @@ use prost::Message;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
-use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::core::Core;
 use crate::core::overload::Reservation;
@@ -50,7 +49,7 @@ impl Kv {
     ) -> Result<(pb::RangeResponse, Option<Reservation>), RpcError> {
         let core = &self.rpc.core;
         let mut ticket = core.read_ticket(caller);
-        if !request.serializable && !planted(Mutant::LocalReads) {
+        if !request.serializable {
             let queued = core.queue_read_early(caller, request, &mut ticket);
             queued.await.map_err(ScanError::from)?;
             core.read_barrier_for(&ticket).await?;
@@ -82,7 +81,7 @@ impl Kv {
         // A transaction of only comparisons has no serializable flag, so it must be linearizable.
         let only_compares = request.success.is_empty() && request.failure.is_empty();
         let is_serializable = !only_compares && all_ranges(request, |range| range.serializable);
-        if !is_serializable && !planted(Mutant::LocalReads) {
+        if !is_serializable {
             core.read_barrier().await?;
         }
         let is_heavy = !is_brief && is_heavy(core, request);

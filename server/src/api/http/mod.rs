@@ -194,13 +194,6 @@ impl Http {
             Page::StateHashes => get(request, async { self.state_hashes(request) }).await,
             #[cfg(feature = "chaos")]
             Page::ChaosPoints => chaos_points(request),
-            #[cfg(feature = "chaos")]
-            Page::ChaosMutants => {
-                get(request, async {
-                    json(crate::base::chaos::mutants().to_string())
-                })
-                .await
-            }
             Page::Members => get(request, async { self.members() }).await,
             Page::Health => get(request, health::health(probe, request)).await,
             Page::Checks(checks) => get(request, health::checks(probe, checks, request)).await,

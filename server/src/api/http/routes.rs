@@ -28,8 +28,6 @@ pub(super) enum Page {
     StateHashes,
     #[cfg(feature = "chaos")]
     ChaosPoints,
-    #[cfg(feature = "chaos")]
-    ChaosMutants,
     Members,
     Health,
     Checks(&'static [Check]),
@@ -43,8 +41,6 @@ const PAGES: &[(&str, &[Paths], Page)] = &[
     ("/debug/state-hashes", &[Client], Page::StateHashes),
     #[cfg(feature = "chaos")]
     ("/debug/chaos/points", &[Client], Page::ChaosPoints),
-    #[cfg(feature = "chaos")]
-    ("/debug/chaos/mutants", &[Client], Page::ChaosMutants),
     ("/members", &[Peer], Page::Members),
     ("/health", &[Client, Monitoring], Page::Health),
     ("/livez", &[Client, Monitoring], Page::Checks(Check::LIVEZ)),

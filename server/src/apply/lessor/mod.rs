@@ -36,7 +36,6 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::base::chaos::{Mutant, delay_expiry, now, planted};
 use crate::base::congestion::Congestion;
 use crate::base::core_thread;
 use cadence::Cadence;
@@ -162,7 +161,7 @@ impl Lease {
     /// Resets the deadline to a full TTL from now.
     fn extend(&mut self) {
         // Never shorten the extension that a new leader granted.
-        self.deadline = self.deadline.max(now() + self.ttl + GRACE);
+        self.deadline = self.deadline.max(Instant::now() + self.ttl + GRACE);
     }
 }
 
@@ -296,11 +295,10 @@ impl Lessor {
         let mut primary = self.primary.lock();
         let primary = primary.as_mut()?;
         let announced = self.announced.lock();
-        let from = now() + self.election_timeout + GRACE;
+        let from = Instant::now() + self.election_timeout + GRACE;
         let mut last = None;
         for (id, ttl) in leases {
             let deadline = match announced.in_term_before.get(&id) {
-                _ if planted(Mutant::NoLeaseExtension) => now() + ttl / 2,
                 // Give holders that could not renew during the election the time to do so.
                 Some(end) if !announced.renewed.contains_key(&id) => (*end).clamp(from, from + ttl),
                 _ => from + ttl,
@@ -325,7 +323,8 @@ impl Lessor {
     /// Records that an entry is taking long to commit, which postpones announcements.
     pub fn note_slow_commit(&self) {
         if let Some(primary) = self.primary.lock().as_mut() {
-            primary.congested_until = Some(now() + self.election_timeout * CONGESTED_TIMEOUTS);
+            primary.congested_until =
+                Some(Instant::now() + self.election_timeout * CONGESTED_TIMEOUTS);
         }
     }
 
@@ -356,7 +355,7 @@ impl Lessor {
         }) {
             return;
         }
-        let now = now();
+        let now = Instant::now();
         let mut primary = self.primary.lock();
         let mut announced = self.announced.lock();
         for effect in effects {
@@ -464,14 +463,14 @@ impl Lessor {
                     self.queued.notify_one();
                 }
                 let Some(lease) = primary.leases.get_mut(&id) else {
-                    return Ok(10 * i64::from(planted(Mutant::KeepaliveAfterRevoke)));
+                    return Ok(0);
                 };
                 // Otherwise this renewal would wait forever.
                 let queued =
                     primary.announcements.committed + primary.announcements.uncommitted.len();
                 assert!(lease.retracted_at <= queued, "a retraction was lost");
                 if !lease.ending && primary.announcements.committed >= lease.retracted_at {
-                    let is_late = lease.cadence.observe(now(), lease.ttl);
+                    let is_late = lease.cadence.observe(Instant::now(), lease.ttl);
                     self.congestion.record(1, is_late);
                     return Ok(self.acknowledge(lease.ttl));
                 }
@@ -506,7 +505,7 @@ impl Lessor {
         let primary = self.primary.lock();
         let primary = primary.as_ref().filter(|primary| primary.complete);
         let primary = primary.ok_or(NotPrimary)?;
-        let now = now() + GRACE;
+        let now = Instant::now() + GRACE;
         Ok(primary
             .leases
             .get(&id)
@@ -541,9 +540,9 @@ impl Lessor {
 
     async fn expire<F: Future<Output = bool>>(&self, propose: impl Fn(Expire) -> F) {
         loop {
-            let cutoff = now();
+            let cutoff = Instant::now();
             let has_expired = (self.primary.lock().as_ref()).is_some_and(|r| r.has_expired(cutoff));
-            if has_expired && !planted(Mutant::RenewalBehindApply) {
+            if has_expired {
                 // A renewal that arrived in time may still be unread, because its thread was busy.
                 let limit = self.election_timeout * DRAIN_TIMEOUTS;
                 let _ = tokio::time::timeout(limit, core_thread::drain()).await;
@@ -551,7 +550,6 @@ impl Lessor {
             let next = loop {
                 let (expire, next) = self.take_due(cutoff);
                 if let Some(expire) = expire {
-                    delay_expiry().await;
                     if !propose(expire.clone()).await {
                         tokio::time::sleep(RETRY).await;
                     }
@@ -563,8 +561,6 @@ impl Lessor {
                 tokio::task::yield_now().await;
             };
             match next {
-                // The wall clock can jump at any moment, so poll.
-                Some(_) if planted(Mutant::WallClockLeases) => tokio::time::sleep(RETRY).await,
                 Some(at) => tokio::select! {
                     () = tokio::time::sleep_until(at) => {}
                     () = self.rearm.notified() => {}
@@ -580,7 +576,8 @@ impl Lessor {
             return (None, None);
         };
         if self.congestion.is_present() {
-            primary.congested_until = Some(now() + self.election_timeout * CONGESTED_TIMEOUTS);
+            primary.congested_until =
+                Some(Instant::now() + self.election_timeout * CONGESTED_TIMEOUTS);
         }
         let (due, next) = primary.take_due(cutoff, EXPIRE_BATCH_MAX);
         if !primary.announcements.uncommitted.is_empty() {

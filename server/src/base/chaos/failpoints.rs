@@ -4,20 +4,16 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::rc::Rc;
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
-use baton_state_machine::mutants::{plant, planted};
 use parking_lot::Mutex;
 use rustix::process::{Signal, getpid, kill_process};
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
-use super::{Mutant, Point};
+use super::Point;
 
 const POINTS: &str = "BATON_CHAOS_POINTS";
-const MUTANT: &str = "BATON_CHAOS_MUTANT";
 
 /// Hit count of each failpoint since the process started.
 static HITS: [AtomicU64; Point::ALL.len()] = [const { AtomicU64::new(0) }; Point::ALL.len()];
@@ -44,53 +40,27 @@ thread_local! {
     static SIMULATED: RefCell<Option<Simulated>> = const { RefCell::new(None) };
 }
 
-/// Arms the failpoints and activates the mutant that the environment names, and logs a warning.
+/// Arms the failpoints that the environment names.
 ///
 /// # Errors
-/// A variable is malformed, or names an unknown failpoint, action or mutant.
+/// The variable is malformed, or names an unknown failpoint or action.
 pub fn start() -> Result<(), String> {
     if let Ok(points) = std::env::var(POINTS) {
         arm(&points).map_err(|error| format!("{POINTS}: {error}"))?;
     }
-    if let Ok(name) = std::env::var(MUTANT) {
-        let mutant = mutant(&name).map_err(|error| format!("{MUTANT}: {error}"))?;
-        plant(Some(mutant));
-        tracing::warn!(
-            mutant = name,
-            about = mutant.about(),
-            "mutant enabled: a deliberate bug is active"
-        );
-    }
-    tracing::warn!(
-        "this is a fault-injection build: it includes failpoints and mutants (deliberate bugs)"
-    );
+    tracing::info!("this is a test build: it includes failpoints");
     Ok(())
 }
 
 /// Arms the failpoints in `list` and disarms all others. See [`chaos`](super) for the syntax.
 ///
 /// # Errors
-/// The list is malformed, or names an unknown failpoint, action or mutant. Nothing is changed in that case.
+/// The list is malformed, or names an unknown failpoint or action. Nothing is changed in that case.
 pub fn arm(list: &str) -> Result<(), String> {
-    let (mut armed, mut chosen) = (BTreeMap::new(), None);
-    for item in list.split(',').filter(|item| !item.is_empty()) {
-        match item.strip_suffix("=plant") {
-            Some(name) => chosen = Some(mutant(name)?),
-            None => armed.extend([parse(item)?]),
-        }
-    }
+    let items = list.split(',').filter(|item| !item.is_empty());
+    let armed = items.map(parse).collect::<Result<_, _>>()?;
     *ARMED.lock() = armed;
-    if chosen.is_some() {
-        plant(chosen);
-    }
     Ok(())
-}
-
-fn mutant(name: &str) -> Result<Mutant, String> {
-    let mutant = Mutant::ALL.iter().find(|mutant| mutant.name() == name);
-    mutant
-        .copied()
-        .ok_or_else(|| format!("unknown mutant {name:?}"))
 }
 
 fn parse(item: &str) -> Result<(u8, Armed), String> {
@@ -133,18 +103,6 @@ pub fn points() -> Value {
         })
     };
     json!({ "points": Point::ALL.iter().map(point).collect::<Vec<_>>() })
-}
-
-/// Returns every mutant, what it breaks, and whether it is active.
-pub fn mutants() -> Value {
-    let mutant = |mutant: &Mutant| {
-        json!({
-            "name": mutant.name(),
-            "about": mutant.about(),
-            "in_effect": planted(*mutant),
-        })
-    };
-    json!({ "mutants": Mutant::ALL.iter().map(mutant).collect::<Vec<_>>() })
 }
 
 /// Replaces all actions on this thread with `decide`, which returns how long to stall at a failpoint. Synchronous code never
@@ -194,18 +152,6 @@ fn record_hit(point: Point) -> (bool, Duration) {
         }
     };
     (false, stall)
-}
-
-/// Returns an `Instant` that follows the wall clock: the instant of the first call plus the wall time elapsed since.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "a mutant deliberately reads the wrong clock"
-)]
-pub fn by_wall_clock() -> Instant {
-    static STARTED: OnceLock<(Instant, SystemTime)> = OnceLock::new();
-    let (began, wall) = STARTED.get_or_init(|| (Instant::now(), SystemTime::now()));
-    let moved = SystemTime::now().duration_since(*wall);
-    *began + moved.unwrap_or_default()
 }
 
 /// Kills the process with SIGKILL, without flushing or notifying anything.

@@ -1,28 +1,23 @@
-//! Failpoints, at which a fault campaign crashes or stalls the server, and mutants, which are deliberate bugs.
+//! Failpoints, at which a fault campaign crashes or stalls the server.
 //!
-//! Both exist only with the feature `chaos`, which is never enabled by default. Otherwise [`point`] and [`reach`] are no-ops and
-//! [`planted`] is a constant `false`. A build with the feature says so at startup.
+//! They exist only with the feature `chaos`, which the tests enable. Otherwise [`point`] and
+//! [`reach`] are no-ops. A build with the feature says so at startup.
 //!
 //! | Interface | Purpose |
 //! |---|---|
 //! | `BATON_CHAOS_POINTS` | Failpoints armed at startup: `log.before_sync=crash:3,apply.before=stall:200` |
-//! | `BATON_CHAOS_MUTANT` | The active mutant, by [name](Mutant): `skip-log-sync` |
 //! | `GET /debug/chaos/points` | Every failpoint with its hit count and action, as JSON |
 //! | `PUT /debug/chaos/points?arm=…` | Arms these failpoints and disarms all others; without `arm`, disarms all |
-//! | `GET /debug/chaos/mutants` | Every mutant, what it breaks, and whether it is active, as JSON |
 //!
 //! The actions are:
 //!
 //! - `crash`, `crash:N`: the process kills itself on the first or N-th hit since the failpoint was armed.
 //! - `stall:MS`, `stall:MS:N`: each hit, or each of the first N, waits MS milliseconds. In synchronous code this blocks the thread of
 //!   the WAL, the flusher or the apply loop.
-//! - `plant`, with the name of a mutant: activates it in a running member, as in `skip-entry=plant`.
 //!
 //! Unknown names and actions are rejected, because a fault that silently does nothing looks like a server that tolerates it.
 //!
 //! In simulation all members share one thread and the process must survive, so [`simulate`] replaces all actions with a callback.
-
-pub use baton_state_machine::mutants::{Mutant, planted, planted_once};
 
 macro_rules! points {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
@@ -127,15 +122,10 @@ points! {
 
 #[cfg(feature = "chaos")]
 mod failpoints;
-mod mutations;
+#[cfg(all(test, feature = "chaos"))]
+mod tests;
 #[cfg(feature = "chaos")]
-pub use baton_state_machine::mutants::plant;
-#[cfg(feature = "chaos")]
-pub use failpoints::{arm, by_wall_clock, mutants, point, points, reach, simulate, start};
-pub use mutations::{
-    ack_before_sync, apply_twice, delay_expiry, delay_membership_change, guess_revision, now,
-    split_events, split_off_positions, use_join_revision,
-};
+pub use failpoints::{arm, point, points, reach, simulate, start};
 
 /// Hits a failpoint in synchronous code. A no-op in this build.
 #[cfg(not(feature = "chaos"))]
@@ -147,11 +137,4 @@ pub fn point(_: Point) {}
 #[inline(always)]
 pub fn reach(_: Point) -> std::future::Ready<()> {
     std::future::ready(())
-}
-
-/// Returns the monotonic time, because this build has no wall-clock mutant.
-#[cfg(not(feature = "chaos"))]
-#[inline(always)]
-pub fn by_wall_clock() -> tokio::time::Instant {
-    tokio::time::Instant::now()
 }

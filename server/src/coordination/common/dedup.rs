@@ -11,7 +11,6 @@ use bytes::Bytes;
 use prost::Message;
 use tonic::{Code, Request, Status};
 
-use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata;
@@ -70,7 +69,7 @@ impl Coordinator {
             metadata::require_leader(request.metadata_mut());
         }
         let mut caller = self.rpc.admit::<R>(request)?;
-        if R::ROW.deduplication != Deduplication::None && !planted(Mutant::CallRepeated) {
+        if R::ROW.deduplication != Deduplication::None {
             caller.retry_id = metadata::request_id(request.metadata())?;
         }
         let request = request.get_ref();

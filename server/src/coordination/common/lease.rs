@@ -8,7 +8,6 @@ use baton_state_machine::Access;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
@@ -43,7 +42,7 @@ impl Session {
             coordinator
                 .rpc
                 .check_lease(caller, Access::Write, resumed)?;
-            if !planted(Mutant::SessionUnrenewed) && coordinator.rpc.renew(resumed).await? == 0 {
+            if coordinator.rpc.renew(resumed).await? == 0 {
                 return Err(RpcError::LeaseNotFound);
             }
             (resumed, coordinator.rpc.ttl_of_renewed(resumed).await?)
@@ -72,11 +71,6 @@ impl Session {
             // The interval counts from when the last renewal was sent, so that a slow response does not delay the next one.
             sleep(self.expires_in().saturating_sub(self.ttl - interval)).await;
             let sent_at = uptime();
-            if planted(Mutant::HoldUnrenewed) {
-                *self.until.lock() = deadline(sent_at, self.ttl);
-                renewed();
-                continue;
-            }
             match timeout(self.safe_for(), coordinator.rpc.renew(self.lease)).await {
                 Ok(Ok(1..)) => {
                     *self.until.lock() = deadline(sent_at, self.ttl);

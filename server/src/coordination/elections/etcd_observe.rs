@@ -27,7 +27,7 @@ use futures_util::{Stream, stream};
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::base::chaos::{Mutant, Point, planted, reach};
+use crate::base::chaos::{Point, reach};
 use crate::coordination::Coordinator;
 use crate::coordination::common::events::decode;
 use crate::coordination::locks::wait_queue;
@@ -298,7 +298,7 @@ impl Observer {
     }
 
     fn reread(&mut self, at: Option<i64>) {
-        self.at = at.filter(|_| !planted(Mutant::ObserveSkips));
+        self.at = at;
         self.watch = None;
     }
 }

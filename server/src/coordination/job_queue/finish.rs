@@ -13,7 +13,6 @@ use bytes::Bytes;
 
 use super::queue::Queue;
 use super::step::Room;
-use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, part, step_result};
@@ -36,7 +35,7 @@ impl Acknowledged {
     /// Interprets the result of a step that acknowledged a prefix of `acks`.
     pub(super) fn of(acks: &[QueueFinish], result: &QueueStepResult) -> Self {
         let lost = acks.iter().zip(&result.finished);
-        let lost = lost.filter(|(_, it)| it.is_lost && !planted(Mutant::LostUnsaid));
+        let lost = lost.filter(|(_, it)| it.is_lost);
         Self {
             lost: lost.map(|(ack, _)| ack.id.clone()).collect(),
             revision: result.finished_at,
@@ -160,10 +159,7 @@ impl Queue {
         let release = QueueFinish {
             id: request.id,
             fencing_token: request.fencing_token,
-            action: match request.delay_ms > 0 && planted(Mutant::PostponementCounted) {
-                true => Action::Fail.into(),
-                false => Action::Return.into(),
-            },
+            action: Action::Return.into(),
             retry_ms: Some(request.delay_ms).filter(|delay| *delay > 0),
             ..QueueFinish::default()
         };

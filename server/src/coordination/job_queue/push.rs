@@ -12,7 +12,6 @@ use prost::Message;
 use tonic::{Code, Status};
 
 use super::queue::{Queue, now, read_state};
-use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, part, step_result};
@@ -54,10 +53,7 @@ impl Queue {
     ) -> Result<Vec<pb::PushJobResponse>, RpcError> {
         core_thread::leave_to_visit(jobs.len()).await;
         let (room, now) = (self.room(coordinator, caller), now(coordinator));
-        let jobs = jobs.into_iter().map(|mut job| {
-            if planted(Mutant::DuplicateSkipped) {
-                job.set_on_duplicate(pb::OnDuplicate::Skip);
-            }
+        let jobs = jobs.into_iter().map(|job| {
             let job = NewJob::from_proto(job, now).map_err(invalid)?;
             match { room }.take(&QueuePush::from(job.clone()), 1) {
                 true => Ok(job),

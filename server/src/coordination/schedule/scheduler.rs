@@ -19,7 +19,6 @@ use tonic::Status;
 
 use super::list::tally;
 use super::{keys_after, now, read};
-use crate::base::chaos::{Mutant, planted};
 use crate::base::log_throttle::LogThrottle;
 use crate::coordination::Coordinator;
 use crate::coordination::common::leader_task::while_leader;
@@ -177,9 +176,6 @@ impl Scheduler<'_> {
         if let Some(problem) = ahead_of_clock(schedule.last, now) {
             warn("clock", &problem);
             return Ok(Some(schedule.last.min(now + RETRY_MAX)));
-        }
-        if planted(Mutant::TickRepeated) && progress.tick == Some(schedule.last) {
-            schedule.last -= 1;
         }
         let (tick, committed) = match schedule.due(now) {
             Due::Never => return Ok(None),

@@ -18,7 +18,6 @@ use bytes::Bytes;
 use super::status::Tracked;
 use super::target::{Options, Target};
 use super::{check_id, supports};
-use crate::base::chaos::{Mutant, planted};
 use crate::base::feature_level::WITH_SESSION_PRIORITIES;
 use crate::coordination::common::lease::check_session;
 use crate::coordination::discovery::presence::Presence;
@@ -141,12 +140,7 @@ impl<'a> Acquisition<'a> {
                 target if target.has_priority() => Box::pin(self.candidate(conflicts)).await?,
                 _ => self.waiter(conflicts).await?,
             };
-            let (mut txn, is_last) = (attempt.txn(lease, id), attempt.is_last);
-            if planted(Mutant::RetryAcquires) {
-                txn.compare.remove(0);
-            } else if planted(Mutant::WatermarkIgnored) {
-                txn.compare.truncate(1);
-            }
+            let (txn, is_last) = (attempt.txn(lease, id), attempt.is_last);
             let (rpc, cost) = (&self.coordinator.rpc, txn_cost(&txn));
             let written = rpc.write_planned(self.caller, txn, Priority::Acquire, cost);
             let committed = written.await?;

@@ -24,7 +24,6 @@ use bytes::Bytes;
 
 use super::Coordinator;
 use super::common::lease::{Session, check_session, millis, safe_after_renewal};
-use crate::base::chaos::{Mutant, planted};
 use crate::base::client_capacity::{self, Demand};
 use crate::base::feature_level::WITH_SESSIONS;
 use crate::core::admission::txn_cost;
@@ -89,7 +88,7 @@ pub(crate) async fn renew(
 ) -> Result<pb::RenewSessionResponse, RpcError> {
     let (rpc, lease) = (&coordinator.rpc, check_session(request.session)?);
     rpc.check_lease(caller, Access::Write, lease)?;
-    if !planted(Mutant::RenewalSkipped) && rpc.renew_in_batch(lease, attempt_timeout).await? == 0 {
+    if rpc.renew_in_batch(lease, attempt_timeout).await? == 0 {
         return Err(RpcError::LeaseNotFound);
     }
     binding::refresh(coordinator, caller, lease, token_hash);

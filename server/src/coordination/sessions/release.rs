@@ -11,7 +11,6 @@ use bytes::Bytes;
 
 use super::check_id;
 use super::status::{Tracked, session_expired};
-use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::coordination::common::lease::check_session;
 use crate::core::scan;
@@ -36,9 +35,6 @@ pub(crate) async fn release(
         };
         let write = |mut txn: TxnRequest| {
             txn.success.extend(fulfilled.iter().map(delete));
-            if hold.is_none() && planted(Mutant::EarlyReleaseIgnored) {
-                txn.success.clear();
-            }
             coordinator
                 .rpc
                 .write_planned(caller, txn, Priority::Release, 0)

@@ -19,7 +19,6 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::status::Tracked;
-use crate::base::chaos::{Mutant, planted};
 use crate::base::client_capacity::{Charge, HOLD_BYTES};
 use crate::base::clock::uptime;
 use crate::base::core_thread;
@@ -73,15 +72,6 @@ pub(crate) async fn watch(
     let may_renew = || view.authorize(&watch.caller, Access::Write, lease);
     core_thread::leave_to_visit(view.keys_to_authorize(lease)).await;
     may_renew()?;
-    if planted(Mutant::StreamReleases) {
-        let (coordinator, caller) = (coordinator.clone(), caller.clone());
-        let responses = responses.clone();
-        tokio::spawn(core_thread::pausable(async move {
-            responses.closed().await;
-            let request = pb::CloseSessionRequest { session: lease };
-            super::close(&coordinator, &caller, request).await
-        }));
-    }
     let keepalive = (ttl / RENEWALS_PER_TTL).min(KEEPALIVE_INTERVAL);
     let (holds, events) = Box::pin(watch.existing_holds()).await?;
     tokio::select! {

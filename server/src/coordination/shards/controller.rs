@@ -18,7 +18,6 @@ use tokio::task::{consume_budget, yield_now};
 use tokio::time::sleep;
 
 use super::{owner_of, read_internally};
-use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::base::feature_level::{self, WITH_JOB_OPTIONS};
 use crate::base::log_throttle::LogThrottle;
@@ -126,9 +125,6 @@ impl Controller<'_> {
         let Some((name, key)) = shards::parse(&pair.key) else {
             return;
         };
-        if planted(Mutant::ShardDepartureIgnored) && is_deleted && matches!(key, Key::Worker(_)) {
-            return;
-        }
         if !self.groups.contains_key(name) {
             let group = Keys::new(name).map(|keys| (name.to_owned(), Group::new(keys)));
             self.groups.extend(group);
@@ -141,11 +137,8 @@ impl Controller<'_> {
     /// Commits the next writes of every group that is due.
     async fn step(&mut self) {
         let (core, now) = (self.core, uptime());
-        let ttl_of = |lease| match planted(Mutant::ShardDeadlineIgnored) {
-            true => Duration::ZERO,
-            // A lease that no longer exists has lost its keys too.
-            false => core.lease_view().ttl(lease).unwrap_or_default(),
-        };
+        // A lease that no longer exists has lost its keys too.
+        let ttl_of = |lease| core.lease_view().ttl(lease).unwrap_or_default();
         let records_failures = feature_level::of_cluster(&core.state().read()) >= WITH_JOB_OPTIONS;
         let mut writes: Vec<(String, TxnRequest)> = Vec::new();
         for (name, group) in &mut self.groups {

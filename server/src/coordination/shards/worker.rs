@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::Xxh3;
 
 use super::owner_of;
 use crate::base::clock::uptime;
-use crate::base::{chaos, core_thread};
+use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::ChangeListener;
 use crate::coordination::common::lease::{
@@ -152,7 +152,6 @@ pub(crate) async fn sync(
         }
         consume_budget().await;
     }
-    chaos::use_join_revision(core.state(), &keys, &request.worker, &mut response.shards);
     Ok(response)
 }
 

@@ -10,7 +10,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::{JoinStep, Liveness, Observations, Policy, Role, Roster};
 use super::stored_size;
-use crate::base::chaos::{Mutant, planted};
 use crate::base::feature_level::{self, WITH_AUTOPILOT};
 use crate::config::Autopilot;
 use crate::core::Core;
@@ -133,11 +132,6 @@ impl Core {
     /// # Errors
     /// The reason why the joiner cannot be admitted now.
     pub(crate) async fn admit(&self, joiner: &Member) -> Result<Option<u64>, String> {
-        if planted(Mutant::AutopilotKeepsId)
-            && let Some((old, _)) = self.roster().1.predecessors(joiner).next()
-        {
-            return Ok(Some(old.id));
-        }
         if !self.is_leader() || !self.confirms_quorum().await {
             return Ok(None);
         }

@@ -23,7 +23,6 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::Core;
 use super::overload::BULK_FLUSH_BYTES;
-use crate::base::chaos::{Mutant, planted};
 use crate::base::client_capacity::recent_shortage;
 use crate::base::clock::{millis, unix_time};
 use crate::base::cluster_clock::{ClusterClock, SKEW_MAX_MS};
@@ -199,7 +198,7 @@ impl Core {
             };
             let faster = probes.iter().filter(|(_, probe)| can_replace(probe));
             let faster: BTreeSet<u64> = faster.map(|(id, _)| *id).collect();
-            shared.raft.is_quorum(&faster) && !planted(Mutant::StalledMemberServes)
+            shared.raft.is_quorum(&faster)
         });
         let terms = probes
             .iter()

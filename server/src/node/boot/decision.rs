@@ -2,8 +2,6 @@
 //!
 //! docs/recovery.md shows it as a table.
 
-use crate::base::chaos::{Mutant, planted};
-
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Evidence {
     pub disk: Disk,
@@ -215,8 +213,7 @@ fn without_peers(evidence: &Evidence) -> Option<Action> {
         // IDs derive from the flags, so an unrelated server at the old address can have the same ones.
         Disk::Readdressed if is_static && evidence.is_alone => Action::Serve,
         _ if evidence.ignores_peers => Action::Serve,
-        Disk::Restored => return planted(Mutant::RestoreIgnoresPeers).then_some(Action::Serve),
-        _ => return planted(Mutant::CloneKeepsId).then_some(Action::Serve),
+        _ => return None,
     })
 }
 

@@ -19,7 +19,6 @@ use super::patrol::INTRODUCTION_INTERVAL;
 use super::responder::Responder;
 use super::survey::{INTERVAL, Survey};
 use super::{BootError, Host, disk, join_listener};
-use crate::base::chaos::{Mutant, planted};
 use crate::config::{Config, Url};
 use crate::node::founding::founders;
 use crate::peer::{self, PeerStream};
@@ -166,15 +165,6 @@ impl Inquiry<'_> {
             peers.is_complete = has_listened && request.claims == self.evidence.recovers();
             self.evidence.peers = Some(peers);
             action = decide(&self.evidence);
-            if planted(Mutant::AutopilotCreates)
-                && (self.me.phase, peers.cluster) == (Phase::Waiting, Cluster::None)
-                && self
-                    .urls
-                    .iter()
-                    .all(|it| Some(it) > self.me.peer_urls.first())
-            {
-                action = Action::Create;
-            }
             match action {
                 Action::Serve | Action::Force => return Ok(None),
                 Action::Refuse(reason) => {

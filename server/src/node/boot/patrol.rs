@@ -10,7 +10,6 @@ use tokio::time::sleep;
 use super::decision::Reason;
 use super::disk;
 use super::survey::send;
-use crate::base::chaos::{Mutant, planted};
 use crate::config::Config;
 use crate::core::Core;
 use crate::peer::PeerNet;
@@ -34,10 +33,7 @@ pub(super) async fn run(config: Config, net: Arc<dyn PeerNet>, core: Core, proce
     let check = async {
         // A forced copy no longer votes in its original's cluster.
         let has_left = || config.force_new_cluster && core.shared.raft.is_alone();
-        if !planted(Mutant::CloneKeepsId)
-            && finds_original(&*net, &core, &request, process_id).await
-            && !has_left()
-        {
+        if finds_original(&*net, &core, &request, process_id).await && !has_left() {
             disk::mark_copied(&config);
             core.shared.raft.fail(Reason::Clone.advice().to_owned());
         }

@@ -12,7 +12,6 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::peer_query;
-use crate::base::chaos::{Mutant, planted};
 use crate::node::peer_handler::TOKEN_MISMATCH;
 use crate::peer::{Accept, PeerStream};
 use crate::storage::Identity;
@@ -110,9 +109,7 @@ impl Responder {
         let mut heard = self.heard.lock();
         response.backs_another =
             heard.update_claim(&request.from_urls, request.claims) || heard.has_live_cluster;
-        if !planted(Mutant::FoundersStranded) {
-            heard.urls.extend(request.from_urls);
-        }
+        heard.urls.extend(request.from_urls);
         response
     }
 }

@@ -12,7 +12,7 @@ use super::frame::{PAGE, SECTOR, framed_len, put_batch};
 use super::recover::{Active, BatchLocation, Progress, Segment, SegmentId, recover};
 use super::segment::{FILL_BYTES, Header, segment_len, serial_of, spare_name, spare_of};
 use super::{LogOptions, NextBatch, Op, OpenError, Shared};
-use crate::base::chaos::{Mutant, Point, planted, point};
+use crate::base::chaos::{Point, point};
 use crate::storage::{Disk, DiskFile, out_of_space};
 
 /// Length of the first segment.
@@ -194,9 +194,7 @@ impl<D: Disk> Writer<D> {
 
     fn sync(&mut self) -> io::Result<()> {
         point(Point::LogBeforeSync);
-        if !planted(Mutant::SkipLogSync) {
-            self.file.sync()?;
-        }
+        self.file.sync()?;
         point(Point::LogAfterSync);
         Ok(())
     }

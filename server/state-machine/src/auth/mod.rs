@@ -15,7 +15,6 @@ pub use grants::{Access, Permissions, RECIPE_RULES_LEVEL};
 pub(crate) use grants::{Role, is_range};
 
 use crate::applied::Changes;
-use crate::mutants::{Mutant, planted};
 use crate::{ApplyError, Effect, Response, rows};
 
 /// Name of the superuser and of its role.
@@ -310,11 +309,7 @@ impl Auth {
         if permissions.len() == before {
             return Err(ApplyError::PermissionNotGranted);
         }
-        if planted(Mutant::RevocationIgnored) {
-            changes.rows.push(rows::role(&request.role, &permissions));
-        } else {
-            self.put_role(&request.role, permissions, changes);
-        }
+        self.put_role(&request.role, permissions, changes);
         self.changed(changes);
         let response = pb::AuthRoleRevokePermissionResponse::default();
         Ok(Response::RoleRevokePermission(response))

@@ -13,7 +13,6 @@ use super::grants::{Access, Permissions};
 use super::{Auth, session_keys};
 use crate::index::Index;
 use crate::lease::LeaseTable;
-use crate::mutants::{Mutant, planted};
 use crate::{ApplyError, KeyRange, State};
 
 /// Checks that the caller may renew, revoke and attach keys to a lease.
@@ -179,7 +178,6 @@ fn may_run(
         Some(Request::RequestRange(range)) => may_read(permissions, leases, range),
         Some(Request::RequestPut(put)) => may_put(permissions, leases, put),
         Some(Request::RequestDeleteRange(delete)) => may_delete(permissions, leases, index, delete),
-        Some(Request::RequestTxn(_)) if planted(Mutant::NestedUnchecked) => Ok(()),
         Some(Request::RequestTxn(nested)) => may_run(permissions, leases, index, nested),
         None => Ok(()),
     })

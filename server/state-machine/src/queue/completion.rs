@@ -13,7 +13,6 @@ use baton_recipes_core::txn::when;
 use super::report;
 use super::staged::Staged;
 use crate::applied::Changes;
-use crate::mutants::{Mutant, planted};
 use crate::txn::Branches;
 use crate::{ApplyError, Archive, State};
 
@@ -47,7 +46,7 @@ impl State {
         plan: &mut Plan,
         archive: &dyn Archive,
     ) -> Result<Vec<(&'a QueueStep, Plan)>, ApplyError> {
-        if follow_ups(step).next().is_none() || planted(Mutant::FollowUpDropped) {
+        if follow_ups(step).next().is_none() {
             return Ok(Vec::new());
         }
         let (mut staged, mut pushes, mut limited) =

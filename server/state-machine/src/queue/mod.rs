@@ -24,10 +24,9 @@ use self::view::QueueView;
 use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
 use crate::dedup::RetryableRequest;
-use crate::mutants::{Mutant, planted};
 use crate::revision::NextRevision;
 use crate::txn::{self, Branches};
-use crate::{ApplyError, Archive, Effect, Response, State, mutants};
+use crate::{ApplyError, Archive, Effect, Response, State};
 
 /// The response to a [`QueueStep`].
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -116,9 +115,6 @@ impl State {
             let Some(mut plan) = R::plan(&planner, view) else {
                 break;
             };
-            if planted(Mutant::GroupFree) {
-                mutants::free_groups(planner.keys(), &mut plan.txn.success);
-            }
             let served = planner.deliveries().len();
             let outcome = match plan.completions.is_empty() {
                 true => self.run_plan(caller, &plan, archive, changes),

@@ -12,7 +12,6 @@ use bytes::Bytes;
 use super::staged::Staged;
 use crate::directories::Listed;
 use crate::entry::{KeyEntry, with_value};
-use crate::mutants::{Mutant, planted};
 use crate::{Archive, KeyRange, State, quotas};
 
 /// Maximum number of a lease's keys among which a claim looks for runs. It keeps the step light.
@@ -85,21 +84,11 @@ impl View for QueueView<'_> {
     }
 
     fn policy(&self) -> Policy {
-        let mut policy = self.policy;
-        if planted(Mutant::AttemptsIgnored) {
-            policy.attempts = None;
-        }
-        if planted(Mutant::ConcurrencyIgnored) {
-            policy.concurrency = None;
-        }
-        if planted(Mutant::RateIgnored) {
-            policy.rate_limit = None;
-        }
-        policy
+        self.policy
     }
 
     fn is_paused(&self) -> bool {
-        self.state.exists(&self.keys.paused()) && !planted(Mutant::PauseIgnored)
+        self.state.exists(&self.keys.paused())
     }
 
     fn find(&self, key: &[u8]) -> Option<KeyValue> {

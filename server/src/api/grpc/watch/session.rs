@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use super::codec::{Frame, fragments};
-use crate::base::chaos::{Mutant, Point, planted, reach, split_events};
+use crate::base::chaos::{Point, reach};
 use crate::rpc;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
@@ -363,9 +363,6 @@ impl Session {
     /// Cancels the watchers whose keys the caller may no longer read, and drops their queued events.
     fn cancel_forbidden(&mut self) {
         self.auth_revision.mark_unchanged();
-        if planted(Mutant::WatchOutlivesRight) {
-            return;
-        }
         let core = self.rpc.core.clone();
         let state = core.state().read();
         let refused = |(id, watch): (&i64, &Watch)| {
@@ -499,12 +496,7 @@ impl Session {
             ..WatchResponse::default()
         };
         let bytes_max = self.rpc.limits.max_request_bytes + crate::rpc::FRAME_OVERHEAD_BYTES;
-        let mut events = batch.events;
-        let split = split_events(&mut events);
-        self.outbox.extend(split.map(|events| Frame {
-            head: head.clone(),
-            events,
-        }));
+        let events = batch.events;
         if watch.fragment && head.encoded_len() + batch.bytes >= bytes_max {
             self.outbox.extend(fragments(&head, events, bytes_max));
         } else {
@@ -526,11 +518,7 @@ impl Session {
         let Some(wanted) = self.progress_wanted else {
             return;
         };
-        let revision = if planted(Mutant::ProgressAhead) {
-            self.rpc.core.state().read().revision()
-        } else {
-            self.sent_to(published)
-        };
+        let revision = self.sent_to(published);
         if revision < wanted {
             return;
         }

@@ -8,7 +8,6 @@ use baton_recipes_core::job_queue::manage::{Action, Bulk, ById, ManageError, Rea
 use prost::Message;
 
 use super::local::Local;
-use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, part, with_note, without_id};
 use crate::coordination::job_queue::Queue;
@@ -26,10 +25,6 @@ pub(crate) async fn cancel(
     caller: &Caller,
     request: pb::CancelJobsRequest,
 ) -> Result<pb::CancelJobsResponse, RpcError> {
-    if planted(Mutant::CancelIgnored) {
-        let (cancelled, skipped) = (u32::from(!request.ids.is_empty()), Vec::new());
-        return Ok(pb::CancelJobsResponse { cancelled, skipped });
-    }
     let queue = Queue::new(request.queue)?;
     let (cancelled, skipped) =
         by_id(coordinator, caller, queue, Action::Cancel, request.ids).await?;

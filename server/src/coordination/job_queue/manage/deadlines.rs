@@ -12,7 +12,6 @@ use tokio::time::{Instant, sleep};
 
 use super::local::Local;
 use super::names::queues;
-use crate::base::chaos::{Mutant, planted};
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::Queue;
 use crate::coordination::job_queue::queue::now;
@@ -79,7 +78,7 @@ async fn expire(
         core.propose(INTERNAL_CALLER, when(Vec::new(), overdue.cleanup))
             .await?;
     }
-    if overdue.claims.is_empty() || planted(Mutant::DeadlineIgnored) {
+    if overdue.claims.is_empty() {
         return Ok(has_changed);
     }
     let finish = overdue.claims.iter().map(|(id, token)| QueueFinish {

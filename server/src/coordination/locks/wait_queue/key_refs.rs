@@ -21,8 +21,6 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use crate::base::chaos::{Mutant, planted};
-
 /// A conditional deletion of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Removal {
@@ -188,7 +186,7 @@ impl Drop for KeyRef {
         let Some(claim) = calls.claim.filter(|claim| !claim.held_before) else {
             return;
         };
-        if !*self.refs.stopping.borrow() && !planted(Mutant::WaiterStays) {
+        if !*self.refs.stopping.borrow() {
             // Fails only during shutdown.
             let _ = self.refs.removals.send(Removal {
                 key: self.key.clone(),

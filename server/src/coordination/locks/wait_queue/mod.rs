@@ -39,7 +39,6 @@ use baton_recipes_core::wait_queue::{Rule, if_free, keys};
 use bytes::Bytes;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
-use crate::base::chaos::{Mutant, planted};
 use crate::base::core_thread;
 use crate::base::log_throttle::LogThrottle;
 use crate::core::overload::Proposer;
@@ -385,7 +384,7 @@ impl WaitQueues {
         loop {
             let (wake, directory, behind_holder) = {
                 let state = self.core.state().read();
-                if !waiter.exists(&state) && !planted(Mutant::LockUnchecked) {
+                if !waiter.exists(&state) {
                     return Err(WaitError::Expired);
                 }
                 let mut positions = waiter.positions.iter();
@@ -418,11 +417,6 @@ impl WaitQueues {
                 error = self.until_collision(&directory, reaction) => return Err(error),
             };
             freed_at = deleted_at.filter(|at| behind_holder && *at > created);
-            if planted(Mutant::LockOutOfOrder)
-                && let Some(at) = deleted_at
-            {
-                return Ok(at);
-            }
         }
     }
 }

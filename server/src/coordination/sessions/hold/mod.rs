@@ -28,7 +28,6 @@ use tonic::Status;
 
 use super::hold::retention::Retention;
 use super::target::{Options, Target};
-use crate::base::chaos::{Mutant, planted};
 use crate::base::clock::uptime;
 use crate::base::core_thread::pausable;
 use crate::coordination::common::lease::Session;
@@ -397,7 +396,7 @@ impl Hold {
         };
         tokio::select! {
             biased;
-            () = wait_queues.gone(keys, fencing_token), if !planted(Mutant::HoldUnrenewed) => Ok(self.loss().await),
+            () = wait_queues.gone(keys, fencing_token) => Ok(self.loss().await),
             () = sleep_or_pending(time_limit) => Ok(Loss::TIME_LIMIT),
             error = self.forward_release_requests(responses, fencing_token) => Err(error),
             never = excuse => match never {},

@@ -1,15 +1,4 @@
-//! Mutants: deliberate bugs that prove that the tests detect real ones.
-//!
-//! They exist only with the feature `planted`. Otherwise [`planted`] is a constant `false` and the code behind it is compiled out.
-//! [`plant`] activates one mutant at a time.
-
-use std::collections::BTreeSet;
-
-use baton_proto::etcdserverpb::RequestOp;
-use baton_proto::etcdserverpb::request_op::Request;
-use baton_recipes_core::job_queue::{Dir, Keys};
-use baton_recipes_core::txn;
-use bytes::Bytes;
+//! The list of mutants.
 
 macro_rules! mutants {
     ($($(#[doc = $doc:literal])+ $variant:ident = $name:literal,)+) => {
@@ -20,7 +9,6 @@ macro_rules! mutants {
             $($(#[doc = $doc])+ $variant,)+
         }
 
-        #[cfg(feature = "planted")]
         impl Mutant {
             /// All mutants.
             pub const ALL: &[Self] = &[$(Self::$variant),+];
@@ -203,76 +191,4 @@ mutants! {
     RollbackForgotten = "rollback-forgotten",
     /// Emptied founders do not learn of a cluster that was recovered on another host. `batond init` creates a second one.
     FoundersStranded = "founders-stranded",
-}
-
-#[cfg(feature = "planted")]
-mod chosen {
-    use std::sync::atomic::{AtomicU8, Ordering};
-
-    use super::Mutant;
-
-    /// The active mutant's discriminant plus one, or 0 for none.
-    static CHOSEN: AtomicU8 = AtomicU8::new(0);
-
-    /// Whether the mutant is active.
-    pub fn planted(mutant: Mutant) -> bool {
-        CHOSEN.load(Ordering::Relaxed) == mutant as u8 + 1
-    }
-
-    /// Returns whether the mutant is active and deactivates it, so that it takes effect once each time it is planted.
-    pub fn planted_once(mutant: Mutant) -> bool {
-        let order = Ordering::Relaxed;
-        let taken = CHOSEN.compare_exchange(mutant as u8 + 1, 0, order, order);
-        taken.is_ok()
-    }
-
-    /// Activates a mutant for the whole process, replacing the previous one.
-    pub fn plant(mutant: Option<Mutant>) {
-        let number = mutant.map_or(0, |mutant| mutant as u8 + 1);
-        CHOSEN.store(number, Ordering::Relaxed);
-    }
-}
-
-#[cfg(feature = "planted")]
-pub use chosen::{plant, planted, planted_once};
-
-/// Returns `false`: this build has no mutants.
-#[cfg(not(feature = "planted"))]
-#[inline(always)]
-pub const fn planted(_: Mutant) -> bool {
-    false
-}
-
-/// Returns `false`: this build has no mutants.
-#[cfg(not(feature = "planted"))]
-#[inline(always)]
-pub const fn planted_once(_: Mutant) -> bool {
-    false
-}
-
-/// If the mutant is active, deletes a lease's keys in hash order before the ordered deletion runs.
-#[allow(clippy::disallowed_types, reason = "that is the bug")]
-pub(crate) fn revoke_unordered(keys: &BTreeSet<Bytes>, delete: impl FnMut(Bytes)) {
-    if planted(Mutant::UnorderedRevoke) {
-        let unordered: std::collections::HashSet<_> = keys.iter().cloned().collect();
-        unordered.into_iter().for_each(delete);
-    }
-}
-
-/// For [`Mutant::GroupFree`]: gives an entry to each job that `ops` push as blocked.
-pub(crate) fn free_groups(keys: &Keys, ops: &mut [RequestOp]) {
-    for op in ops {
-        if let Some(Request::RequestTxn(push)) = &mut op.request
-            && let [body, member, ..] = &push.success[..]
-            && let (Some(Request::RequestPut(body)), Some(Request::RequestPut(member))) =
-                (&body.request, &member.request)
-            && let (Some(id), Some(_)) = (
-                keys.id(Dir::Body, &body.key),
-                keys.tail(Dir::Group, &member.key),
-            )
-        {
-            let entry = txn::put(&keys.key(Dir::Item, id), member.value.clone(), 0);
-            push.success.push(entry);
-        }
-    }
 }

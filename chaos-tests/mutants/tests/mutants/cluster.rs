@@ -4,12 +4,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use baton_mutants::{Mutant, activate};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{LogId, Vote};
 use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{Call, Frame, Hello, Purpose, VoteRequest, call, frame, reply};
 use baton_state_machine::KeyRange;
-use batond::base::chaos::{Mutant, Point, plant, simulate};
+use batond::base::chaos::{Point, simulate};
 use batond::coordination::locks::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond::core::Core;
 use batond::core::proposal::INTERNAL_CALLER;
@@ -543,7 +544,7 @@ fn is_detected(mutant: Mutant, on_leader: bool) {
         assert!(evicted().is_empty(), "a false alarm");
         // The first member to apply a put after `plant` is the victim.
         let victim = if on_leader {
-            plant(Some(mutant));
+            activate(Some(mutant));
             let _ = core.propose(INTERNAL_CALLER, put_request("k", 0)).await;
             core.member_id()
         } else {
@@ -551,7 +552,7 @@ fn is_detected(mutant: Mutant, on_leader: bool) {
             cluster.isolate(victim);
             put(&core, "k").await;
             tokio::time::sleep(ELECTION / 2).await;
-            plant(Some(mutant));
+            activate(Some(mutant));
             cluster.heal();
             victim
         };
@@ -561,21 +562,25 @@ fn is_detected(mutant: Mutant, on_leader: bool) {
 }
 
 #[test]
+#[ignore = "needs the mutants"]
 fn a_follower_that_applies_an_entry_twice_is_evicted() {
     is_detected(Mutant::ApplyTwice, false);
 }
 
 #[test]
+#[ignore = "needs the mutants"]
 fn a_leader_that_applies_an_entry_twice_is_evicted() {
     is_detected(Mutant::ApplyTwice, true);
 }
 
 #[test]
+#[ignore = "needs the mutants"]
 fn a_follower_that_skips_an_entry_is_evicted() {
     is_detected(Mutant::SkipEntry, false);
 }
 
 #[test]
+#[ignore = "needs the mutants"]
 fn a_leader_that_skips_an_entry_is_evicted() {
     is_detected(Mutant::SkipEntry, true);
 }

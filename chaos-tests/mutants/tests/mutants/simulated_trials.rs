@@ -2,7 +2,6 @@
 #![allow(clippy::print_stderr, reason = "shows which mutants need many runs")]
 
 use baton_chaos_sim::episode;
-use batond::base::chaos::Mutant;
 use chaos_tests::mutants::{Mode, TRIALS, Trial, TrialResult};
 use chaos_tests::plan::Plan;
 use chaos_tests::verdict::Outcome;
@@ -40,30 +39,13 @@ fn conduct(trial: &Trial) -> TrialResult {
 
 // One test, because the active mutant is global to the process.
 #[test]
+#[ignore = "needs the mutants"]
 fn every_bug_that_is_tried_in_simulation_is_found() {
+    let _serial = crate::SERIAL.lock();
     let simulated = TRIALS.iter().filter(|t| t.mode == Mode::Simulation);
     let failed: Vec<_> = simulated
         .map(|trial| (trial.mutant, conduct(trial)))
         .filter(|(_, result)| result.outcome() != Outcome::Valid)
         .collect();
     assert_eq!(failed, []);
-}
-
-#[test]
-fn every_other_mutant_has_a_test_in_the_server() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/../../server/tests/planted");
-    let files = std::fs::read_dir(directory).unwrap();
-    let tests: String = files
-        .map(|file| std::fs::read_to_string(file.unwrap().path()).unwrap())
-        .collect();
-    for mutant in Mutant::ALL {
-        let is_simulated = TRIALS
-            .iter()
-            .any(|trial| trial.mutant == mutant.name() && trial.mode == Mode::Simulation);
-        assert!(
-            is_simulated || tests.contains(&format!("Mutant::{mutant:?}")),
-            "no test catches {}",
-            mutant.name()
-        );
-    }
 }

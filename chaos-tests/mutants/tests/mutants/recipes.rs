@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use baton_mutants::Mutant;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::{HoldRequest, HoldResponse, PushJobRequest};
-use batond::base::chaos::Mutant;
 use tokio::time::timeout;
 use tonic::{Request, Streaming};
 

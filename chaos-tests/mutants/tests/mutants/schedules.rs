@@ -1,9 +1,9 @@
 //! Tests of the mutants in server schedules.
 
-#[path = "../simulation/schedules/scenario.rs"]
+#[path = "../../../../server/tests/simulation/schedules/scenario.rs"]
 mod scenario;
 
-use batond::base::chaos::Mutant;
+use baton_mutants::Mutant;
 
 use crate::is_broken_by;
 

@@ -1,11 +1,11 @@
 //! Tests of the mutants in the state machine's queue steps.
 
+use baton_mutants::Mutant;
 use baton_proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
 use baton_proto::log::command::Op;
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Command, QueueClaim, QueueFinish, QueuePush, QueueStep};
 use baton_state_machine::{QueueStepOutcome, Response, State};
-use batond::base::chaos::Mutant;
 
 use crate::is_broken_by;
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::mpsc;
 use std::time::Duration;
 
+use baton_mutants::Mutant;
 use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type;
 use baton_proto::etcdserverpb as pb;
@@ -15,7 +16,6 @@ use baton_state_machine::{
 };
 use batond::apply::lessor::Lessor;
 use batond::auth::{Auth, AuthOptions, Tokens, UnindexedToken};
-use batond::base::chaos::Mutant;
 use batond::base::state_lock::StateLock;
 use batond::storage::SimDisk;
 use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};

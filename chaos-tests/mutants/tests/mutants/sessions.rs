@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
+use baton_mutants::Mutant;
 use baton_proto::v1 as pb;
 use baton_proto::v1::acquire_request::What;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_status::State;
 use baton_proto::v1::release_request::Of;
 use batond::api::grpc::AuthInterceptor;
-use batond::base::chaos::Mutant;
 use tokio::time::sleep;
 use tonic::Status;
 

@@ -1,31 +1,34 @@
-//! Checks that every mutant breaks the property it claims to break, and that an unmodified server survives a crash at each failpoint.
+//! Checks that every mutant breaks the property that it claims to break.
+//!
+//! In the product's source tree, these tests check only that each property holds. The script
+//! `test` runs them, and the ignored ones, on the patched copy.
 
-#[path = "../sim_cluster/mod.rs"]
+#[path = "../../../../server/tests/sim_cluster/mod.rs"]
 mod sim_cluster;
 
-mod armed;
 mod campaign;
+mod catalog;
 mod cluster;
 mod parts;
-mod points;
 mod queue;
 mod recipes;
 mod schedules;
 mod services;
 mod sessions;
+mod simulated_trials;
 
-use batond::base::chaos::{Mutant, plant};
+use baton_mutants::{ARE_APPLIED, Mutant, activate};
 use batond::node::sim::runtime;
 use parking_lot::Mutex;
 
-/// Serializes the tests, because the active mutant and the armed failpoints are global to the process.
+/// Serializes the tests, because the active mutant is global to the process.
 static SERIAL: Mutex<()> = Mutex::new(());
 
 struct DeactivateOnDrop;
 
 impl Drop for DeactivateOnDrop {
     fn drop(&mut self) {
-        plant(None);
+        activate(None);
     }
 }
 
@@ -38,8 +41,10 @@ fn is_broken_by(mutant: Mutant, holds: impl Fn() -> bool) {
         "the property is violated even without {}",
         mutant.name()
     );
-    plant(Some(mutant));
-    assert!(!holds(), "{} does not violate the property", mutant.name());
+    if ARE_APPLIED {
+        activate(Some(mutant));
+        assert!(!holds(), "{} does not violate the property", mutant.name());
+    }
 }
 
 /// Runs `future` on a clock that advances only while all tasks wait for timers.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use baton_mutants::Mutant;
 use baton_proto::authpb::UserAddOptions;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::auth_client::AuthClient;
@@ -11,7 +12,6 @@ use baton_proto::etcdserverpb::watch_request::RequestUnion;
 use baton_proto::v3electionpb::LeaderRequest;
 use baton_proto::v3electionpb::election_client::ElectionClient;
 use batond::api::grpc::AuthInterceptor;
-use batond::base::chaos::Mutant;
 use tonic::Streaming;
 
 use crate::is_broken_by;
