@@ -1,14 +1,10 @@
 //! Go's formats and error texts for numbers, durations and quoted strings, which scripts written for etcdctl rely on.
 
-// An explicit path, because a fuzz target includes this file from another crate.
-#[path = "go_syntax.rs"]
-mod syntax;
-
 use std::fmt::Write as _;
 use std::num::IntErrorKind;
 use std::time::Duration;
 
-use syntax::DurationError;
+use baton_cli_common::go_syntax::{self as syntax, DurationError};
 
 /// Parses an integer, with the error texts of `strconv.ParseInt`.
 pub fn parse_int(text: &str, base: u32) -> Result<i64, String> {

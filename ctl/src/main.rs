@@ -2,7 +2,6 @@
 //! locks, elections, queues and the other recipes.
 
 mod arguments;
-mod built;
 mod cli;
 mod commands;
 mod context;

@@ -4,7 +4,6 @@
 
 mod fields;
 mod json;
-mod sanitize;
 mod simple;
 mod table;
 
@@ -13,6 +12,7 @@ use std::sync::OnceLock;
 use std::sync::mpsc::{self, SyncSender};
 use std::time::Duration;
 
+use baton_cli_common::sanitize;
 use baton_proto::etcdserverpb as pb;
 use baton_snapshot::Summary;
 use prost::Message;

@@ -12,7 +12,6 @@ use clap::Subcommand;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::built;
 use crate::context::Context;
 use crate::error::{BAD_CONNECTION, Failure, Result};
 use crate::output::{self, json_line, on_one_line, print_stderr};
@@ -57,7 +56,7 @@ impl Debugging {
         let mut summary = format!(
             "Collected at {time}\nbatonctl version: {}\n{}",
             env!("CARGO_PKG_VERSION"),
-            built::lines()
+            baton_cli_common::build_info!()
         );
         let mut files = Vec::new();
         for (index, report) in reports.iter().enumerate() {

@@ -3,7 +3,6 @@
 use clap::Args;
 
 use crate::arguments::Program;
-use crate::built;
 use crate::error::Result;
 use crate::output;
 
@@ -25,6 +24,6 @@ impl Version {
             Program::Batonctl => own + &api,
             alias => format!("{} version: {ETCD_VERSION}\n{api}{own}", alias.name()),
         };
-        output::print(versions + &built::lines())
+        output::print(versions + &baton_cli_common::build_info!())
     }
 }

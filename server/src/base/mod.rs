@@ -18,8 +18,6 @@ pub(crate) mod log_throttle;
 pub mod memory;
 pub(crate) mod new_cluster;
 pub(crate) mod platform;
-#[allow(dead_code, reason = "batonctl uses the rest")]
-pub(crate) mod sanitize;
 pub mod state_lock;
 pub(crate) mod time_slice;
 pub(crate) mod turns;

@@ -1,8 +1,5 @@
 //! The `batond` binary. All logic is in the library, so that it is compiled only once.
 
-#[path = "../built.rs"]
-mod built;
-
 use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
@@ -12,5 +9,5 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> ExitCode {
-    batond::node::process::main(&built::lines())
+    batond::node::process::main(&baton_cli_common::build_info!())
 }

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use baton_cli_common::sanitize::url_list_error;
+
 use super::settings::Settings;
 use super::url::Url;
-use crate::base::sanitize::url_list_error;
 
 /// This member's listen and advertise URLs.
 #[derive(Clone, Debug)]

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use baton_cli_common::sanitize::url_list_error;
 use baton_snapshot::Restored;
 use sha1::{Digest, Sha1};
 
 use super::url::Url;
-use crate::base::sanitize::url_list_error;
 
 /// A member listed in `--initial-cluster`.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::IpAddr;
 
-use crate::base::sanitize::url_list_error;
+use baton_cli_common::sanitize::url_list_error;
 
 /// The scheme of a listen or advertise URL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

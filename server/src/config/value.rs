@@ -1,10 +1,8 @@
 //! Types of flag values and their parsers: Go's syntax, plus units for sizes and times.
 
-#[path = "../go_syntax.rs"]
-mod go_syntax;
-
 use std::time::Duration;
 
+use baton_cli_common::go_syntax;
 pub(super) use go_syntax::parse_bool;
 
 /// The type of a flag value.

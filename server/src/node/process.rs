@@ -11,6 +11,7 @@ use std::process::{Command, ExitCode};
 use std::sync::Arc;
 use std::time::Duration;
 
+use baton_cli_common::sanitize::sanitized;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -31,7 +32,6 @@ use crate::api::transport::{
 use crate::api::ui;
 use crate::api::v2::{self, V2};
 use crate::base::core_thread::{self, pausable};
-use crate::base::sanitize::sanitized;
 use crate::base::{memory, platform};
 use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
 use crate::coordination::inspect::monitoring::ProcessInfo;

@@ -9,9 +9,9 @@
 
 use std::time::Duration;
 
+use baton_cli_common::sanitize::url_list_error;
 use baton_client::{Client, Error, Get, Identity, Options, Put, Tls, Watch};
 
-use crate::base::sanitize::url_list_error;
 use crate::config::{Bootstrap, Config, Registry, member_id};
 
 /// Minimum keepalive interval. Servers disconnect clients that ping more often.

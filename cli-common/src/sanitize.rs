@@ -1,6 +1,4 @@
 //! Makes text safe to show: escapes what would control the terminal, and masks secrets.
-//!
-//! `batond` and `batonctl` both compile this file: `ctl/src/output/sanitize.rs` is a symlink.
 
 use std::fmt::Write as _;
 

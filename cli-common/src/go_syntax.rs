@@ -1,7 +1,6 @@
 //! Parsers for Go's syntax of booleans, integers and durations, which the flags of etcd and etcdctl use.
 //!
-//! `batond` and `batonctl` both compile this file (`ctl/src/go_syntax.rs` is a symlink), so that no published library has
-//! to export it. Each words its own errors.
+//! Each program words its own errors.
 
 use std::num::IntErrorKind;
 use std::time::Duration;
@@ -43,7 +42,9 @@ pub enum DurationError<'a> {
     Invalid,
     /// The duration exceeds Go's maximum of 292 years.
     TooLong,
+    /// A number has no unit.
     MissingUnit,
+    /// The unit is not supported.
     UnknownUnit(&'a str),
 }
 

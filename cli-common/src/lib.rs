@@ -1,0 +1,5 @@
+//! Command-line code that `batond` and `batonctl` share. It promises no stable API.
+
+pub mod built;
+pub mod go_syntax;
+pub mod sanitize;

@@ -1,1 +1,0 @@
-../../server/src/go_syntax.rs
