@@ -1,15 +1,17 @@
 //! The [`Proposal`] trait, which pairs each replicated command with its response type.
 
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
     AddGuard, AddToCounter, AssignToken, BeginStateHash, BindSession, DataDiffers, EndLeases,
     Expire, GrantLease, KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota,
-    V2Expire,
+    V2Change, V2Event, V2Expire,
 };
 use baton_proto::v1::CountResponse;
+use baton_state_machine::v2::Refusal;
 use baton_state_machine::{QueueStepOutcome, Response};
 
 pub use super::overload::INTERNAL_CALLER;
@@ -122,6 +124,22 @@ impl Proposal for AddToCounter {
     fn response(applied: Response) -> Option<CountResponse> {
         match applied {
             Response::Count(response) => Some(response),
+            _ => None,
+        }
+    }
+}
+
+impl Proposal for V2Change {
+    type Response = Result<Arc<V2Event>, Refusal>;
+    const NAME: &'static str = "V2Change";
+
+    fn into_op(self) -> Op {
+        Op::V2Change(self)
+    }
+
+    fn response(applied: Response) -> Option<Self::Response> {
+        match applied {
+            Response::V2Change(response) => Some(response),
             _ => None,
         }
     }

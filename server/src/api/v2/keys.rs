@@ -3,10 +3,8 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, V2Action, V2Change, V2Event, V2Node};
 use baton_recipes_core::priority::Priority;
-use baton_state_machine::Response;
 use baton_state_machine::v2::Listing;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
@@ -26,7 +24,6 @@ use crate::api::http::{
 use crate::core::ProposeError;
 use crate::core::admission::pair_cost;
 use crate::core::proposal::Converted;
-use crate::core::proposal::Proposal;
 use crate::rpc::error::RpcError;
 use crate::rpc::field_limits;
 
@@ -39,22 +36,6 @@ const STEP_NODES: usize = 512;
 const INDEX: HeaderName = HeaderName::from_static("x-etcd-index");
 const RAFT_INDEX: HeaderName = HeaderName::from_static("x-raft-index");
 const RAFT_TERM: HeaderName = HeaderName::from_static("x-raft-term");
-
-impl Proposal for V2Change {
-    type Response = Result<Arc<V2Event>, Refusal>;
-    const NAME: &'static str = "V2Change";
-
-    fn into_op(self) -> Op {
-        Op::V2Change(self)
-    }
-
-    fn response(applied: Response) -> Option<Self::Response> {
-        match applied {
-            Response::V2Change(response) => Some(response),
-            _ => None,
-        }
-    }
-}
 
 /// The status, etcd index and body of a response.
 #[derive(Debug)]
