@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use futures_util::future::LocalBoxFuture;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -192,63 +193,64 @@ pub async fn run() -> Result<()> {
     if command.is_long_running() {
         outage::monitor(&context.client);
     }
-    let running = Box::pin(dispatch(command, context.clone()));
+    let running = dispatch(command, &context);
     subjects.report_missing(&context, running).await
 }
 
-async fn dispatch(command: Command, context: Context) -> Result<()> {
+/// Boxes each command, so that the optimizer does not inline all of them into one function.
+fn dispatch(command: Command, context: &Context) -> LocalBoxFuture<'_, Result<()>> {
     match command {
-        Command::Put(put) => put.run(&context).await,
-        Command::Get(get) => get.run(&context).await,
-        Command::Del(del) => del.run(&context).await,
-        Command::Txn(txn) => txn.run(&context).await,
-        Command::Compaction(compaction) => compaction.run(&context).await,
-        Command::Watch(watch) => watch.run(&context).await,
-        Command::Follow(follow) => follow.run(&context).await,
-        Command::Why(why) => why.run(&context).await,
-        Command::Status(status) => status.run(&context).await,
-        Command::List(list) => list.run(&context).await,
-        Command::Describe(describe) => describe.run(&context).await,
-        Command::Lease(lease) => lease.run(&context).await,
-        Command::Lock(lock) => lock.run(&context).await,
-        Command::Semaphore(semaphore) => semaphore.run(&context).await,
-        Command::Elect(elect) => elect.run(&context).await,
-        Command::Shard(shard) => shard.run(&context).await,
-        Command::Run(run) => run.run(&context).await,
-        Command::Schedule(schedule) => schedule.run(&context).await,
-        Command::Once(once) => once.run(&context).await,
-        Command::Rate(rate) => rate.run(&context).await,
-        Command::Queue(queue) => queue.run(&context).await,
-        Command::Barrier(barrier) => barrier.run(&context).await,
-        Command::Latch(latch) => latch.run(&context).await,
-        Command::Counter(counter) => counter.run(&context).await,
-        Command::Guard(guard) => guard.run(&context).await,
-        Command::Quota(quota) => quota.run(&context).await,
-        Command::History(history) => history.run(&context).await,
-        Command::Service(service) => service.run(&context).await,
-        Command::Group(group) => group.run(&context).await,
-        Command::Cluster(cluster::Cluster::Resize(resize)) => resize.run(&context).await,
-        Command::Member(member) => member.run(&context).await,
-        Command::Endpoint(endpoint) => endpoint.run(&context).await,
-        Command::Alarm(alarm) => alarm.run(&context).await,
-        Command::Debug(debug) => debug.run(&context).await,
-        Command::Defrag(defrag) => defrag.run(&context).await,
-        Command::MoveLeader(move_leader) => move_leader.run(&context).await,
-        Command::Snapshot(snapshot) => snapshot.run(&context).await,
-        Command::Downgrade(downgrade) => downgrade.run(&context).await,
-        Command::App(auth::App::Add(add)) => add.run(&context).await,
-        Command::App(auth::App::Remove(remove)) => remove.run(&context).await,
-        Command::Auth(auth) => auth.run(&context).await,
-        Command::User(user) => user.run(&context).await,
-        Command::Role(role) => role.run(&context).await,
-        Command::MakeMirror(mirror) => mirror.run(&context).await,
-        Command::Check(check) => check.run(&context).await,
+        Command::Put(put) => Box::pin(put.run(context)),
+        Command::Get(get) => Box::pin(get.run(context)),
+        Command::Del(del) => Box::pin(del.run(context)),
+        Command::Txn(txn) => Box::pin(txn.run(context)),
+        Command::Compaction(compaction) => Box::pin(compaction.run(context)),
+        Command::Watch(watch) => Box::pin(watch.run(context)),
+        Command::Follow(follow) => Box::pin(follow.run(context)),
+        Command::Why(why) => Box::pin(why.run(context)),
+        Command::Status(status) => Box::pin(status.run(context)),
+        Command::List(list) => Box::pin(list.run(context)),
+        Command::Describe(describe) => Box::pin(describe.run(context)),
+        Command::Lease(lease) => Box::pin(lease.run(context)),
+        Command::Lock(lock) => Box::pin(lock.run(context)),
+        Command::Semaphore(semaphore) => Box::pin(semaphore.run(context)),
+        Command::Elect(elect) => Box::pin(elect.run(context)),
+        Command::Shard(shard) => Box::pin(shard.run(context)),
+        Command::Run(run) => Box::pin(run.run(context)),
+        Command::Schedule(schedule) => Box::pin(schedule.run(context)),
+        Command::Once(once) => Box::pin(once.run(context)),
+        Command::Rate(rate) => Box::pin(rate.run(context)),
+        Command::Queue(queue) => Box::pin(queue.run(context)),
+        Command::Barrier(barrier) => Box::pin(barrier.run(context)),
+        Command::Latch(latch) => Box::pin(latch.run(context)),
+        Command::Counter(counter) => Box::pin(counter.run(context)),
+        Command::Guard(guard) => Box::pin(guard.run(context)),
+        Command::Quota(quota) => Box::pin(quota.run(context)),
+        Command::History(history) => Box::pin(history.run(context)),
+        Command::Service(service) => Box::pin(service.run(context)),
+        Command::Group(group) => Box::pin(group.run(context)),
+        Command::Cluster(cluster::Cluster::Resize(resize)) => Box::pin(resize.run(context)),
+        Command::Member(member) => Box::pin(member.run(context)),
+        Command::Endpoint(endpoint) => Box::pin(endpoint.run(context)),
+        Command::Alarm(alarm) => Box::pin(alarm.run(context)),
+        Command::Debug(debug) => Box::pin(debug.run(context)),
+        Command::Defrag(defrag) => Box::pin(defrag.run(context)),
+        Command::MoveLeader(move_leader) => Box::pin(move_leader.run(context)),
+        Command::Snapshot(snapshot) => Box::pin(snapshot.run(context)),
+        Command::Downgrade(downgrade) => Box::pin(downgrade.run(context)),
+        Command::App(auth::App::Add(add)) => Box::pin(add.run(context)),
+        Command::App(auth::App::Remove(remove)) => Box::pin(remove.run(context)),
+        Command::Auth(auth) => Box::pin(auth.run(context)),
+        Command::User(user) => Box::pin(user.run(context)),
+        Command::Role(role) => Box::pin(role.run(context)),
+        Command::MakeMirror(mirror) => Box::pin(mirror.run(context)),
+        Command::Check(check) => Box::pin(check.run(context)),
         Command::Completion(_)
         | Command::Man(_)
         | Command::Options
         | Command::Version(_)
         | Command::Cluster(_)
-        | Command::Cert(_) => Ok(()),
+        | Command::Cert(_) => Box::pin(async { Ok(()) }),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Utilities that every layer may use. They import no other module of the server.
 
 pub(crate) mod ack_timeout;
+pub mod background;
 pub mod blocking;
 pub mod chaos;
 pub(crate) mod client_capacity;

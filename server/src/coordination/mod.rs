@@ -25,9 +25,11 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::name::{self, Interface, Recipe};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use tonic::Status;
 
+use crate::base::background::join_loops;
 use crate::base::feature_level;
 use crate::core::{Core, scan};
 use crate::rpc::Context;
@@ -50,7 +52,7 @@ pub(crate) struct Coordinator {
 
 impl Coordinator {
     /// Returns the coordinator and its background work, which the caller must poll.
-    pub(crate) fn new(rpc: Context) -> (Self, impl Future<Output = ()> + Send + 'static) {
+    pub(crate) fn new(rpc: Context) -> (Self, BoxFuture<'static, ()>) {
         let (wait_queues, work) = WaitQueues::new(rpc.core.clone());
         let coordinator = Self {
             rpc,
@@ -65,9 +67,9 @@ impl Coordinator {
         let schedules = schedule::run(coordinator.clone());
         let shards = shards::controller::run(coordinator.core().clone());
         let work = async {
-            tokio::join!(work, schedules, retention, shards);
+            join_loops!(work, schedules, retention, shards);
         };
-        (coordinator, work)
+        (coordinator, Box::pin(work))
     }
 
     pub(crate) fn core(&self) -> &Core {

@@ -5,6 +5,7 @@ pub(crate) mod compaction;
 pub(crate) mod corruption_check;
 mod nospace;
 
+use crate::base::background::join_loops;
 use crate::config::{Compaction, DataChecks};
 use crate::core::Core;
 use crate::core::admission::Admission;
@@ -20,12 +21,12 @@ pub async fn run(
 ) {
     let on_history = async {
         core.state().loaded().until_whole().await;
-        tokio::join!(
+        join_loops!(
             compaction::run(core, compactor, admission, retention),
             nospace::run(core),
         )
     };
-    tokio::join!(
+    join_loops!(
         on_history,
         checkpoint::run(core),
         corruption_check::run(data_checks, core.clone())

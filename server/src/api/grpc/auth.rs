@@ -5,6 +5,7 @@ use baton_proto::log::AssignToken;
 use baton_state_machine::has_no_password;
 use tonic::{Request, Response, Status};
 
+use super::handlers::handlers;
 use crate::auth::{Passwords, Tokens, UnindexedToken};
 use crate::core::ProposeError;
 use crate::core::proposal::INTERNAL_CALLER;
@@ -112,185 +113,186 @@ impl Auth {
     }
 }
 
-#[tonic::async_trait]
-impl pb::auth_server::Auth for Auth {
-    async fn auth_enable(
-        &self,
-        request: Request<pb::AuthEnableRequest>,
-    ) -> Result<Response<pb::AuthEnableResponse>, Status> {
-        self.change::<rpcs::AuthEnable>(request).await
-    }
-
-    async fn auth_disable(
-        &self,
-        request: Request<pb::AuthDisableRequest>,
-    ) -> Result<Response<pb::AuthDisableResponse>, Status> {
-        self.change::<rpcs::AuthDisable>(request).await
-    }
-
-    async fn auth_status(
-        &self,
-        request: Request<pb::AuthStatusRequest>,
-    ) -> Result<Response<pb::AuthStatusResponse>, Status> {
-        self.rpc.admit::<rpcs::AuthStatus>(&request)?;
-        let status = self.read(|auth| Ok((auth.is_enabled(), auth.revision())));
-        let (header, (enabled, auth_revision)) = status.await?;
-        Ok(Response::new(pb::AuthStatusResponse {
-            header: Some(header),
-            enabled,
-            auth_revision,
-        }))
-    }
-
-    async fn authenticate(
-        &self,
-        request: Request<pb::AuthenticateRequest>,
-    ) -> Result<Response<pb::AuthenticateResponse>, Status> {
-        self.rpc.admit::<rpcs::Authenticate>(&request)?;
-        let token = self.log_in(request.into_inner()).await?;
-        Ok(Response::new(pb::AuthenticateResponse {
-            header: Some(header::now(&self.rpc.core)),
-            token,
-        }))
-    }
-
-    async fn user_add(
-        &self,
-        request: Request<pb::AuthUserAddRequest>,
-    ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::UserAdd>(&request)?;
-        let mut request = request.into_inner();
-        if request.name.is_empty() {
-            return Err(RpcError::NewUserEmpty.into());
+handlers!({
+    impl pb::auth_server::Auth for Auth {
+        async fn auth_enable(
+            &self,
+            request: Request<pb::AuthEnableRequest>,
+        ) -> Result<Response<pb::AuthEnableResponse>, Status> {
+            self.change::<rpcs::AuthEnable>(request).await
         }
-        let password = std::mem::take(&mut request.password);
-        let has_none = request.options.is_some_and(|options| options.no_password);
-        request.hashed_password = self.hash(password, has_none).await?;
-        Ok(Response::new(self.rpc.write(&caller, request).await?))
-    }
 
-    async fn user_get(
-        &self,
-        request: Request<pb::AuthUserGetRequest>,
-    ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::UserGet>(&request)?;
-        let name = request.into_inner().name;
-        let found = self.read(|auth| {
-            if name != caller.user {
-                auth.permissions_of(Some(&caller))?.everything()?;
+        async fn auth_disable(
+            &self,
+            request: Request<pb::AuthDisableRequest>,
+        ) -> Result<Response<pb::AuthDisableResponse>, Status> {
+            self.change::<rpcs::AuthDisable>(request).await
+        }
+
+        async fn auth_status(
+            &self,
+            request: Request<pb::AuthStatusRequest>,
+        ) -> Result<Response<pb::AuthStatusResponse>, Status> {
+            self.rpc.admit::<rpcs::AuthStatus>(&request)?;
+            let status = self.read(|auth| Ok((auth.is_enabled(), auth.revision())));
+            let (header, (enabled, auth_revision)) = status.await?;
+            Ok(Response::new(pb::AuthStatusResponse {
+                header: Some(header),
+                enabled,
+                auth_revision,
+            }))
+        }
+
+        async fn authenticate(
+            &self,
+            request: Request<pb::AuthenticateRequest>,
+        ) -> Result<Response<pb::AuthenticateResponse>, Status> {
+            self.rpc.admit::<rpcs::Authenticate>(&request)?;
+            let token = self.log_in(request.into_inner()).await?;
+            Ok(Response::new(pb::AuthenticateResponse {
+                header: Some(header::now(&self.rpc.core)),
+                token,
+            }))
+        }
+
+        async fn user_add(
+            &self,
+            request: Request<pb::AuthUserAddRequest>,
+        ) -> Result<Response<pb::AuthUserAddResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::UserAdd>(&request)?;
+            let mut request = request.into_inner();
+            if request.name.is_empty() {
+                return Err(RpcError::NewUserEmpty.into());
             }
-            let user = auth.users().get(&name);
-            Ok(user.ok_or(RpcError::UserNotFound)?.roles.clone())
-        });
-        let (header, roles) = found.await?;
-        Ok(Response::new(pb::AuthUserGetResponse {
-            header: Some(header),
-            roles,
-        }))
-    }
+            let password = std::mem::take(&mut request.password);
+            let has_none = request.options.is_some_and(|options| options.no_password);
+            request.hashed_password = self.hash(password, has_none).await?;
+            Ok(Response::new(self.rpc.write(&caller, request).await?))
+        }
 
-    async fn user_list(
-        &self,
-        request: Request<pb::AuthUserListRequest>,
-    ) -> Result<Response<pb::AuthUserListResponse>, Status> {
-        self.rpc.admit::<rpcs::UserList>(&request)?;
-        let found = self.read(|auth| Ok(auth.users().keys().cloned().collect()));
-        let (header, users) = found.await?;
-        Ok(Response::new(pb::AuthUserListResponse {
-            header: Some(header),
-            users,
-        }))
-    }
+        async fn user_get(
+            &self,
+            request: Request<pb::AuthUserGetRequest>,
+        ) -> Result<Response<pb::AuthUserGetResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::UserGet>(&request)?;
+            let name = request.into_inner().name;
+            let found = self.read(|auth| {
+                if name != caller.user {
+                    auth.permissions_of(Some(&caller))?.everything()?;
+                }
+                let user = auth.users().get(&name);
+                Ok(user.ok_or(RpcError::UserNotFound)?.roles.clone())
+            });
+            let (header, roles) = found.await?;
+            Ok(Response::new(pb::AuthUserGetResponse {
+                header: Some(header),
+                roles,
+            }))
+        }
 
-    async fn user_delete(
-        &self,
-        request: Request<pb::AuthUserDeleteRequest>,
-    ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
-        self.change::<rpcs::UserDelete>(request).await
-    }
+        async fn user_list(
+            &self,
+            request: Request<pb::AuthUserListRequest>,
+        ) -> Result<Response<pb::AuthUserListResponse>, Status> {
+            self.rpc.admit::<rpcs::UserList>(&request)?;
+            let found = self.read(|auth| Ok(auth.users().keys().cloned().collect()));
+            let (header, users) = found.await?;
+            Ok(Response::new(pb::AuthUserListResponse {
+                header: Some(header),
+                users,
+            }))
+        }
 
-    async fn user_change_password(
-        &self,
-        request: Request<pb::AuthUserChangePasswordRequest>,
-    ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::UserChangePassword>(&request)?;
-        let mut request = request.into_inner();
-        let password = std::mem::take(&mut request.password);
-        request.hashed_password = self.hash(password, false).await?;
-        Ok(Response::new(self.rpc.write(&caller, request).await?))
-    }
+        async fn user_delete(
+            &self,
+            request: Request<pb::AuthUserDeleteRequest>,
+        ) -> Result<Response<pb::AuthUserDeleteResponse>, Status> {
+            self.change::<rpcs::UserDelete>(request).await
+        }
 
-    async fn user_grant_role(
-        &self,
-        request: Request<pb::AuthUserGrantRoleRequest>,
-    ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
-        self.change::<rpcs::UserGrantRole>(request).await
-    }
+        async fn user_change_password(
+            &self,
+            request: Request<pb::AuthUserChangePasswordRequest>,
+        ) -> Result<Response<pb::AuthUserChangePasswordResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::UserChangePassword>(&request)?;
+            let mut request = request.into_inner();
+            let password = std::mem::take(&mut request.password);
+            request.hashed_password = self.hash(password, false).await?;
+            Ok(Response::new(self.rpc.write(&caller, request).await?))
+        }
 
-    async fn user_revoke_role(
-        &self,
-        request: Request<pb::AuthUserRevokeRoleRequest>,
-    ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
-        self.change::<rpcs::UserRevokeRole>(request).await
-    }
+        async fn user_grant_role(
+            &self,
+            request: Request<pb::AuthUserGrantRoleRequest>,
+        ) -> Result<Response<pb::AuthUserGrantRoleResponse>, Status> {
+            self.change::<rpcs::UserGrantRole>(request).await
+        }
 
-    async fn role_add(
-        &self,
-        request: Request<pb::AuthRoleAddRequest>,
-    ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
-        self.change::<rpcs::RoleAdd>(request).await
-    }
+        async fn user_revoke_role(
+            &self,
+            request: Request<pb::AuthUserRevokeRoleRequest>,
+        ) -> Result<Response<pb::AuthUserRevokeRoleResponse>, Status> {
+            self.change::<rpcs::UserRevokeRole>(request).await
+        }
 
-    async fn role_get(
-        &self,
-        request: Request<pb::AuthRoleGetRequest>,
-    ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::RoleGet>(&request)?;
-        let role = request.into_inner().role;
-        let found = self.read(|auth| {
-            if !auth.has_role(&caller.user, &role) {
-                auth.permissions_of(Some(&caller))?.everything()?;
-            }
-            auth.permissions(&role).ok_or(RpcError::RoleNotFound)
-        });
-        let (header, perm) = found.await?;
-        Ok(Response::new(pb::AuthRoleGetResponse {
-            header: Some(header),
-            perm,
-        }))
-    }
+        async fn role_add(
+            &self,
+            request: Request<pb::AuthRoleAddRequest>,
+        ) -> Result<Response<pb::AuthRoleAddResponse>, Status> {
+            self.change::<rpcs::RoleAdd>(request).await
+        }
 
-    async fn role_list(
-        &self,
-        request: Request<pb::AuthRoleListRequest>,
-    ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
-        self.rpc.admit::<rpcs::RoleList>(&request)?;
-        let found = self.read(|auth| Ok(auth.roles().cloned().collect()));
-        let (header, roles) = found.await?;
-        Ok(Response::new(pb::AuthRoleListResponse {
-            header: Some(header),
-            roles,
-        }))
-    }
+        async fn role_get(
+            &self,
+            request: Request<pb::AuthRoleGetRequest>,
+        ) -> Result<Response<pb::AuthRoleGetResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::RoleGet>(&request)?;
+            let role = request.into_inner().role;
+            let found = self.read(|auth| {
+                if !auth.has_role(&caller.user, &role) {
+                    auth.permissions_of(Some(&caller))?.everything()?;
+                }
+                auth.permissions(&role).ok_or(RpcError::RoleNotFound)
+            });
+            let (header, perm) = found.await?;
+            Ok(Response::new(pb::AuthRoleGetResponse {
+                header: Some(header),
+                perm,
+            }))
+        }
 
-    async fn role_delete(
-        &self,
-        request: Request<pb::AuthRoleDeleteRequest>,
-    ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
-        self.change::<rpcs::RoleDelete>(request).await
-    }
+        async fn role_list(
+            &self,
+            request: Request<pb::AuthRoleListRequest>,
+        ) -> Result<Response<pb::AuthRoleListResponse>, Status> {
+            self.rpc.admit::<rpcs::RoleList>(&request)?;
+            let found = self.read(|auth| Ok(auth.roles().cloned().collect()));
+            let (header, roles) = found.await?;
+            Ok(Response::new(pb::AuthRoleListResponse {
+                header: Some(header),
+                roles,
+            }))
+        }
 
-    async fn role_grant_permission(
-        &self,
-        request: Request<pb::AuthRoleGrantPermissionRequest>,
-    ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
-        self.change::<rpcs::RoleGrantPermission>(request).await
-    }
+        async fn role_delete(
+            &self,
+            request: Request<pb::AuthRoleDeleteRequest>,
+        ) -> Result<Response<pb::AuthRoleDeleteResponse>, Status> {
+            self.change::<rpcs::RoleDelete>(request).await
+        }
 
-    async fn role_revoke_permission(
-        &self,
-        request: Request<pb::AuthRoleRevokePermissionRequest>,
-    ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
-        self.change::<rpcs::RoleRevokePermission>(request).await
+        async fn role_grant_permission(
+            &self,
+            request: Request<pb::AuthRoleGrantPermissionRequest>,
+        ) -> Result<Response<pb::AuthRoleGrantPermissionResponse>, Status> {
+            self.change::<rpcs::RoleGrantPermission>(request).await
+        }
+
+        async fn role_revoke_permission(
+            &self,
+            request: Request<pb::AuthRoleRevokePermissionRequest>,
+        ) -> Result<Response<pb::AuthRoleRevokePermissionResponse>, Status> {
+            self.change::<rpcs::RoleRevokePermission>(request).await
+        }
     }
-}
+});

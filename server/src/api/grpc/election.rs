@@ -10,6 +10,7 @@ use baton_recipes_core::wait_queue::txn;
 use baton_state_machine::KeyRange;
 use tonic::{Request, Response, Status};
 
+use super::handlers::handlers;
 use crate::coordination::Coordinator;
 use crate::coordination::elections::etcd_observe::{self, Leaders};
 use crate::coordination::locks::metrics::Kind;
@@ -81,95 +82,97 @@ impl Election {
     }
 }
 
-#[tonic::async_trait]
-impl pb::election_server::Election for Election {
-    async fn campaign(
-        &self,
-        request: Request<pb::CampaignRequest>,
-    ) -> Result<Response<pb::CampaignResponse>, Status> {
-        let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit::<rpcs::Campaign>(&request)?;
-        let pb::CampaignRequest { name, lease, value } = request.get_ref();
-        wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
-        let value = Some(value.clone());
-        let held = self
-            .coordinator
-            .hold(
-                &caller,
-                Kind::Election,
-                request.metadata(),
+handlers!({
+    impl pb::election_server::Election for Election {
+        type ObserveStream = Leaders;
+
+        async fn campaign(
+            &self,
+            request: Request<pb::CampaignRequest>,
+        ) -> Result<Response<pb::CampaignResponse>, Status> {
+            let core = self.coordinator.core();
+            let caller = self.coordinator.rpc.admit::<rpcs::Campaign>(&request)?;
+            let pb::CampaignRequest { name, lease, value } = request.get_ref();
+            wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
+            let value = Some(value.clone());
+            let held = self
+                .coordinator
+                .hold(
+                    &caller,
+                    Kind::Election,
+                    request.metadata(),
+                    name,
+                    *lease,
+                    value,
+                )
+                .await
+                .map_err(RpcError::into_wrapped_status)?;
+            let response = pb::CampaignResponse {
+                // As in etcd, the revision at which the key was created, however long the candidate waited.
+                header: Some(header::at(core, held.waiter.entered_at)),
+                leader: Some(pb::LeaderKey {
+                    name: name.clone(),
+                    key: held.waiter.key().clone(),
+                    rev: held.waiter.create_revision,
+                    lease: held.lease,
+                }),
+            };
+            Ok(held.respond(response))
+        }
+
+        async fn proclaim(
+            &self,
+            request: Request<pb::ProclaimRequest>,
+        ) -> Result<Response<pb::ProclaimResponse>, Status> {
+            let core = self.coordinator.core();
+            let caller = self.coordinator.rpc.admit::<rpcs::Proclaim>(&request)?;
+            let put = self.put(&caller, request.into_inner()).await;
+            let revision = put.map_err(RpcError::into_wrapped_status)?;
+            Ok(Response::new(pb::ProclaimResponse {
+                header: Some(header::at(core, revision)),
+            }))
+        }
+
+        async fn leader(
+            &self,
+            request: Request<pb::LeaderRequest>,
+        ) -> Result<Response<pb::LeaderResponse>, Status> {
+            let caller = self.coordinator.rpc.admit::<rpcs::Leader>(&request)?;
+            let name = &request.get_ref().name;
+            wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
+            let first = self.first(&caller, name).await;
+            Ok(Response::new(first.map_err(RpcError::into_wrapped_status)?))
+        }
+
+        async fn observe(
+            &self,
+            request: Request<pb::LeaderRequest>,
+        ) -> Result<Response<Leaders>, Status> {
+            let core = self.coordinator.core();
+            let caller = self.coordinator.rpc.admit::<rpcs::Observe>(&request)?;
+            let end =
+                metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+            let name = &request.get_ref().name;
+            wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
+            Ok(Response::new(etcd_observe::leaders(
+                self.coordinator.clone(),
+                caller,
                 name,
-                *lease,
-                value,
-            )
-            .await
-            .map_err(RpcError::into_wrapped_status)?;
-        let response = pb::CampaignResponse {
-            // As in etcd, the revision at which the key was created, however long the candidate waited.
-            header: Some(header::at(core, held.waiter.entered_at)),
-            leader: Some(pb::LeaderKey {
-                name: name.clone(),
-                key: held.waiter.key().clone(),
-                rev: held.waiter.create_revision,
-                lease: held.lease,
-            }),
-        };
-        Ok(held.respond(response))
-    }
+                end,
+            )))
+        }
 
-    async fn proclaim(
-        &self,
-        request: Request<pb::ProclaimRequest>,
-    ) -> Result<Response<pb::ProclaimResponse>, Status> {
-        let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit::<rpcs::Proclaim>(&request)?;
-        let put = self.put(&caller, request.into_inner()).await;
-        let revision = put.map_err(RpcError::into_wrapped_status)?;
-        Ok(Response::new(pb::ProclaimResponse {
-            header: Some(header::at(core, revision)),
-        }))
+        async fn resign(
+            &self,
+            request: Request<pb::ResignRequest>,
+        ) -> Result<Response<pb::ResignResponse>, Status> {
+            let core = self.coordinator.core();
+            let caller = self.coordinator.rpc.admit::<rpcs::Resign>(&request)?;
+            let delete = self.delete(&caller, request.into_inner().leader).await;
+            let revision = delete.map_err(RpcError::into_wrapped_status)?;
+            Ok(Response::new(pb::ResignResponse {
+                header: Some(header::at(core, revision)),
+            }))
+        }
     }
-
-    async fn leader(
-        &self,
-        request: Request<pb::LeaderRequest>,
-    ) -> Result<Response<pb::LeaderResponse>, Status> {
-        let caller = self.coordinator.rpc.admit::<rpcs::Leader>(&request)?;
-        let name = &request.get_ref().name;
-        wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
-        let first = self.first(&caller, name).await;
-        Ok(Response::new(first.map_err(RpcError::into_wrapped_status)?))
-    }
-
-    type ObserveStream = Leaders;
-
-    async fn observe(
-        &self,
-        request: Request<pb::LeaderRequest>,
-    ) -> Result<Response<Leaders>, Status> {
-        let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit::<rpcs::Observe>(&request)?;
-        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
-        let name = &request.get_ref().name;
-        wait_queue_name(name, Recipe::Election, Interface::Etcd)?;
-        Ok(Response::new(etcd_observe::leaders(
-            self.coordinator.clone(),
-            caller,
-            name,
-            end,
-        )))
-    }
-
-    async fn resign(
-        &self,
-        request: Request<pb::ResignRequest>,
-    ) -> Result<Response<pb::ResignResponse>, Status> {
-        let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit::<rpcs::Resign>(&request)?;
-        let delete = self.delete(&caller, request.into_inner().leader).await;
-        let revision = delete.map_err(RpcError::into_wrapped_status)?;
-        Ok(Response::new(pb::ResignResponse {
-            header: Some(header::at(core, revision)),
-        }))
-    }
-}
+});

@@ -10,6 +10,7 @@ use prost::Message;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
+use super::handlers::handlers;
 use crate::base::core_thread;
 use crate::core::Core;
 use crate::core::overload::Reservation;
@@ -109,105 +110,107 @@ fn is_heavy(core: &Core, request: &pb::TxnRequest) -> bool {
     core.state().read().txn_cost(request, cost::LIGHT) >= cost::LIGHT
 }
 
-#[tonic::async_trait]
-impl pb::kv_server::Kv for Kv {
-    async fn range(
-        &self,
-        request: Request<pb::RangeRequest>,
-    ) -> Result<Response<pb::RangeResponse>, Status> {
-        let core = &self.rpc.core;
-        let caller = self.rpc.admit::<rpcs::Range>(&request)?;
-        let request = request.into_inner();
-        validate::range(&request)?;
-        if !is_brief(&request) {
-            core_thread::leave().await;
-        }
-        let started = Instant::now();
-        let result = self.read(&caller, &request).await;
-        core.request_times()
-            .record("Range", result.is_ok(), started);
-        let (response, reservation) = result?;
-        core_thread::leave_if_large(&response).await;
-        Ok(respond(response, reservation))
-    }
+type RangeChunks = tokio_stream::Iter<std::vec::IntoIter<Result<pb::RangeStreamResponse, Status>>>;
 
-    type RangeStreamStream =
-        tokio_stream::Iter<std::vec::IntoIter<Result<pb::RangeStreamResponse, Status>>>;
+handlers!({
+    impl pb::kv_server::Kv for Kv {
+        type RangeStreamStream = RangeChunks;
 
-    async fn range_stream(
-        &self,
-        request: Request<pb::RangeRequest>,
-    ) -> Result<Response<Self::RangeStreamStream>, Status> {
-        let caller = self.rpc.admit::<rpcs::RangeStream>(&request)?;
-        let request = request.into_inner();
-        validate::range_stream(&request)?;
-        let (response, reservation) = self.read(&caller, &request).await?;
-        let chunks = chunks(response, self.rpc.limits.max_request_bytes);
-        let chunks: Vec<_> = chunks.into_iter().map(Ok).collect();
-        Ok(respond(tokio_stream::iter(chunks), reservation))
-    }
-
-    async fn put(
-        &self,
-        request: Request<pb::PutRequest>,
-    ) -> Result<Response<pb::PutResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::Put>(&request)?;
-        field_limits::put(request.get_ref()).map_err(RpcError::from)?;
-        let response = self.rpc.write(&caller, request.into_inner()).await?;
-        Ok(Response::new(response))
-    }
-
-    async fn delete_range(
-        &self,
-        request: Request<pb::DeleteRangeRequest>,
-    ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::DeleteRange>(&request)?;
-        let response = self.rpc.write(&caller, request.into_inner()).await?;
-        let reservation = self.rpc.core.charge_response(response.encoded_len());
-        Ok(respond(response, reservation))
-    }
-
-    async fn txn(
-        &self,
-        request: Request<pb::TxnRequest>,
-    ) -> Result<Response<pb::TxnResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::Txn>(&request)?;
-        let request = request.into_inner();
-        if !caller.retry_id.is_empty() && reads_history(&request) {
-            return Err(RpcError::RetryReadsHistory.into());
-        }
-        let (response, reservation) = match State::is_write_txn(&request) {
-            true => {
-                field_limits::txn(&request).map_err(RpcError::from)?;
-                let response = self.rpc.write(&caller, request).await?;
-                let reservation = self.rpc.core.charge_response(response.encoded_len());
-                (response, reservation)
+        async fn range(
+            &self,
+            request: Request<pb::RangeRequest>,
+        ) -> Result<Response<pb::RangeResponse>, Status> {
+            let core = &self.rpc.core;
+            let caller = self.rpc.admit::<rpcs::Range>(&request)?;
+            let request = request.into_inner();
+            validate::range(&request)?;
+            if !is_brief(&request) {
+                core_thread::leave().await;
             }
-            false => {
-                let started = Instant::now();
-                let result = self.read_txn(&caller, &request).await;
-                let times = self.rpc.core.request_times();
-                times.record("ReadonlyTxn", result.is_ok(), started);
-                result?
-            }
-        };
-        self.txns.increment(1);
-        Ok(respond(response, reservation))
-    }
-
-    async fn compact(
-        &self,
-        request: Request<pb::CompactionRequest>,
-    ) -> Result<Response<pb::CompactionResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::Compact>(&request)?;
-        let request = request.into_inner();
-        let response = self.rpc.write(&caller, request).await?;
-        if request.physical {
-            self.rpc.compactor.removed(request.revision).await;
+            let started = Instant::now();
+            let result = self.read(&caller, &request).await;
+            core.request_times()
+                .record("Range", result.is_ok(), started);
+            let (response, reservation) = result?;
+            core_thread::leave_if_large(&response).await;
+            Ok(respond(response, reservation))
         }
-        Ok(Response::new(response))
+
+        async fn range_stream(
+            &self,
+            request: Request<pb::RangeRequest>,
+        ) -> Result<Response<RangeChunks>, Status> {
+            let caller = self.rpc.admit::<rpcs::RangeStream>(&request)?;
+            let request = request.into_inner();
+            validate::range_stream(&request)?;
+            let (response, reservation) = self.read(&caller, &request).await?;
+            let chunks = chunks(response, self.rpc.limits.max_request_bytes);
+            let chunks: Vec<_> = chunks.into_iter().map(Ok).collect();
+            Ok(respond(tokio_stream::iter(chunks), reservation))
+        }
+
+        async fn put(
+            &self,
+            request: Request<pb::PutRequest>,
+        ) -> Result<Response<pb::PutResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::Put>(&request)?;
+            field_limits::put(request.get_ref()).map_err(RpcError::from)?;
+            let response = self.rpc.write(&caller, request.into_inner()).await?;
+            Ok(Response::new(response))
+        }
+
+        async fn delete_range(
+            &self,
+            request: Request<pb::DeleteRangeRequest>,
+        ) -> Result<Response<pb::DeleteRangeResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::DeleteRange>(&request)?;
+            let response = self.rpc.write(&caller, request.into_inner()).await?;
+            let reservation = self.rpc.core.charge_response(response.encoded_len());
+            Ok(respond(response, reservation))
+        }
+
+        async fn txn(
+            &self,
+            request: Request<pb::TxnRequest>,
+        ) -> Result<Response<pb::TxnResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::Txn>(&request)?;
+            let request = request.into_inner();
+            if !caller.retry_id.is_empty() && reads_history(&request) {
+                return Err(RpcError::RetryReadsHistory.into());
+            }
+            let (response, reservation) = match State::is_write_txn(&request) {
+                true => {
+                    field_limits::txn(&request).map_err(RpcError::from)?;
+                    let response = self.rpc.write(&caller, request).await?;
+                    let reservation = self.rpc.core.charge_response(response.encoded_len());
+                    (response, reservation)
+                }
+                false => {
+                    let started = Instant::now();
+                    let result = self.read_txn(&caller, &request).await;
+                    let times = self.rpc.core.request_times();
+                    times.record("ReadonlyTxn", result.is_ok(), started);
+                    result?
+                }
+            };
+            self.txns.increment(1);
+            Ok(respond(response, reservation))
+        }
+
+        async fn compact(
+            &self,
+            request: Request<pb::CompactionRequest>,
+        ) -> Result<Response<pb::CompactionResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::Compact>(&request)?;
+            let request = request.into_inner();
+            let response = self.rpc.write(&caller, request).await?;
+            if request.physical {
+                self.rpc.compactor.removed(request.revision).await;
+            }
+            Ok(Response::new(response))
+        }
     }
-}
+});
 
 /// Whether every operation is a range that satisfies `holds`.
 fn all_ranges(txn: &pb::TxnRequest, holds: impl Fn(&pb::RangeRequest) -> bool) -> bool {

@@ -8,6 +8,7 @@ use baton_state_machine::Access;
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::handlers::handlers;
 use crate::coordination::Coordinator;
 use crate::coordination::sessions::binding::StreamBinding;
 use crate::rpc::Context;
@@ -36,111 +37,115 @@ impl Lease {
     }
 }
 
-#[tonic::async_trait]
-impl pb::lease_server::Lease for Lease {
-    async fn lease_grant(
-        &self,
-        request: Request<pb::LeaseGrantRequest>,
-    ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::LeaseGrant>(&request)?;
-        let response = self.rpc.grant(&caller, request.into_inner()).await?;
-        Ok(Response::new(response))
-    }
+handlers!({
+    impl pb::lease_server::Lease for Lease {
+        type LeaseKeepAliveStream = KeepAlives;
 
-    async fn lease_revoke(
-        &self,
-        request: Request<pb::LeaseRevokeRequest>,
-    ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
-        let caller = self.rpc.admit::<rpcs::LeaseRevoke>(&request)?;
-        let response = self.rpc.write(&caller, request.into_inner()).await?;
-        Ok(Response::new(response))
-    }
-
-    type LeaseKeepAliveStream = KeepAlives;
-
-    /// Sends one response per request, in order. Requests that arrive together are renewed as a batch.
-    async fn lease_keep_alive(
-        &self,
-        request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
-    ) -> Result<Response<KeepAlives>, Status> {
-        let core = &self.rpc.core;
-        let caller = self.rpc.admit::<rpcs::LeaseKeepAlive>(&request)?;
-        let end = metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
-        let (rpc, caller) = (Arc::new(self.rpc.clone()), Arc::new(caller));
-        let mut binding = StreamBinding::new(&self.coordinator, &request);
-        let renewals = request
-            .into_inner()
-            .ready_chunks(BATCH_MAX)
-            .map(move |batch| Arc::clone(&rpc).keep_alive(Arc::clone(&caller), batch))
-            .buffered(BATCHES_IN_FLIGHT)
-            .flat_map(stream::iter)
-            .inspect(move |response| match (&mut binding, response) {
-                (Some(binding), Ok(response)) if response.ttl > 0 => binding.renewed(response.id),
-                _ => {}
-            });
-        let renewals = end_with(renewals, async move { Status::from(end.await) });
-        Ok(Response::new(Box::pin(renewals)))
-    }
-
-    async fn lease_time_to_live(
-        &self,
-        request: Request<pb::LeaseTimeToLiveRequest>,
-    ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
-        let core = &self.rpc.core;
-        let caller = self.rpc.admit::<rpcs::LeaseTimeToLive>(&request)?;
-        let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
-        let remaining = self.rpc.remaining(id).await?;
-        core.read_barrier().await.map_err(RpcError::from)?;
-        if keys {
-            self.rpc.check_lease(&caller, Access::Read, id)?;
+        async fn lease_grant(
+            &self,
+            request: Request<pb::LeaseGrantRequest>,
+        ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::LeaseGrant>(&request)?;
+            let response = self.rpc.grant(&caller, request.into_inner()).await?;
+            Ok(Response::new(response))
         }
-        let state = core.state().read();
-        let lease = state.lease(id);
-        let revision = state.revision();
-        let response = match (remaining, lease) {
-            (Some(ttl), Some(lease)) => pb::LeaseTimeToLiveResponse {
-                header: None,
-                id,
-                ttl,
-                granted_ttl: lease.ttl,
-                keys: if keys {
-                    state.readable_lease_keys(Some(&caller), id)
-                } else {
-                    Vec::new()
+
+        async fn lease_revoke(
+            &self,
+            request: Request<pb::LeaseRevokeRequest>,
+        ) -> Result<Response<pb::LeaseRevokeResponse>, Status> {
+            let caller = self.rpc.admit::<rpcs::LeaseRevoke>(&request)?;
+            let response = self.rpc.write(&caller, request.into_inner()).await?;
+            Ok(Response::new(response))
+        }
+
+        /// Sends one response per request, in order. Requests that arrive together are renewed as a batch.
+        async fn lease_keep_alive(
+            &self,
+            request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
+        ) -> Result<Response<KeepAlives>, Status> {
+            let core = &self.rpc.core;
+            let caller = self.rpc.admit::<rpcs::LeaseKeepAlive>(&request)?;
+            let end =
+                metadata::stream_end(core.clone(), metadata::requires_leader(request.metadata()));
+            let (rpc, caller) = (Arc::new(self.rpc.clone()), Arc::new(caller));
+            let mut binding = StreamBinding::new(&self.coordinator, &request);
+            let renewals = request
+                .into_inner()
+                .ready_chunks(BATCH_MAX)
+                .map(move |batch| Arc::clone(&rpc).keep_alive(Arc::clone(&caller), batch))
+                .buffered(BATCHES_IN_FLIGHT)
+                .flat_map(stream::iter)
+                .inspect(move |response| match (&mut binding, response) {
+                    (Some(binding), Ok(response)) if response.ttl > 0 => {
+                        binding.renewed(response.id)
+                    }
+                    _ => {}
+                });
+            let renewals = end_with(renewals, async move { Status::from(end.await) });
+            Ok(Response::new(Box::pin(renewals)))
+        }
+
+        async fn lease_time_to_live(
+            &self,
+            request: Request<pb::LeaseTimeToLiveRequest>,
+        ) -> Result<Response<pb::LeaseTimeToLiveResponse>, Status> {
+            let core = &self.rpc.core;
+            let caller = self.rpc.admit::<rpcs::LeaseTimeToLive>(&request)?;
+            let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
+            let remaining = self.rpc.remaining(id).await?;
+            core.read_barrier().await.map_err(RpcError::from)?;
+            if keys {
+                self.rpc.check_lease(&caller, Access::Read, id)?;
+            }
+            let state = core.state().read();
+            let lease = state.lease(id);
+            let revision = state.revision();
+            let response = match (remaining, lease) {
+                (Some(ttl), Some(lease)) => pb::LeaseTimeToLiveResponse {
+                    header: None,
+                    id,
+                    ttl,
+                    granted_ttl: lease.ttl,
+                    keys: if keys {
+                        state.readable_lease_keys(Some(&caller), id)
+                    } else {
+                        Vec::new()
+                    },
                 },
-            },
-            _ => pb::LeaseTimeToLiveResponse {
-                id,
-                ttl: -1,
-                ..pb::LeaseTimeToLiveResponse::default()
-            },
-        };
-        drop(state);
-        Ok(Response::new(pb::LeaseTimeToLiveResponse {
-            header: Some(header::at(core, revision)),
-            ..response
-        }))
-    }
-
-    async fn lease_leases(
-        &self,
-        request: Request<pb::LeaseLeasesRequest>,
-    ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
-        let Context { core, lessor, .. } = &self.rpc;
-        let caller = self.rpc.admit::<rpcs::LeaseLeases>(&request)?;
-        let ids: Vec<i64> = match lessor.by_deadline() {
-            Some(ids) => ids,
-            None => core.state().read().lease_ids().collect(),
-        };
-        for id in &ids {
-            self.rpc.check_lease(&caller, Access::Read, *id)?;
+                _ => pb::LeaseTimeToLiveResponse {
+                    id,
+                    ttl: -1,
+                    ..pb::LeaseTimeToLiveResponse::default()
+                },
+            };
+            drop(state);
+            Ok(Response::new(pb::LeaseTimeToLiveResponse {
+                header: Some(header::at(core, revision)),
+                ..response
+            }))
         }
-        Ok(Response::new(pb::LeaseLeasesResponse {
-            header: Some(header::now(core)),
-            leases: ids.into_iter().map(|id| pb::LeaseStatus { id }).collect(),
-        }))
+
+        async fn lease_leases(
+            &self,
+            request: Request<pb::LeaseLeasesRequest>,
+        ) -> Result<Response<pb::LeaseLeasesResponse>, Status> {
+            let Context { core, lessor, .. } = &self.rpc;
+            let caller = self.rpc.admit::<rpcs::LeaseLeases>(&request)?;
+            let ids: Vec<i64> = match lessor.by_deadline() {
+                Some(ids) => ids,
+                None => core.state().read().lease_ids().collect(),
+            };
+            for id in &ids {
+                self.rpc.check_lease(&caller, Access::Read, *id)?;
+            }
+            Ok(Response::new(pb::LeaseLeasesResponse {
+                header: Some(header::now(core)),
+                leases: ids.into_iter().map(|id| pb::LeaseStatus { id }).collect(),
+            }))
+        }
     }
-}
+});
 
 /// Forwards `items` up to and including the first error, or until `end` yields a final status.
 fn end_with<T, S, E>(items: S, end: E) -> impl Stream<Item = Result<T, Status>>

@@ -10,6 +10,7 @@ use baton_recipes_core::wait_queue::txn;
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
+use super::handlers::handlers;
 use crate::coordination::Coordinator;
 use crate::coordination::locks::metrics::Kind;
 
@@ -92,41 +93,42 @@ impl Lock {
     }
 }
 
-#[tonic::async_trait]
-impl pb::lock_server::Lock for Lock {
-    async fn lock(
-        &self,
-        request: Request<pb::LockRequest>,
-    ) -> Result<Response<pb::LockResponse>, Status> {
-        let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit::<rpcs::Lock>(&request)?;
-        let pb::LockRequest { name, lease } = request.get_ref();
-        wait_queue_name(name, Recipe::Lock, Interface::Etcd)?;
-        let held = self
-            .coordinator
-            .hold(&caller, Kind::Lock, request.metadata(), name, *lease, None)
-            .await
-            .map_err(RpcError::into_wrapped_status)?;
-        let response = pb::LockResponse {
-            header: Some(header::at(core, held.since)),
-            key: held.waiter.key().clone(),
-        };
-        Ok(held.respond(response))
-    }
+handlers!({
+    impl pb::lock_server::Lock for Lock {
+        async fn lock(
+            &self,
+            request: Request<pb::LockRequest>,
+        ) -> Result<Response<pb::LockResponse>, Status> {
+            let core = self.coordinator.core();
+            let caller = self.coordinator.rpc.admit::<rpcs::Lock>(&request)?;
+            let pb::LockRequest { name, lease } = request.get_ref();
+            wait_queue_name(name, Recipe::Lock, Interface::Etcd)?;
+            let held = self
+                .coordinator
+                .hold(&caller, Kind::Lock, request.metadata(), name, *lease, None)
+                .await
+                .map_err(RpcError::into_wrapped_status)?;
+            let response = pb::LockResponse {
+                header: Some(header::at(core, held.since)),
+                key: held.waiter.key().clone(),
+            };
+            Ok(held.respond(response))
+        }
 
-    async fn unlock(
-        &self,
-        request: Request<pb::UnlockRequest>,
-    ) -> Result<Response<pb::UnlockResponse>, Status> {
-        let core = self.coordinator.core();
-        let caller = self.coordinator.rpc.admit::<rpcs::Unlock>(&request)?;
-        let pb::UnlockRequest { key } = request.into_inner();
-        let revision = self
-            .unlock(&caller, &key)
-            .await
-            .map_err(RpcError::into_wrapped_status)?;
-        Ok(Response::new(pb::UnlockResponse {
-            header: Some(header::at(core, revision)),
-        }))
+        async fn unlock(
+            &self,
+            request: Request<pb::UnlockRequest>,
+        ) -> Result<Response<pb::UnlockResponse>, Status> {
+            let core = self.coordinator.core();
+            let caller = self.coordinator.rpc.admit::<rpcs::Unlock>(&request)?;
+            let pb::UnlockRequest { key } = request.into_inner();
+            let revision = self
+                .unlock(&caller, &key)
+                .await
+                .map_err(RpcError::into_wrapped_status)?;
+            Ok(Response::new(pb::UnlockResponse {
+                header: Some(header::at(core, revision)),
+            }))
+        }
     }
-}
+});

@@ -11,6 +11,7 @@ pub(super) mod call_limits;
 mod cluster;
 mod direct;
 mod election;
+mod handlers;
 mod health;
 mod kv;
 mod lease;
@@ -38,6 +39,7 @@ use tonic_health::server::HealthReporter;
 
 use crate::apply::lessor::Lessor;
 use crate::auth::Auth;
+use crate::base::background::join_loops;
 use crate::coordination::Coordinator;
 use crate::coordination::inspect::monitoring::ProcessInfo;
 use crate::core::Core;
@@ -85,7 +87,7 @@ impl Services {
             rpc,
             coordinator,
             health: HealthReporter::new(),
-            work: Arc::new(Mutex::new(Some(Box::pin(work)))),
+            work: Arc::new(Mutex::new(Some(work))),
         }
     }
 
@@ -146,7 +148,7 @@ impl Services {
     pub async fn run(&self) {
         let (rpc, core) = (&self.rpc, &self.rpc.core);
         let work = self.work.lock().take();
-        tokio::join!(
+        join_loops!(
             OptionFuture::from(work),
             crate::maintenance::run(
                 core,

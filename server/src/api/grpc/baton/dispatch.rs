@@ -16,13 +16,12 @@ macro_rules! service {
         use crate::rpc::row::{Deduplication, Rpc};
         use crate::rpc::table::baton as rpcs;
 
-        #[tonic::async_trait]
-        impl pb::baton_server::Baton for Baton {$(
-            $(type $stream = $response;)?
+        crate::api::grpc::handlers::handlers!({ impl pb::baton_server::Baton for Baton {
+            $($(type $stream = $response;)?)*
 
-            async fn $method(
+            $(async fn $method(
                 &self,
-                mut request: Request<<rpcs::$rpc as Rpc>::Request>,
+                request: Request<<rpcs::$rpc as Rpc>::Request>,
             ) -> Result<Response<$response>, Status> {
                 const IS_REPLAYED: bool = matches!(rpcs::$rpc::ROW.deduplication, Deduplication::Replay);
                 let coordinator = &self.coordinator;
@@ -31,8 +30,8 @@ macro_rules! service {
                     binding::authorize(coordinator, &request, session(request.get_ref()))?;
                 }
                 Ok(dispatch::$kind!($handler, coordinator, caller, request, IS_REPLAYED))
-            }
-        )*}
+            })*
+        }});
     };
 }
 

@@ -17,13 +17,14 @@ pub(crate) use names::queues;
 pub(crate) use settings::{pause, resume, set_policy};
 pub(crate) use wait::wait_for_job;
 
+use crate::base::background::join_loops;
 use crate::coordination::Coordinator;
 use crate::coordination::common::leader_task::while_leader;
 
 /// Enforces the retentions and time limits of all queues whenever this member is the leader.
 pub(crate) async fn sweep(coordinator: Coordinator) {
     let sweeps = || async {
-        tokio::join!(
+        join_loops!(
             retention::sweep(&coordinator),
             deadlines::sweep(&coordinator)
         );
