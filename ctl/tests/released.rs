@@ -1,5 +1,5 @@
-//! Data directories and backups that releases wrote at cluster feature levels 9, 13 and 16. The fixtures are in
-//! `server/tests/released/`.
+//! Data directories and backups that releases wrote at cluster feature levels 9, 13, 16 and 17.
+//! The fixtures are in `server/tests/released/`.
 
 use std::path::Path;
 use std::process::Command;
@@ -51,7 +51,7 @@ async fn describe(cluster: &mut Cluster, level: u32) -> Vec<String> {
 }
 
 async fn assert_opens_intact(name: &str) {
-    for level in [9, 13, 16] {
+    for level in [9, 13, 16, 17] {
         let mut cluster = unpack(level);
         let data = cluster.members[0].data_directory();
         std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
@@ -116,4 +116,10 @@ async fn a_backup_restores_sessions_policies_schedules_quotas_and_shards() {
 #[ignore = "needs curl and jq"]
 async fn a_backup_restores_running_jobs_results_and_follow_ups() {
     assert_backup_restores_intact(16).await;
+}
+
+#[tokio::test]
+#[ignore = "needs curl and jq"]
+async fn a_backup_restores_batched_and_replaced_jobs() {
+    assert_backup_restores_intact(17).await;
 }
