@@ -15,6 +15,7 @@ use chaos_tests::report::campaign::Campaign;
 use chaos_tests::verdict::Outcome;
 use serde::{Deserialize, Serialize};
 
+use crate::cpu_usage::{cpu_time, is_runnable};
 use crate::episode::{self, Episode};
 
 /// The result of one seed.
@@ -183,8 +184,10 @@ impl Seeds {
 pub struct WorkerPool {
     /// Number of concurrent workers.
     pub jobs: u64,
-    /// A worker that reports nothing for this long is killed. Must exceed the duration of any seed.
+    /// A worker is killed once a seed has used this much CPU time, or has been blocked this long.
     pub limit: Duration,
+    /// CPU time for all workers together. A worker that has used its part stops after its seed.
+    pub budget: Option<Duration>,
     /// Interval of progress reports while no result arrives.
     pub tick: Duration,
 }
@@ -200,14 +203,16 @@ impl WorkerPool {
     ) -> Result<Total> {
         let mut total = Total::default();
         let worker = &worker;
+        let shares = seeds.shares(self.jobs);
+        let workers = u32::try_from(shares.len())?;
+        let budget = self.budget.map_or(Duration::MAX, |all| all / workers);
         thread::scope(|scope| {
             let (sender, lines) = mpsc::channel();
-            let supervisors: Vec<_> = seeds
-                .shares(self.jobs)
+            let supervisors: Vec<_> = shares
                 .into_iter()
                 .map(|share| {
                     let sender = sender.clone();
-                    scope.spawn(move || supervise(share, self.limit, worker, &sender))
+                    scope.spawn(move || supervise(share, self.limit, budget, worker, &sender))
                 })
                 .collect();
             drop(sender);
@@ -237,10 +242,11 @@ impl WorkerPool {
 fn supervise(
     mut share: Seeds,
     limit: Duration,
+    mut budget: Duration,
     worker: impl Fn(&Seeds) -> Result<Command>,
     sender: &Sender<SeedResult>,
 ) -> Result<()> {
-    while share.count > 0 {
+    while share.count > 0 && !budget.is_zero() {
         let mut command = worker(&share)?;
         let mut child = command
             .stdout(Stdio::piped())
@@ -258,34 +264,67 @@ fn supervise(
                 .take()
                 .context("the worker process has no stderr")?,
         );
-        let hangs = loop {
-            match reported.recv_timeout(limit) {
-                Ok(line) => {
+        let timeout = loop {
+            match next_result(&reported, child.id(), limit) {
+                Ok(Some(line)) => {
                     share.take_first();
                     // A send fails only if the receiver is gone.
                     let _ = sender.send(line);
+                    if cpu_time(child.id()) >= budget {
+                        child.kill()?;
+                        child.wait()?;
+                        return Ok(());
+                    }
                 }
-                Err(RecvTimeoutError::Timeout) => break true,
-                Err(RecvTimeoutError::Disconnected) => break false,
+                Ok(None) => break None,
+                Err(timeout) => break Some(timeout.to_string()),
             }
         };
-        if hangs {
+        budget = budget.saturating_sub(cpu_time(child.id()));
+        if timeout.is_some() {
             child.kill()?;
         }
         let status = child.wait()?;
         if share.count > 0 {
-            let why = if hangs {
-                format!("the run did not finish within {} s", limit.as_secs())
-            } else {
+            let why = timeout.unwrap_or_else(|| {
                 // A panic aborts the process in some build profiles.
                 let last = stderr_tail.join().unwrap_or_default();
                 format!("the worker process exited ({status}); last output: {last}")
-            };
+            });
             let _ = sender.send(SeedResult::failed(share.from, why));
             share.take_first();
         }
     }
     Ok(())
+}
+
+/// Returns the worker's next result, or `None` if it exits. Fails if the seed exceeds `limit`.
+/// Waiting for a CPU does not count, so that a busy machine cannot fail a seed.
+fn next_result(
+    results: &Receiver<SeedResult>,
+    pid: u32,
+    limit: Duration,
+) -> Result<Option<SeedResult>> {
+    const POLL_INTERVAL: Duration = Duration::from_millis(250);
+    let seconds = limit.as_secs();
+    let used_before = cpu_time(pid);
+    let mut blocked = Duration::ZERO;
+    loop {
+        match results.recv_timeout(POLL_INTERVAL) {
+            Ok(result) => return Ok(Some(result)),
+            Err(RecvTimeoutError::Disconnected) => return Ok(None),
+            Err(RecvTimeoutError::Timeout) => {}
+        }
+        if cpu_time(pid).saturating_sub(used_before) >= limit {
+            bail!("the run did not finish within {seconds} s of CPU time");
+        }
+        if !is_runnable(pid) {
+            blocked += POLL_INTERVAL;
+        }
+        if blocked >= limit {
+            bail!("the run did not finish within {seconds} s");
+        }
+    }
 }
 
 /// Returns a channel of the worker's results, which closes when the worker exits.
@@ -400,6 +439,7 @@ mod tests {
         let pool = WorkerPool {
             jobs,
             limit: Duration::from_secs(timeout_s),
+            budget: None,
             tick: Duration::from_secs(60),
         };
         let mut reported = Vec::new();
@@ -427,6 +467,30 @@ mod tests {
         let wrong = vec!["harness: the run did not finish within 5 s".to_owned()];
         let hangs = (12, Outcome::HarnessError, wrong);
         assert_eq!(shared(2, "exec sleep 1000", 5), [hangs]);
+    }
+
+    #[test]
+    fn a_process_that_spins_is_killed_at_its_cpu_limit() {
+        let why = "harness: the run did not finish within 2 s of CPU time";
+        let spins = (12, Outcome::HarnessError, vec![why.to_owned()]);
+        assert_eq!(shared(2, "while :; do :; done", 2), [spins]);
+    }
+
+    #[test]
+    fn an_exhausted_budget_ends_the_campaign_without_failing_a_seed() {
+        // Field 14 is the user time, in hundredths of a second.
+        let spin = "until read -r s </proc/$$/stat; set -- $s; [ ${14} -ge 30 ]; do :; done";
+        let pool = WorkerPool {
+            jobs: 1,
+            limit: Duration::from_secs(60),
+            budget: Some(Duration::from_millis(300)),
+            tick: Duration::from_secs(60),
+        };
+        let seeds = Seeds { from: 12, ..SEEDS };
+        let total = pool.share(seeds, |share| Ok(worker(share, spin)), |_, _| {});
+        let campaign = total.expect("processes").campaign;
+        assert_eq!(campaign.episodes.len(), 1);
+        assert_eq!(campaign.outcome(), Outcome::Valid);
     }
 
     #[test]

@@ -45,9 +45,14 @@ pub struct Sim {
     /// Runs every seed twice, and fails if the two runs differ.
     #[arg(long)]
     twice: bool,
-    /// Timeout of one run, in seconds. The run is then killed, and its seed is not retried.
+    /// CPU time limit of one seed. A seed that exceeds it, or is blocked for as long, is killed and
+    /// not retried.
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     limit: u64,
+    /// CPU time for the whole campaign. Once it is used, running seeds finish and the rest are
+    /// omitted.
+    #[arg(long, value_name = "SECONDS", conflicts_with_all = ["seed", "plan"])]
+    budget: Option<u64>,
     /// Output directory for the runs that are not VALID.
     #[arg(long, default_value = "out")]
     out: PathBuf,
@@ -86,6 +91,7 @@ impl Sim {
         let pool = WorkerPool {
             jobs: self.jobs,
             limit: Duration::from_secs(self.limit),
+            budget: self.budget.map(Duration::from_secs),
             tick: PROGRESS_INTERVAL,
         };
         let mut progress = Progress::begin(self.seeds, self.operator, &self.out);

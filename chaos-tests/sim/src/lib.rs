@@ -11,6 +11,7 @@ pub mod client_net;
 pub mod cluster;
 pub mod command;
 mod coverage;
+mod cpu_usage;
 pub mod episode;
 pub mod failpoints;
 pub mod generate;
