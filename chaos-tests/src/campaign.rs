@@ -181,6 +181,14 @@ pub fn quick(seed: u64) -> Vec<Plan> {
     plans
 }
 
+/// Returns the runs of [`quick`] that every change must pass. They cover the same guarantees.
+pub fn essential(seed: u64) -> Vec<Plan> {
+    let operational = operational::all(seed);
+    let mut plans = quick(seed);
+    plans.retain(|plan| plan.members > 1 && !operational.contains(plan));
+    plans
+}
+
 /// Returns a run that stresses the state store: `rounds` of backups, snapshot catch-ups and defragmentation under large writes
 /// and a stalled flusher. Successive `turn`s go through all combinations of joins, TLS and authentication.
 pub fn store(seed: u64, turn: u64, rounds: u64) -> Plan {
@@ -603,11 +611,18 @@ pub fn with_gates(mut plan: Plan) -> Plan {
 
 /// Facts that the quick campaign as a whole must cover.
 pub const QUICK_COVERAGE: &[&str] = &[
+    "autopilot/convergences",
+    "counting/sums",
     "exclusion/lost while holding",
+    "following/configurations used",
+    "guarding/changes",
     "hashes/revisions compared under load",
+    "job options/acknowledged",
     "leaders/changes",
     "lease/expired",
     "lease/survived a leader change",
+    "liveness/faults that left a quorum",
+    "pace/permits of a rate",
     "queue/claims that ended with a lease",
     "sessions/client sides dropped",
     "sessions/member sides dropped",
@@ -617,13 +632,13 @@ pub const QUICK_COVERAGE: &[&str] = &[
     "sessions/retries after a loss",
     "shards/handoffs",
     "sharing/holds by calls",
+    "waiters/turns",
     "watch/events after a resume",
     "watch/progress notifications",
 ];
 
 /// Facts that a soak must cover in addition.
 pub const SOAK_COVERAGE: &[&str] = &[
-    "autopilot/convergences",
     "exclusion/control broken",
     "exclusion/fenced writes refused",
     "faults/backup proved",
@@ -675,13 +690,16 @@ fn unserved_faults(campaign: &Campaign) -> Option<String> {
 /// Returns whether a longer run of `plan` could supply coverage that the quick campaign still lacks.
 pub fn could_add_coverage(plan: &Plan, campaign: &Campaign) -> bool {
     let produces = |fact: &str| match fact.split('/').next() {
-        Some("exclusion") => plan.has(Workload::Lock),
+        Some("exclusion" | "waiters") => plan.has(Workload::Lock),
         Some("hashes") => plan.has(Workload::Maintenance),
+        Some("job options") => plan.has(Workload::Jobs),
         Some("lease") => plan.has(Workload::Lease),
         Some("queue") => plan.has(Workload::Queue),
         Some("sessions") => plan.has(Workload::Sessions),
         Some("shards") => plan.has(Workload::Shards),
-        Some("sharing") => plan.has(Workload::Recipes),
+        Some("counting" | "following" | "guarding" | "pace" | "sharing") => {
+            plan.has(Workload::Recipes)
+        }
         Some("watch") => plan.has(Workload::Watch),
         _ => false,
     };
@@ -732,6 +750,37 @@ mod tests {
         plans.retain(|plan| could_add_coverage(plan, &campaign));
         assert_eq!(plans.len(), 1);
         assert!(plans[0].has(Workload::Queue));
+    }
+
+    /// Returns the checkers in the *Check* columns of the manual's tables of guarantees.
+    fn documented_checkers() -> BTreeSet<&'static str> {
+        let mut checkers = BTreeSet::new();
+        let mut column = None;
+        for line in include_str!("../../docs/guarantees.md").lines() {
+            let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+            match column.and_then(|index: usize| cells.get(index).copied()) {
+                Some(cell) => checkers.extend(cell.split('`').skip(1).step_by(2)),
+                None => column = cells.iter().position(|cell| *cell == "Check"),
+            }
+        }
+        checkers
+    }
+
+    #[test]
+    fn every_documented_checker_must_examine_something_in_the_essential_runs() {
+        let mut plans = essential(1);
+        // The simulator's tests run a plan with these gates.
+        plans.push(operator::random(1));
+        let gates = plans.iter().flat_map(|plan| &plan.gates);
+        let mut required: Vec<&str> = gates.map(|gate| gate.fact.as_str()).collect();
+        required.extend_from_slice(QUICK_COVERAGE);
+        let checkers = documented_checkers();
+        assert!(checkers.len() > 30, "{checkers:?}");
+        for checker in checkers {
+            let prefix = format!("{checker}/");
+            let is_required = required.iter().any(|fact| fact.starts_with(&prefix));
+            assert!(is_required, "no essential run requires a fact of {checker}");
+        }
     }
 
     #[test]

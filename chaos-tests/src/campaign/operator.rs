@@ -33,6 +33,9 @@ pub fn with(seed: u64, incidents: impl IntoIterator<Item = Incident>) -> Plan {
         duration_ms: 0,
         workloads: Vec::new(),
         faults: plan::sequential(0, 0, incidents.into_iter().map(fault)),
-        gates: vec![Gate::new("durability/writes found", 10)],
+        gates: vec![
+            Gate::new("durability/writes found", 10),
+            Gate::new("one cluster/writes acknowledged", 10),
+        ],
     }
 }

@@ -1,9 +1,6 @@
 //! `chaos quick`: the short campaign.
 
-use std::fs;
-use std::path::Path;
-
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use chaos_tests::campaign;
 use chaos_tests::plan::Plan;
 use chaos_tests::real::interrupt;
@@ -26,6 +23,9 @@ pub struct Quick {
     /// Executes only the runs whose names contain this text, and skips the self-test and simulation.
     #[arg(long, value_name = "NAME")]
     only: Option<String>,
+    /// Omits the runs that only apply further faults to guarantees that other runs check.
+    #[arg(long, conflicts_with = "only")]
+    essential: bool,
     #[command(flatten)]
     common: SeriesOptions,
 }
@@ -33,11 +33,19 @@ pub struct Quick {
 impl Quick {
     /// Runs the checker self-test, the simulation and the real-process runs.
     pub fn run(self) -> Result<Outcome> {
-        ensure_no_failpoints(&super::server(self.common.bin.clone())?)?;
+        let server = super::server(self.common.bin.clone())?;
+        ensure!(
+            server.is_file(),
+            "the server {} does not exist",
+            server.display()
+        );
         let mut series = Series::begin(self.common, "quick")?;
         let is_whole = self.only.is_none();
         let only = self.only.unwrap_or_default();
-        let mut plans = campaign::quick(self.seed);
+        let mut plans = match self.essential {
+            true => campaign::essential(self.seed),
+            false => campaign::quick(self.seed),
+        };
         plans.retain(|plan| plan.name.contains(&only));
         ensure!(!plans.is_empty(), "--only {only:?} matches no run name");
         let mut outcome = match is_whole {
@@ -106,16 +114,4 @@ fn add_missing_coverage(series: &mut Series, plans: &[Plan]) -> Result<()> {
 fn last_run_lacks_only_coverage(series: &Series) -> bool {
     let verdict = series.last_verdict();
     verdict.is_some_and(campaign::lacks_only_coverage) && !interrupt::is_requested()
-}
-
-/// Fails if the server was built with failpoints and mutants.
-fn ensure_no_failpoints(server: &Path) -> Result<()> {
-    let named = || server.display().to_string();
-    let program = fs::read(server).with_context(named)?;
-    ensure!(
-        memchr::memmem::find(&program, b"BATON_CHAOS_").is_none(),
-        "{} was built with the `chaos` feature and is not a production server: rebuild it without the feature",
-        named()
-    );
-    Ok(())
 }
