@@ -25,6 +25,7 @@ class Release:
     def __init__(self, node: Node, namespace: str) -> None:
         self.node, self.namespace = node, namespace
         self.static_chart = node.logs / "static-chart.tgz"
+        self.old_chart = node.logs / "old-chart.tgz"
         self.released_chart = node.logs / "released-chart.tgz"
         self.prunable: set[str] = set()
         api("namespaces", "POST", {"metadata": {"name": namespace, "labels": {"pod-security.kubernetes.io/enforce": "restricted"}}})
@@ -257,9 +258,9 @@ def degraded(release: Release) -> None:
 
 
 def argo(release: Release) -> None:
-    """Under Argo CD, a cluster of the released chart is restored from its backup volume, and resized."""
+    """Under Argo CD, a cluster of an old chart is restored from its backup volume, and resized."""
     values = "members=1,peerTlsSecret=tls,backup.enabled=true,backup.every=1s,backup.keep=200"
-    release.sync(values, chart=release.released_chart)
+    release.sync(values, chart=release.old_chart)
     values += ",autopilot.init=false"
     release.write()
     backup = next_backup(release.pods("baton-backup")[-1].volumes["backups"])
@@ -274,13 +275,21 @@ def argo(release: Release) -> None:
 
 
 def storage(release: Release) -> None:
-    """An upgrade from the released chart keeps the quota, and the runbook changes the size of the volumes."""
-    release.helm("install --wait", "members=1", chart=release.released_chart)
+    """An upgrade from a chart that set no quota adds none, and the runbook changes the size of the volumes."""
+    release.helm("install --wait", "members=1", chart=release.old_chart)
     release.write()
     release.helm("upgrade --wait", "members=1")
     assert "--quota-backend-bytes" not in release.kubectl("get statefulset baton -o yaml")
     release.kubectl("delete statefulset baton --cascade=orphan")
     release.helm("upgrade --wait", "members=1,storage.size=20Gi")
+    release.expect_cluster(1)
+
+
+def upgrade(release: Release) -> None:
+    """An upgrade from the chart of the last release keeps the data."""
+    release.helm("install --wait", "members=1", chart=release.released_chart)
+    release.write()
+    release.helm("upgrade --wait", "members=1")
     release.expect_cluster(1)
 
 
@@ -326,7 +335,8 @@ def manifest(release: Release) -> None:
 
 def main(binaries: str, logs: str, *names: str) -> bool:
     scenarios = {
-        it.__name__: it for it in (secure, upload, volumes, scaling, rollback, degraded, argo, storage, static, plaintext, manifest)
+        it.__name__: it
+        for it in (secure, upload, volumes, scaling, rollback, degraded, argo, storage, upgrade, static, plaintext, manifest)
     }
     chosen = [scenarios[name] for name in names or scenarios]
     # The end of this process ends its PID namespace, and with it all pods.
