@@ -3,31 +3,30 @@
 
 # inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
 inputs() {
-    local libraries=(client proto recipes snapshot trust shims Cargo.lock 'LICENSE-*')
+    local libraries=(client proto recipes snapshot trust shims Cargo.lock Cargo.toml .cargo 'LICENSE-*')
+    local ui=(tools/ui 'server/*/ui/page/*' proto/proto)
     local no_rust_tests=':(exclude,glob)**/tests/**/*.rs' no_app=':!chaos-tests/app'
     case $1 in
     simulation | campaign)
         set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':!.ci' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests"
         ;;
-    packages) set -- . "$no_rust_tests" ;;
+    sdks) set -- . "$no_rust_tests" ;;
+    sdk_lints) set -- sdk examples "${ui[@]}" packaging/helm packaging/helm-tests ;;
+    tools/ui/check) set -- "${ui[@]}" ;;
+    sdk_packages) set -- sdk/{go,java,python,typescript} examples 'LICENSE-*' ;;
+    helm_chart) set -- packaging/{helm,helm-tests,kubernetes.yaml} ;;
+    debian_package) set -- packaging ':!packaging/helm*' ':!packaging/pgo' docs/{install,from-etcd}.md 'server/*/config/*' ;;
+    .ci/check-tools) set -- tools/fuzz tools/interop proto/generator sdk clippy.toml ;;
     workload) set -- . ':!docs' ':!examples' ':!packaging' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests" ;;
     .ci/check-api) set -- "${libraries[@]}" ;;
     packaging/check-crates) set -- "${libraries[@]}" packaging/check-crates ;;
     generated_code) set -- proto ;;
     .ci/check-sdk-api) set -- sdk 'LICENSE-*' ;;
     .ci/check-workflows) set -- .github ;;
-    # The trials test the checkers, not the product, so only the harness and the mutants count. See also mutant_sites.
-    mutant_trials)
-        set -- chaos-tests server/dev-cluster server/tests/planted server/src/node/sim server/src/storage/{sim_disk,mem_store}.rs \
-            server/src/base/chaos server/state-machine/src/mutants.rs "$no_app"
-        ;;
     *) set -- . ;;
     esac
     printf '%s\n' "$@"
 }
-
-# Prints the code around each use of a mutant.
-mutant_sites() { git grep --untracked -h -C 3 'Mutant::' -- server/src server/state-machine/src; }
 
 # Prints what any check can depend on besides the repository: the toolchains, the system and the environment.
 describe_machine() {
@@ -49,9 +48,8 @@ hash_inputs() (
     {
         echo "$1"
         describe_machine
-        git ls-files --stage -- .ci ':!.ci/extended' .cargo .config '*Cargo.toml'
+        git ls-files --stage -- .ci ':!.ci/extended'
         git ls-files --stage -- "${pathspecs[@]}"
-        [ "$1" != mutant_trials ] || mutant_sites
     } | sha256sum | cut -c -32
 )
 
@@ -69,6 +67,7 @@ unless_passed() {
     local record=$tools/passed/$hash
     if [ -n "$hash" ] && [ -s "$record" ]; then
         echo "== skipped $1: its inputs (hash $hash) passed on $(cat "$record")"
+        record_step "$1" skipped 0 0
         return
     fi
     timed "$1"
@@ -76,6 +75,19 @@ unless_passed() {
     if [ -n "$hash" ] && [ "$hash" = "$(hash_inputs "$1")" ]; then
         mkdir -p "$tools/passed"
         echo "$(date -u '+%F %R UTC') at $(git describe --always --dirty)" >"$record"
+    fi
+}
+
+# if_changed CHECK: like unless_passed, but also skips a check whose inputs are those of the last
+# release, which passed it. A new machine then does not repeat the check.
+if_changed() {
+    local pathspecs
+    mapfile -t pathspecs < <(inputs "$1")
+    if [ -n "${input_hashes[$1]-}" ] && is_as_released "${pathspecs[@]}"; then
+        echo "== skipped $1: its inputs are those of release ${release:0:8}"
+        record_step "$1" skipped 0 0
+    else
+        unless_passed "$1"
     fi
 }
 

@@ -3,7 +3,7 @@
 
 # The last release: the baseline of the API checks and the starting point of the rolling-upgrade test. Update it after each
 # release.
-release=cfbacb26ba127b00349af741513f256b9e46e57f
+release=07a8a48288e2bb73979cba96220f7f7d4b0271e3
 
 # Pinned tools are installed here, so that later runs and other clones reuse them.
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/baton-ci
@@ -24,11 +24,60 @@ export CARGO_INCREMENTAL=0 RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/rustc
 # RUSTFLAGS replaces the flag in .cargo/config.toml that makes the simulation deterministic.
 [ -z "${RUSTFLAGS+set}" ] || [[ $RUSTFLAGS = *tokio_unstable* ]] || RUSTFLAGS+=" --cfg tokio_unstable"
 
-# Runs a command and reports its wall and CPU time, to show where the time of a run goes.
-timed() {
+# One line for each step of every run on this machine. Nested scripts share their caller's run.
+timings=$tools/timings.tsv
+export CI_RUN=${CI_RUN:-$(date -u +%FT%TZ)/$$}
+export CI_RUN_COMMIT=${CI_RUN_COMMIT:-$(git describe --always --dirty 2>/dev/null)}
+
+# record_step STEP RESULT WALL-SECONDS CPU-SECONDS
+record_step() {
+    local format='%s\t%s\t%s\t%s\t%s\t%s\n'
+    mkdir -p "$tools"
+    # shellcheck disable=SC2059 # The header and the rows share the format.
+    {
+        [ -s "$timings" ] || printf "$format" run commit wall_s cpu_s result step
+        printf "$format" "$CI_RUN" "$CI_RUN_COMMIT" "$3" "$4" "$2" "${CI_STEP:+$CI_STEP > }$1"
+    } >>"$timings"
+}
+
+# timed COMMAND...: runs a command, and records its result and its wall and CPU time.
+# The subshell excludes the CPU time of the caller's background jobs. A trap records the result,
+# because testing the command's status would disable `set -e` inside it.
+timed() (
+    timed_step=$* timed_start=$SECONDS timed_parent=${CI_STEP-}
+    export CI_STEP=${CI_STEP:+$CI_STEP > }$*
+    trap 'end_step $?' EXIT
+    trap 'exit 130' INT
+    trap 'exit 143' TERM
     echo "== $*"
-    local TIMEFORMAT="== %0R s from $SECONDS s, CPU %0U + %0S s: $*"
-    time "$@"
+    "$@"
+)
+
+end_step() {
+    local result=FAILED wall=$((SECONDS - timed_start)) stat cpu
+    case $1 in
+    0) result=ok ;;
+    130 | 143) result=stopped ;;
+    esac
+    # The user and system time of this shell and its children, in hundredths of a second.
+    read -ra stat <"/proc/$BASHPID/stat"
+    cpu=$(((stat[13] + stat[14] + stat[15] + stat[16] + 50) / 100))
+    CI_STEP=$timed_parent record_step "$timed_step" "$result" "$wall" "$cpu"
+    echo "== $result in $wall s, CPU $cpu s: $timed_step"
+}
+
+print_timings() {
+    [ -f "$timings" ] || return 0
+    echo "== The steps of this run, from $timings"
+    awk -F '\t' -v run="$CI_RUN" \
+        'NR == 1 || $1 == run { printf "%6s %6s  %-7s  %s\n", $3, $4, $5, $6 }' "$timings"
+}
+
+# is_as_released PATHSPEC...: succeeds if these files are the same as in the last release. The
+# scripts that check them are not compared.
+is_as_released() {
+    set -- "$@" ':!*/check' ':!packaging/helm-tests'
+    git diff --quiet "$release" -- "$@" && [ -z "$(git ls-files --others --exclude-standard -- "$@")" ]
 }
 
 fail() {
@@ -63,6 +112,15 @@ cargo_deny() {
     cargo deny --locked "$@"
 }
 
+# run_campaign NAME OPTION...: runs `chaos quick`, and fails if the host could not inject a fault.
+run_campaign() {
+    local out=target/test-logs/$1
+    rm -rf "$out"
+    target/debug/chaos quick --out "$out" "${@:2}"
+    jq --slurp --exit-status '[.. | objects | select(.checker == "faults") | .facts.skipped // 0] | add == 0' \
+        "$out"/*/verdict.json >/dev/null || fail "the campaign skipped faults: see target/debug/chaos probe"
+}
+
 # extract COMMIT: extracts a commit to target/before/COMMIT, unless it is there.
 extract() {
     [ ! -d "target/before/$1" ] || return 0
@@ -88,6 +146,7 @@ cargo_at() {
 # build_release COMMIT: builds $tools/batond-COMMIT, once per machine. Overwrites target/debug/batond.
 build_release() {
     [ ! -x "$tools/batond-$1" ] || return 0
-    cargo_at "$1" build --locked -p batond
+    # Whatever today's profile says, a few upgrade tests do not repay an optimized build.
+    cargo_at "$1" build --locked -p batond --config profile.dev.package.batond.opt-level=0
     keep target/debug/batond "$tools/batond-$1"
 }
