@@ -1,7 +1,7 @@
 //! Coverage requirements of a large campaign: every kind of fault and message anomaly occurred, the leader changed, and every
 //! checker examined something. Otherwise the campaign is inconclusive.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use chaos_tests::check;
 use chaos_tests::history::History;

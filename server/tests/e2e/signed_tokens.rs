@@ -9,7 +9,10 @@ use crate::baton;
 use crate::support::auth::{add_user, authenticate, with_token};
 use crate::support::{requests, start_cluster};
 
-const KEY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/auth/testdata/rsa.pem");
+const KEY: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/base/src/auth/testdata/rsa.pem"
+);
 
 async fn put(member: &Member, token: &str) -> Result<(), Status> {
     let request = requests::put("k");

@@ -49,7 +49,7 @@ impl StateLock {
 
     /// Acquires the read lock outside `pausable`. Only for code that never runs concurrently with the application of an entry:
     /// the apply loop, its effects, and methods that borrow Raft's state machine mutably.
-    pub(crate) fn read_in_apply_loop(&self) -> RwLockReadGuard<'_, State> {
+    pub fn read_in_apply_loop(&self) -> RwLockReadGuard<'_, State> {
         self.state.read()
     }
 
@@ -60,13 +60,13 @@ impl StateLock {
 
     /// Acquires the write lock. Panics as [`read`](Self::read) does.
     #[cfg_attr(debug_assertions, track_caller)]
-    pub(crate) fn write(&self) -> RwLockWriteGuard<'_, State> {
+    pub fn write(&self) -> RwLockWriteGuard<'_, State> {
         assert_may_block();
         self.state.write()
     }
 
     /// Acquires the write lock, unless that takes longer than `timeout`.
-    pub(crate) fn try_write_for(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, State>> {
+    pub fn try_write_for(&self, timeout: Duration) -> Option<RwLockWriteGuard<'_, State>> {
         self.state.try_write_for(timeout)
     }
 }

@@ -20,7 +20,7 @@ pub struct TimeSlice(Option<Instant>);
 
 impl TimeSlice {
     /// Begins a slice of a fixed length.
-    pub(crate) fn lasting(time: Duration) -> Self {
+    pub fn lasting(time: Duration) -> Self {
         Self(Some(Instant::now() + time))
     }
 
@@ -31,7 +31,7 @@ impl TimeSlice {
     }
 
     /// Like [`after`](Self::after), but keeps a third of the time however heavy the entries are.
-    pub(crate) fn of_maintenance(paused: Instant) -> Self {
+    pub fn of_maintenance(paused: Instant) -> Self {
         let catch_up = Instant::now() + CATCH_UP_MAX.min(paused.elapsed() / 2);
         Self(Self::after(paused).0.max(Some(catch_up)))
     }
@@ -41,7 +41,7 @@ impl TimeSlice {
     }
 
     /// Calls `step` at least once, and until it returns true or the slice is over. Returns its last result.
-    pub(crate) fn run(self, mut step: impl FnMut() -> bool) -> bool {
+    pub fn run(self, mut step: impl FnMut() -> bool) -> bool {
         loop {
             let is_done = step();
             if is_done || self.is_over() {

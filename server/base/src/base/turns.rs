@@ -15,12 +15,12 @@ thread_local! {
 
 /// Waits until a TLS handshake may begin. More than one per pass would make the renewals of established sessions time out in a large
 /// failover. Busy writers make a pass long, so they [give way](after_handshakes) instead.
-pub(crate) async fn for_handshake() {
+pub async fn for_handshake() {
     take(HANDSHAKES.with(Arc::clone)).await;
 }
 
 /// Waits for the handshakes that are queued on this thread.
-pub(crate) async fn after_handshakes() {
+pub async fn after_handshakes() {
     let turns = HANDSHAKES.with(Arc::clone);
     if turns.try_lock().is_err() {
         // A heavy entry may pause the caller, which must not then block the queue.
@@ -29,7 +29,7 @@ pub(crate) async fn after_handshakes() {
 }
 
 /// Waits until a connection with queued bulk calls may be polled.
-pub(crate) async fn for_bulk() {
+pub async fn for_bulk() {
     take(BULK.with(Arc::clone)).await;
 }
 

@@ -68,11 +68,7 @@ impl Autopilot {
     }
 
     /// Checks that only authenticated peers can reach this member's peer listeners, or that the operator has opted out.
-    pub(crate) fn check_peers(
-        &self,
-        addresses: &Addresses,
-        has_peer_ca: bool,
-    ) -> Result<(), ConfigError> {
+    pub fn check_peers(&self, addresses: &Addresses, has_peer_ca: bool) -> Result<(), ConfigError> {
         let mut urls = addresses.listen_peers.iter().chain(&self.join);
         if self.is_insecure || has_peer_ca && urls.all(Url::is_encrypted) {
             return Ok(());
@@ -84,7 +80,7 @@ impl Autopilot {
     }
 
     /// Reads `--initial-root-password-file`, and returns the bcrypt hash of the password.
-    pub(crate) fn root_password_hash(&self, cost: u32) -> Result<Option<String>, ConfigError> {
+    pub fn root_password_hash(&self, cost: u32) -> Result<Option<String>, ConfigError> {
         let Some(path) = &self.root_password_file else {
             return Ok(None);
         };

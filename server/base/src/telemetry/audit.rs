@@ -11,14 +11,14 @@ const TEXT_BYTES_MAX: usize = 256;
 
 /// The source of a request.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Origin {
+pub struct Origin {
     /// `None` on a Unix socket.
     pub address: Option<SocketAddr>,
     pub is_http: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Outcome {
+pub enum Outcome {
     Success,
     /// The credentials or permissions were insufficient.
     Denied,
@@ -30,7 +30,7 @@ pub(crate) enum Outcome {
 
 /// An audit record. It is logged on drop, so that a cancelled call leaves one too.
 #[derive(Debug)]
-pub(crate) struct Record {
+pub struct Record {
     action: String,
     origin: Origin,
     /// The arguments, without secrets or values.
@@ -42,7 +42,7 @@ pub(crate) struct Record {
 }
 
 impl Record {
-    pub(crate) fn new(action: &str, origin: Origin, request: Value) -> Self {
+    pub fn new(action: &str, origin: Origin, request: Value) -> Self {
         Self {
             action: bounded(action),
             origin,
@@ -83,7 +83,7 @@ impl Drop for Record {
 }
 
 /// Logs a login whose credentials were rejected.
-pub(crate) fn failed_login(user: &str, origin: Origin, error: &str) {
+pub fn failed_login(user: &str, origin: Origin, error: &str) {
     let mut record = Record::new("Authenticate", origin, serde_json::json!({}));
     record.user = bounded(user);
     record.outcome = Outcome::Denied;
@@ -91,7 +91,7 @@ pub(crate) fn failed_login(user: &str, origin: Origin, error: &str) {
 }
 
 /// Truncates a long text, and marks the cut with an ellipsis.
-pub(crate) fn bounded(text: &str) -> String {
+pub fn bounded(text: &str) -> String {
     if text.len() <= TEXT_BYTES_MAX {
         return text.to_owned();
     }

@@ -261,7 +261,7 @@ impl Visit for Fields {
 
 /// Returns the wall-clock time since the Unix epoch, also in simulation.
 #[allow(clippy::disallowed_methods)] // For timestamps and expiry times; applying an entry never reads it.
-pub(crate) fn since_epoch() -> Duration {
+pub fn since_epoch() -> Duration {
     SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()

@@ -6,7 +6,8 @@ use tokio::io::duplex;
 use tokio_rustls::rustls::version::TLS13;
 use x509_parser::time::ASN1Time;
 
-use super::tests::{configured, connector_with, flag, openssl_fixture, run_handshake};
+use super::fixtures::{configured, flag};
+use super::tests::{connector_with, openssl_fixture, run_handshake};
 use super::*;
 
 const REASON: &str = "CaExpiredOrNotYetValid";

@@ -6,13 +6,15 @@
 #[cfg(test)]
 mod expiry_tests;
 mod files;
+#[cfg(test)]
+mod fixtures;
 mod handshake;
 mod loader;
 mod peer_address;
 mod policy;
 mod self_signed;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

@@ -14,7 +14,7 @@ use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Streams snapshots until the client disconnects.
-pub(crate) async fn follow(
+pub async fn follow(
     coordinator: &Coordinator,
     caller: &Caller,
     prefix: &str,

@@ -15,7 +15,7 @@ use crate::rpc::error::RpcError;
 const VALUE_BYTES_MAX: usize = 20;
 
 /// Returns the value before and after the addition. Adding 0 is a linearizable read.
-pub(crate) async fn count(
+pub async fn count(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::CountRequest,

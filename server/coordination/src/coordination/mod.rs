@@ -1,21 +1,21 @@
 //! Server-side recipes, one module each. `sessions` acquires the resources of the other recipes, `inspect` reports on them, and
 //! `common` has the tools that they share.
 
-pub(crate) mod barriers;
+pub mod barriers;
 mod common;
-pub(crate) mod config;
-pub(crate) mod counter;
-pub(crate) mod discovery;
-pub(crate) mod elections;
-pub(crate) mod inspect;
-pub(crate) mod job_queue;
+pub mod config;
+pub mod counter;
+pub mod discovery;
+pub mod elections;
+pub mod inspect;
+pub mod job_queue;
 pub mod locks;
-pub(crate) mod quotas;
-pub(crate) mod rate_limiter;
-pub(crate) mod run_once;
-pub(crate) mod schedule;
-pub(crate) mod sessions;
-pub(crate) mod shards;
+pub mod quotas;
+pub mod rate_limiter;
+pub mod run_once;
+pub mod schedule;
+pub mod sessions;
+pub mod shards;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +40,7 @@ use locks::wait_queue::WaitQueues;
 
 /// The state that a member's recipe calls share. Cloning is cheap.
 #[derive(Clone)]
-pub(crate) struct Coordinator {
+pub struct Coordinator {
     pub rpc: Context,
     pub wait_queues: WaitQueues,
     pub rate_limiters: Arc<rate_limiter::RateLimiters>,
@@ -52,7 +52,7 @@ pub(crate) struct Coordinator {
 
 impl Coordinator {
     /// Returns the coordinator and its background work, which the caller must poll.
-    pub(crate) fn new(rpc: Context) -> (Self, BoxFuture<'static, ()>) {
+    pub fn new(rpc: Context) -> (Self, BoxFuture<'static, ()>) {
         let (wait_queues, work) = WaitQueues::new(rpc.core.clone());
         let coordinator = Self {
             rpc,
@@ -72,7 +72,7 @@ impl Coordinator {
         (coordinator, Box::pin(work))
     }
 
-    pub(crate) fn core(&self) -> &Core {
+    pub fn core(&self) -> &Core {
         &self.rpc.core
     }
 
@@ -89,7 +89,7 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 type Responses<T> = mpsc::Sender<Result<T, Status>>;
 
 /// Validates the name of a counter, a latch, a participant or a member. `field` describes the name in the error.
-pub(crate) fn check_segment(field: &str, name: &str) -> Result<(), RpcError> {
+pub fn check_segment(field: &str, name: &str) -> Result<(), RpcError> {
     name::check_segment(name).map_err(|error| RpcError::invalid_segment(field, name, error))
 }
 

@@ -90,7 +90,7 @@ async fn check_user(coordinator: &Coordinator, user: &str) -> Result<(), RpcErro
     }
 }
 
-pub(crate) async fn set(
+pub async fn set(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::SetQuotaRequest,
@@ -107,7 +107,7 @@ pub(crate) async fn set(
     Ok(())
 }
 
-pub(crate) async fn remove(
+pub async fn remove(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::RemoveQuotaRequest,
@@ -119,10 +119,7 @@ pub(crate) async fn remove(
 }
 
 /// Returns the caller's own rate limit and the quotas on prefixes that it may read. Root gets all quotas.
-pub(crate) async fn list(
-    coordinator: &Coordinator,
-    caller: &Caller,
-) -> Result<Vec<pb::Quota>, RpcError> {
+pub async fn list(coordinator: &Coordinator, caller: &Caller) -> Result<Vec<pb::Quota>, RpcError> {
     coordinator.core().read_barrier().await?;
     let state = coordinator.core().state().read();
     let permissions = state.auth().permissions_of(Some(caller))?;

@@ -123,7 +123,7 @@ impl Task {
 }
 
 /// Stores the result and releases the task's lock, if the fencing token is the holder's.
-pub(crate) async fn complete(
+pub async fn complete(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::CompleteOnceRequest,
@@ -150,7 +150,7 @@ pub(crate) async fn complete(
     coordinator.deduplicate(caller, complete).await
 }
 
-pub(crate) async fn get(
+pub async fn get(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::GetOnceRequest,
@@ -163,7 +163,7 @@ pub(crate) async fn get(
     })
 }
 
-pub(crate) async fn forget(
+pub async fn forget(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ForgetOnceRequest,

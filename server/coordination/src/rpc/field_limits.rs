@@ -19,7 +19,7 @@ const KEY_BYTES_MAX: usize = 65_000;
 /// Error for a field that exceeds its limit.
 #[derive(Debug, thiserror::Error)]
 #[error("`{field}` has {len} bytes, but must have at most {max}")]
-pub(crate) struct TooLong {
+pub struct TooLong {
     field: &'static str,
     len: usize,
     max: usize,
@@ -45,12 +45,12 @@ fn name(field: &'static str, value: impl AsRef<[u8]>) -> Checked {
 }
 
 /// Checks a field against [`KEY_BYTES_MAX`].
-pub(crate) fn key(field: &'static str, value: impl AsRef<[u8]>) -> Checked {
+pub fn key(field: &'static str, value: impl AsRef<[u8]>) -> Checked {
     check(field, value.as_ref().len(), KEY_BYTES_MAX)
 }
 
 /// Checks the total length of a member's peer URLs.
-pub(crate) fn peer_urls(urls: &[String]) -> Checked {
+pub fn peer_urls(urls: &[String]) -> Checked {
     name("peerURLs", urls.concat())
 }
 
@@ -177,12 +177,12 @@ fn hold_options(also: &[String], member: &str, instance: Option<&pb::Instance>) 
 }
 
 /// Checks a client's put of a queue's or a session's key. Quotas never refuse most of these keys.
-pub(crate) fn put(put: &PutRequest) -> Checked {
+pub fn put(put: &PutRequest) -> Checked {
     put_in(put, false)
 }
 
 /// Applies [`put`] to all branches of a client's transaction.
-pub(crate) fn txn(txn: &TxnRequest) -> Checked {
+pub fn txn(txn: &TxnRequest) -> Checked {
     txn_in(txn, false)
 }
 

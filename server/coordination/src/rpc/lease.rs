@@ -24,7 +24,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Generates lease IDs for grants that specify none.
 #[derive(Debug)]
-pub(crate) struct Ids {
+pub struct Ids {
     drawn: AtomicU64,
     seed: u64,
 }
@@ -84,7 +84,7 @@ impl Renew for Context {
 
 impl Context {
     /// Grants a lease. Raises the TTL to the minimum, and generates an ID if the request has none.
-    pub(crate) async fn grant(
+    pub async fn grant(
         &self,
         caller: &Caller,
         mut request: pb::LeaseGrantRequest,
@@ -224,7 +224,7 @@ impl Context {
     }
 
     /// Returns the remaining TTL in seconds by the leader's clock, or `None` if the lease does not exist.
-    pub(crate) async fn remaining(&self, id: i64) -> Result<Option<i64>, RpcError> {
+    pub async fn remaining(&self, id: i64) -> Result<Option<i64>, RpcError> {
         let attempts = async {
             loop {
                 if self.core.is_leader() {
@@ -261,12 +261,7 @@ impl Context {
     }
 
     /// Checks the caller's permission on all keys of a lease, if authentication is enabled.
-    pub(crate) fn check_lease(
-        &self,
-        caller: &Caller,
-        access: Access,
-        id: i64,
-    ) -> Result<(), RpcError> {
+    pub fn check_lease(&self, caller: &Caller, access: Access, id: i64) -> Result<(), RpcError> {
         if self.auth.is_enabled() {
             self.core.lease_view().authorize(caller, access, id)?;
         }
@@ -275,7 +270,7 @@ impl Context {
 
     /// Serves consecutive requests of a keepalive stream as one batch. Returns their responses in order, up to the first error.
     /// Must not wait for the state's lock: see [`core_thread`].
-    pub(crate) async fn keep_alive(
+    pub async fn keep_alive(
         self: Arc<Self>,
         caller: Arc<Caller>,
         requests: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,

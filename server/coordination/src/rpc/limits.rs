@@ -6,7 +6,7 @@ use crate::config::{Compaction, Config, DataChecks};
 use crate::storage::compactor::Pace;
 
 /// Number of bytes by which a gRPC message may exceed the maximum request size.
-pub(crate) const FRAME_OVERHEAD_BYTES: usize = 512 << 10;
+pub const FRAME_OVERHEAD_BYTES: usize = 512 << 10;
 
 /// Request limits and the schedules of background jobs.
 #[derive(Clone, Copy, Debug)]

@@ -22,9 +22,9 @@ pub const CLIENT_API_VERSION: &str = "client-api-version";
 /// request it restricts an unlock to that hold, and satisfies write guards.
 pub(crate) const FENCING_TOKEN: &str = "baton-fencing-token";
 /// Metadata key for the request ID that deduplicates retries of a write.
-pub(crate) const REQUEST_ID: &str = "baton-request-id";
+pub const REQUEST_ID: &str = "baton-request-id";
 /// Metadata key with which a client asks for a snapshot that contains every acknowledged write.
-pub(crate) const LINEARIZABLE: &str = "baton-linearizable";
+pub const LINEARIZABLE: &str = "baton-linearizable";
 /// Metadata key for the time after which a client abandons a renewal and fails over. Unlike `grpc-timeout`, it is not a deadline.
 const ATTEMPT_TIMEOUT: &str = "baton-attempt-timeout";
 /// Maximum length of a request ID.
@@ -37,7 +37,7 @@ impl Context {
     /// # Errors
     /// The member is a learner and does not serve the call, the version is not UTF-8, a required leader is unknown, the user is
     /// over its rate limit, or a fencing token or the request ID is malformed.
-    pub(crate) fn admit<R: Rpc>(&self, request: &Request<R::Request>) -> Result<Caller, RpcError> {
+    pub fn admit<R: Rpc>(&self, request: &Request<R::Request>) -> Result<Caller, RpcError> {
         if R::ROW.skips_admission {
             return Ok(Caller::default());
         }
@@ -106,7 +106,7 @@ fn fencing_tokens(metadata: &MetadataMap) -> Result<Vec<i64>, RpcError> {
 ///
 /// # Errors
 /// The value does not have the format of `grpc-timeout`.
-pub(crate) fn attempt_timeout(metadata: &MetadataMap) -> Result<Option<Duration>, RpcError> {
+pub fn attempt_timeout(metadata: &MetadataMap) -> Result<Option<Duration>, RpcError> {
     let Some(value) = metadata.get(ATTEMPT_TIMEOUT) else {
         return Ok(None);
     };
@@ -118,8 +118,7 @@ pub(crate) fn attempt_timeout(metadata: &MetadataMap) -> Result<Option<Duration>
 }
 
 /// Describes the values that [`parse_timeout`] accepts.
-pub(crate) const TIMEOUT_FORMAT: &str =
-    "a number of up to eight digits with a unit, such as 5S or 100m";
+pub const TIMEOUT_FORMAT: &str = "a number of up to eight digits with a unit, such as 5S or 100m";
 
 /// Parses a `grpc-timeout` value: a number followed by a unit letter.
 pub fn parse_timeout(text: &str) -> Option<Duration> {
@@ -153,7 +152,7 @@ pub(crate) fn require_leader(metadata: &mut MetadataMap) {
 }
 
 /// Whether this member refuses an RPC because it is out of service.
-pub(crate) fn is_out_of_service_for(core: &Core, method: Method) -> bool {
+pub fn is_out_of_service_for(core: &Core, method: Method) -> bool {
     core.is_out_of_service()
         && match method.out_of_service {
             OutOfService::Served => false,

@@ -1,23 +1,23 @@
 //! The steps that all client calls share: the table of RPCs, admission, validation, proposing, response headers and the error table.
 
 mod classify;
-pub(crate) mod error;
-pub(crate) mod field_limits;
-pub(crate) mod header;
+pub mod error;
+pub mod field_limits;
+pub mod header;
 mod lease;
 mod limits;
-pub(crate) mod metadata;
-pub(crate) mod reason;
-pub(crate) mod receipt;
+pub mod metadata;
+pub mod reason;
+pub mod receipt;
 mod renewal_batches;
-pub(crate) mod row;
-pub(crate) mod table;
-pub(crate) mod validate;
-pub(crate) mod write;
+pub mod row;
+pub mod table;
+pub mod validate;
+pub mod write;
 
 use std::sync::Arc;
 
-pub(crate) use limits::FRAME_OVERHEAD_BYTES;
+pub use limits::FRAME_OVERHEAD_BYTES;
 pub use limits::Limits;
 
 use crate::apply::lessor::Lessor;
@@ -28,7 +28,7 @@ use crate::storage::compactor::Compactor;
 
 /// The parts of a member that a client call uses. Cloning is cheap.
 #[derive(Clone)]
-pub(crate) struct Context {
+pub struct Context {
     pub core: Core,
     pub lessor: Arc<Lessor>,
     pub auth: Arc<Auth>,
@@ -40,7 +40,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    pub(crate) fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
+    pub fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
         Self {
             compactor: Arc::new(Compactor::new(
                 limits.compaction_pace,

@@ -5,7 +5,7 @@ use baton_recipes_core::priority::Priority;
 use super::field_limits::Checked;
 
 /// An RPC, as a type, so that a handler finds its row at compile time.
-pub(crate) trait Rpc {
+pub trait Rpc {
     type Request;
     /// The method's name, without its service.
     const NAME: &str;
@@ -14,7 +14,7 @@ pub(crate) trait Rpc {
 
 /// The permission that an RPC requires of its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Requirement {
+pub enum Requirement {
     /// None: clients use these RPCs to log in.
     Anonymous,
     /// Any authenticated user.
@@ -29,7 +29,7 @@ pub(crate) enum Requirement {
 
 /// The calls of an RPC that leave an [audit record](crate::telemetry::audit).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audit {
+pub enum Audit {
     Never,
     Always,
     /// Logins whose credentials are rejected.
@@ -44,7 +44,7 @@ pub(crate) enum Audit {
 
 /// How a member that is out of service treats an RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OutOfService {
+pub enum OutOfService {
     Refused,
     /// Served for as long as the member still serves renewals.
     Renewal,
@@ -53,7 +53,7 @@ pub(crate) enum OutOfService {
 
 /// How a retry with the same request ID is kept from taking effect twice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Deduplication {
+pub enum Deduplication {
     /// The request ID is ignored.
     None,
     /// The request is proposed as it is, and the state machine recognizes the retry.
@@ -66,7 +66,7 @@ pub(crate) enum Deduplication {
 
 /// The properties of an RPC that apply before its request is decoded.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Method {
+pub struct Method {
     pub requirement: Requirement,
     pub audit: Audit,
     pub holds_lease: bool,
@@ -80,7 +80,7 @@ pub(crate) struct Method {
 }
 
 /// The properties of an RPC whose request is a `T`.
-pub(crate) struct Row<T> {
+pub struct Row<T> {
     pub method: Method,
     pub skips_admission: bool,
     pub requires_leader: bool,

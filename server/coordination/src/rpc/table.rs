@@ -15,12 +15,14 @@ macro_rules! table {
     ($(mod $module:ident = $service:literal in $package:ident {
         $($rpc:ident($request:ty): $requirement:ident $(, $property:ident $(($argument:expr))?)*;)*
     })*) => {
-        $(pub(crate) mod $module {
+        $(#[doc = concat!("The RPCs of `", $service, "`.")]
+        pub mod $module {
             use baton_proto::$package as pb;
 
             use super::*;
 
-            $(pub(crate) enum $rpc {}
+            $(#[doc = concat!("`", $service, "/", stringify!($rpc), "`.")]
+            pub enum $rpc {}
 
             impl Rpc for $rpc {
                 type Request = $request;
@@ -32,7 +34,7 @@ macro_rules! table {
         const PATHS: &[&str] = &[$($(concat!("/", $service, "/", stringify!($rpc)),)*)*];
 
         /// Returns the properties of the RPC at a gRPC path.
-        pub(crate) fn method_at(path: &str) -> Method {
+        pub fn method_at(path: &str) -> Method {
             match path {
                 $($(concat!("/", $service, "/", stringify!($rpc)) => $module::$rpc::ROW.method,)*)*
                 _ => unlisted(path),

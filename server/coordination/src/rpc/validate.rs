@@ -232,11 +232,7 @@ pub(crate) fn check_unreserved(name: &[u8]) -> Result<(), RpcError> {
 }
 
 /// Validates the name of a lock or an election.
-pub(crate) fn wait_queue_name(
-    name: &[u8],
-    recipe: Recipe,
-    interface: Interface,
-) -> Result<(), RpcError> {
+pub fn wait_queue_name(name: &[u8], recipe: Recipe, interface: Interface) -> Result<(), RpcError> {
     name::check_wait_queue(name, recipe, interface).map_err(|error| {
         let name = String::from_utf8_lossy(name);
         let field = match recipe {

@@ -16,7 +16,7 @@ use crate::core::overload::WriteTicket;
 use crate::core::proposal::{Converted, Proposal};
 
 /// A request that changes the state, with the checks that precede its proposal.
-pub(crate) trait Write: Proposal<Response: Message> + Message + 'static {
+pub trait Write: Proposal<Response: Message> + Message + 'static {
     /// Estimated number of bytes that the request may add to the store.
     fn cost(&self) -> u64 {
         0
@@ -43,7 +43,7 @@ impl Context {
         clippy::manual_async_fn,
         reason = "an async fn reserves space for its arguments twice"
     )]
-    pub(crate) fn write<W: Write>(
+    pub fn write<W: Write>(
         &self,
         caller: &Caller,
         request: W,
@@ -80,7 +80,7 @@ impl Context {
     }
 
     /// Proposes a release or an administrative change, which is never queued or shed.
-    pub(crate) async fn write_at_once<P: Proposal>(
+    pub async fn write_at_once<P: Proposal>(
         &self,
         caller: &Caller,
         request: P,
@@ -91,7 +91,7 @@ impl Context {
 
     /// Admits an acquisition that a recipe proposes itself, and that may add `cost` bytes to the store. Keep the ticket until the
     /// write is applied, but not while waiting for another client.
-    pub(crate) async fn admit_acquisition(
+    pub async fn admit_acquisition(
         &self,
         caller: &Caller,
         cost: u64,

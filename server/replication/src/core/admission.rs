@@ -102,7 +102,7 @@ impl Admission {
     ///
     /// Acquisitions may use more, so that locks keep working. They still need a bound, because creating any small key with a lease
     /// can pass for an acquisition.
-    pub(crate) fn check_memory(&self, state: &State, priority: Priority) -> Result<(), NoSpace> {
+    pub fn check_memory(&self, state: &State, priority: Priority) -> Result<(), NoSpace> {
         let Some(memory_limit_bytes) = exceeded_memory_limit(state, priority) else {
             return Ok(());
         };
@@ -122,7 +122,7 @@ impl Admission {
 }
 
 /// Returns the memory limit if it leaves no room for writes of this priority.
-pub(crate) fn exceeded_memory_limit(state: &State, priority: Priority) -> Option<u64> {
+pub fn exceeded_memory_limit(state: &State, priority: Priority) -> Option<u64> {
     memory::limit_bytes().filter(|limit| match priority {
         Priority::Bulk => state.live_memory() + state.history_memory() > limit / 2,
         Priority::Acquire => state.live_memory() > limit / 5 * 3,

@@ -201,7 +201,7 @@ impl Core {
 
     /// Forwards a renewal, and hedges it on a second connection if the response is slow. On a lossy link, head-of-line blocking
     /// on the first connection could let a lock expire.
-    pub(crate) async fn forward_renewal(
+    pub async fn forward_renewal(
         &self,
         leader: u64,
         question: call::Question,
@@ -224,7 +224,7 @@ impl Core {
 
     /// On the leader, waits until everything that any member has acknowledged, including revocations, is applied here. Such
     /// entries are committed on the leader but may not be applied yet. Returns `None` after an election timeout.
-    pub(crate) async fn caught_up(&self) -> Option<()> {
+    pub async fn caught_up(&self) -> Option<()> {
         // Raft's published metrics may lag behind the commit index that followers have received.
         let committed = self.shared.raft.committed().await?;
         let caught_up = self.until_applied(committed.index);
@@ -276,7 +276,7 @@ impl Core {
 
     /// Commits an operation of feature level 0 if this member leads `term`, without waiting for the apply loop or reading the
     /// state. On false, the outcome is unknown.
-    pub(crate) async fn commit_in_term(&self, term: u64, op: Op) -> bool {
+    pub async fn commit_in_term(&self, term: u64, op: Op) -> bool {
         let command = Command {
             origin: self.member_id(),
             request_id: self.unique_id(),

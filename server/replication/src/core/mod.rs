@@ -1,20 +1,20 @@
 //! [`Core`], the handle through which services propose, read and query the cluster. Each group of operations has its own file.
 
-pub(crate) mod admission;
+pub mod admission;
 mod autopilot;
 mod defrag;
 mod health;
 mod leadership;
 mod members;
-pub(crate) mod overload;
+pub mod overload;
 pub mod proposal;
 mod propose;
 mod propose_batch;
 mod propose_error;
 mod read_barrier;
-pub(crate) mod read_index;
+pub mod read_index;
 mod reserve;
-pub(crate) mod scan;
+pub mod scan;
 mod status;
 
 use std::collections::BTreeMap;
@@ -78,7 +78,7 @@ pub struct Identity {
     pub leader_priority: u32,
 }
 
-pub(crate) struct Shared {
+pub struct Shared {
     pub identity: Identity,
     pub state: Arc<StateLock>,
     pub lease_view: Arc<LeaseView>,
@@ -124,7 +124,7 @@ pub(crate) struct Shared {
 /// The handle on the cluster that all services share. Cloning is cheap.
 #[derive(Clone)]
 pub struct Core {
-    pub(crate) shared: Arc<Shared>,
+    pub shared: Arc<Shared>,
 }
 
 impl Core {
@@ -143,7 +143,7 @@ impl Core {
         self.incarnation().cluster_id
     }
 
-    pub(crate) fn incarnation(&self) -> Incarnation {
+    pub fn incarnation(&self) -> Incarnation {
         let known = self.shared.incarnation.get().copied();
         known.unwrap_or(Incarnation::unmarked(self.identity().cluster_id))
     }

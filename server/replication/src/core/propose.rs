@@ -184,7 +184,7 @@ impl Core {
     }
 
     /// Fails all pending and future proposals.
-    pub(crate) fn end_proposals(&self) {
+    pub fn end_proposals(&self) {
         self.shared.stopping.send_replace(true);
         self.shared.waiters.stopped();
     }

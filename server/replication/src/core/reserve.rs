@@ -33,7 +33,7 @@ fn limit(quota: u64, priority: Priority) -> u64 {
 impl Core {
     /// Returns the members whose `NOSPACE` alarm may stem from their quota, and whether an alarm names no past or present member.
     /// Only an operator raises such an alarm.
-    pub(crate) fn nospace_alarms(&self, state: &State) -> (Vec<u64>, bool) {
+    pub fn nospace_alarms(&self, state: &State) -> (Vec<u64>, bool) {
         let is_member = |id: &u64| {
             state.members().contains_key(id) || self.shared.membership.lock().removed.contains(id)
         };

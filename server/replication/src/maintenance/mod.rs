@@ -2,7 +2,7 @@
 
 mod checkpoint;
 pub(crate) mod compaction;
-pub(crate) mod corruption_check;
+pub mod corruption_check;
 mod nospace;
 
 use crate::base::background::join_loops;

@@ -163,17 +163,17 @@ impl Peers {
     }
 
     /// Stores a peer's offer: a stream that the peer opened for this member to use.
-    pub(crate) fn offered(&self, hello: &Hello, stream: PeerStream) {
+    pub fn offered(&self, hello: &Hello, stream: PeerStream) {
         self.shared.router.offered(hello.from, hello.start, stream);
     }
 
     /// Records that a peer could not dial this member directly.
-    pub(crate) fn cannot_connect(&self, from: u64) {
+    pub fn cannot_connect(&self, from: u64) {
         self.shared.router.cannot_connect(from);
     }
 
     /// Relays a stream to its destination until either end closes.
-    pub(crate) async fn relay(self, hello: Hello, near: PeerStream) {
+    pub async fn relay(self, hello: Hello, near: PeerStream) {
         // Dropping the stream is enough to signal the failure to the caller.
         let Ok(far) = self.shared.router.open_relay_leg(hello).await else {
             return;

@@ -83,7 +83,7 @@ handlers!({
                     _ => {}
                 });
             let renewals = end_with(renewals, async move { Status::from(end.await) });
-            Ok(Response::new(Box::pin(renewals)))
+            Ok(Response::new(renewals.boxed()))
         }
 
         async fn lease_time_to_live(

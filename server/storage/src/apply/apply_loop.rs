@@ -144,7 +144,7 @@ const SLOW: Duration = Duration::from_millis(100);
 /// Minimum cost of a batch that justifies waking the apply thread, or yielding to other tasks afterwards.
 const LARGE_BATCH: u64 = cost::LIGHT / 4;
 /// Retry interval of readers while a Raft snapshot replaces the state.
-pub(crate) const INSTALL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
+pub const INSTALL_RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Apply latency histograms, by operation and outcome. Internal operations that etcd does not report (lease expiry, publishing a
 /// member's name) are not measured, nor are the rare changes to users and roles.
@@ -598,7 +598,7 @@ impl ApplyLoop {
 }
 
 /// Returns an immutable view of the state store with everything applied so far, and the size of its key history.
-pub(crate) async fn state_view(
+pub async fn state_view(
     state: &StateLock,
     history: &History,
     flusher: &Flusher,

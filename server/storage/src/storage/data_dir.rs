@@ -199,7 +199,7 @@ impl DataDir {
     }
 
     /// Like [`open`](Self::open), but accepts a directory that holds only etcd's data.
-    pub(crate) fn open_for_import(path: impl Into<PathBuf>) -> Result<Self, DataDirError> {
+    pub fn open_for_import(path: impl Into<PathBuf>) -> Result<Self, DataDirError> {
         let path = path.into();
         let io = |path: &Path| {
             let path = path.to_owned();
@@ -282,12 +282,12 @@ impl DataDir {
     }
 
     /// Path of the file that records a start with `--force-new-cluster`.
-    pub(crate) fn forced_start_file(&self) -> PathBuf {
+    pub fn forced_start_file(&self) -> PathBuf {
         self.path.join("member").join(FORCED)
     }
 
     /// Returns the safeguards of the recorded forced start. A record that cannot be parsed counts as missing.
-    pub(crate) fn forced_start(&self) -> io::Result<Option<Safeguards>> {
+    pub fn forced_start(&self) -> io::Result<Option<Safeguards>> {
         match fs::read(self.forced_start_file()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             json => Ok(serde_json::from_slice(&json?).ok()),
@@ -295,13 +295,13 @@ impl DataDir {
     }
 
     /// Durably records a forced start.
-    pub(crate) fn save_forced_start(&self, safeguards: Safeguards) -> io::Result<()> {
+    pub fn save_forced_start(&self, safeguards: Safeguards) -> io::Result<()> {
         let json = serde_json::to_vec_pretty(&safeguards)?;
         write_durably(&self.path.join("member"), FORCED, &json)
     }
 
     /// Durably removes the record of a forced start, if there is one.
-    pub(crate) fn clear_forced_start(&self) -> io::Result<()> {
+    pub fn clear_forced_start(&self) -> io::Result<()> {
         match fs::remove_file(self.forced_start_file()) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.and_then(|()| sync_dir(&self.path.join("member"))),
@@ -356,7 +356,7 @@ impl DataDir {
     }
 
     /// Durably gives a claimed directory to another member of its cluster.
-    pub(crate) fn change_member_id(&mut self, member_id: u64) -> io::Result<()> {
+    pub fn change_member_id(&mut self, member_id: u64) -> io::Result<()> {
         self.meta.clone().map_or(Ok(()), |mut meta| {
             meta.identity.member_id = member_id;
             self.save_meta(meta)
@@ -397,7 +397,7 @@ impl DataDir {
     }
 
     /// Like [`set_log_dir`](Self::set_log_dir), but uses a subdirectory if `dir` holds etcd's WAL.
-    pub(crate) fn set_log_dir_for_import(&self, dir: &Path) -> Result<(), DataDirError> {
+    pub fn set_log_dir_for_import(&self, dir: &Path) -> Result<(), DataDirError> {
         match etcd::has_wal(dir) {
             true => self.set_log_dir(&dir.join(WAL_SUBDIRECTORY)),
             false => self.set_log_dir(dir),
@@ -470,7 +470,7 @@ impl DataDir {
     }
 
     /// Removes the state store of an unfinished import. The store must not be open.
-    pub(crate) fn discard_state(&self) -> io::Result<()> {
+    pub fn discard_state(&self) -> io::Result<()> {
         FjallStore::discard(&self.path.join("member"))
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn save_from_backup(data_dir: &Path, backup: &Database) -> io::Result
 }
 
 /// Saves the inheritance of the last membership that has one, which may not be applied yet.
-pub(crate) fn save_from_log(data_dir: &Path, store: &dyn StateStore, log: &Log) -> io::Result<()> {
+pub fn save_from_log(data_dir: &Path, store: &dyn StateStore, log: &Log) -> io::Result<()> {
     let (applied, stored) = read_position(|key| store.get(Table::Meta, key))?;
     let mut last = stored.membership.as_ref().and_then(Inheritance::of);
     let skipped = applied
@@ -85,7 +85,7 @@ pub(crate) fn save_from_log(data_dir: &Path, store: &dyn StateStore, log: &Log) 
 
 /// Returns the saved inheritance. An observer at `own_urls` is omitted, because the recovery has made this member a voter. The
 /// voters are omitted on a host that was not in their cluster, such as one that tests a backup.
-pub(crate) fn load(data_dir: &Path, own_urls: &[String]) -> Option<Inheritance> {
+pub fn load(data_dir: &Path, own_urls: &[String]) -> Option<Inheritance> {
     let json = Marker::inheritance(data_dir).read()?;
     let mut saved: Inheritance = serde_json::from_str(&json).ok()?;
     let has_own = |urls: &Vec<String>| urls.iter().any(|url| own_urls.contains(url));

@@ -44,7 +44,7 @@ pub fn from_checkpoint(view: &dyn Snapshot, values: ValueCacheLimits) -> Option<
 }
 
 /// Loads the changes up to `revision`, without their values. Calls `pace` after each [`HISTORY_BATCH`].
-pub(crate) fn history(
+pub fn history(
     view: &dyn Snapshot,
     revision: i64,
     mut pace: impl FnMut() -> io::Result<()>,

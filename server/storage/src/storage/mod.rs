@@ -3,8 +3,8 @@
 //! The [`wal`] holds Raft votes and entries. It is synced before anything is acknowledged and cannot be rebuilt. The [`StateStore`]
 //! holds the applied state. It is written after the response and can always be rebuilt from the WAL or from a peer.
 
-pub(crate) mod autopilot_files;
-pub(crate) mod backup;
+pub mod autopilot_files;
+pub mod backup;
 mod checkpoint;
 pub mod compaction_hashes;
 pub mod compactor;
@@ -19,16 +19,16 @@ mod fs_util;
 mod identity;
 pub mod inheritance;
 mod inspect;
-pub(crate) mod load;
+pub mod load;
 #[cfg(feature = "sim")]
 mod mem_store;
 mod meta;
 mod real_disk;
-pub(crate) mod restore;
-pub(crate) mod salvage;
+pub mod restore;
+pub mod salvage;
 #[cfg(feature = "sim")]
 mod sim_disk;
-pub(crate) mod state_digest;
+pub mod state_digest;
 pub mod state_hash;
 mod state_store;
 pub mod wal;
@@ -71,7 +71,7 @@ pub const FAILED_DISK_HELP: &str = "No acknowledged write is lost. Repair the di
     restart this member";
 
 /// Returns whether `error` means that the disk is full or its quota is exceeded.
-pub(crate) fn out_of_space(error: &io::Error) -> bool {
+pub fn out_of_space(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded

@@ -145,7 +145,7 @@ fn cluster(
 
 /// Starts the log after [`INITIAL_LOG_ID`], as after a snapshot from the leader. If counters are bumped or holds revoked,
 /// every member appends the same entry for that, and the first leader commits it.
-pub(crate) async fn begin_log(log: &Log, safeguards: Safeguards) -> io::Result<()> {
+pub async fn begin_log(log: &Log, safeguards: Safeguards) -> io::Result<()> {
     let LogId { term, index } = INITIAL_LOG_ID;
     let beginning = wal::LogId { term, index };
     wait_durable(|done| log.purge(beginning, done)).await?;
@@ -160,7 +160,7 @@ pub(crate) async fn begin_log(log: &Log, safeguards: Safeguards) -> io::Result<(
 }
 
 /// Encodes an operation that no client proposed. `time` is in milliseconds since 1970.
-pub(crate) fn command(op: Op, time: u64) -> Payload {
+pub fn command(op: Op, time: u64) -> Payload {
     let command = log::Command {
         level: feature_level::needed_by(&op),
         time,
@@ -171,7 +171,7 @@ pub(crate) fn command(op: Op, time: u64) -> Payload {
 }
 
 /// Appends entries in the term of the last one, bypassing Raft, and waits until they are durable.
-pub(crate) async fn append(log: &Log, payloads: Vec<Payload>) -> io::Result<()> {
+pub async fn append(log: &Log, payloads: Vec<Payload>) -> io::Result<()> {
     let last = log.state().last;
     let (term, first) = last.map_or((0, 0), |last| (last.term, last.index + 1));
     let entries = (first..).zip(payloads).map(|(index, payload)| LogEntry {
@@ -209,7 +209,7 @@ fn membership(cluster: &Bootstrap) -> Membership {
 }
 
 /// The initial state of a cluster that starts from a database in etcd's format.
-pub(crate) struct Import<'a> {
+pub struct Import<'a> {
     database: &'a Database,
     keys: Keys,
     extensions: Extensions,
@@ -218,7 +218,7 @@ pub(crate) struct Import<'a> {
 
 impl<'a> Import<'a> {
     /// Reads everything but the key history, which [`write`](Self::write) streams.
-    pub(crate) fn read(
+    pub fn read(
         database: &'a Database,
         members: Membership,
         bump_revision: i64,
@@ -253,25 +253,25 @@ impl<'a> Import<'a> {
     }
 
     /// Returns the revision of the imported state.
-    pub(crate) fn revision(&self) -> i64 {
+    pub fn revision(&self) -> i64 {
         self.keys.revision.max(self.initial.compact_revision)
     }
 
     /// Returns the password hash of each user, in name order.
-    pub(crate) fn password_hashes(&self) -> Vec<Bytes> {
+    pub fn password_hashes(&self) -> Vec<Bytes> {
         let users = self.initial.users.iter();
         users.map(|user| user.password.clone()).collect()
     }
 
     /// Replaces the password hash of each user, in name order.
-    pub(crate) fn set_password_hashes(&mut self, hashes: impl IntoIterator<Item = Bytes>) {
+    pub fn set_password_hashes(&mut self, hashes: impl IntoIterator<Item = Bytes>) {
         for (user, hash) in self.initial.users.iter_mut().zip(hashes) {
             user.password = hash;
         }
     }
 
     /// Durably replaces the contents of `store` with the imported state.
-    pub(crate) fn write(&self, store: &dyn StateStore, cluster_id: u64) -> io::Result<()> {
+    pub fn write(&self, store: &dyn StateStore, cluster_id: u64) -> io::Result<()> {
         let invalid = |error| io::Error::new(io::ErrorKind::InvalidData, error);
         let changes = Contents::changes(self.database).map_err(invalid)?;
         let rows = changes.filter_map(|change| match change {
@@ -284,11 +284,7 @@ impl<'a> Import<'a> {
     }
 
     /// Durably updates the password hashes and the cluster ID in a store that was [written](Self::write) before.
-    pub(crate) fn rewrite_metadata(
-        &self,
-        store: &dyn StateStore,
-        cluster_id: u64,
-    ) -> io::Result<()> {
+    pub fn rewrite_metadata(&self, store: &dyn StateStore, cluster_id: u64) -> io::Result<()> {
         store.write(self.metadata(cluster_id))?;
         store.sync()
     }

@@ -77,7 +77,7 @@ impl StateDigests {
     }
 
     /// Records that a comparison is due but postponed, and returns for how long it has been.
-    pub(crate) fn postpone(&self) -> Duration {
+    pub fn postpone(&self) -> Duration {
         let mut postponed = self.postponed.lock();
         postponed.get_or_insert_with(Instant::now).elapsed()
     }
@@ -163,7 +163,7 @@ pub(super) fn compact_revision(view: &dyn Snapshot) -> io::Result<i64> {
 
 /// Sums the hashes of all rows. Members remove compacted history at their own pace, so at and below the compact revision only
 /// the rows that are still visible count. `pace` is awaited after each page, with the time that the page took.
-pub(crate) async fn digest<P: Future<Output = ()>>(
+pub async fn digest<P: Future<Output = ()>>(
     view: Arc<dyn Snapshot>,
     pace: impl Fn(Duration) -> P,
 ) -> io::Result<u64> {

@@ -14,8 +14,8 @@
 pub(crate) mod cursor;
 pub(crate) mod history;
 pub(crate) mod hub;
-pub(crate) mod ranges;
-pub(crate) mod ring;
+pub mod ranges;
+pub mod ring;
 mod tap;
 
 pub use cursor::{Batch, Cursor, Read, Source};

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 /// The end of a key range.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum UpperBound {
+pub enum UpperBound {
     /// Exclusive upper bound.
     Before(Bytes),
     /// Unbounded.
@@ -28,7 +28,7 @@ impl UpperBound {
 
 /// The watched ranges, each with the IDs of its watchers.
 #[derive(Debug, Default)]
-pub(crate) struct Ranges {
+pub struct Ranges {
     nodes: Vec<Node>,
     free: Vec<usize>,
     root: Option<usize>,
@@ -49,7 +49,7 @@ struct Node {
 
 impl Ranges {
     /// Adds `id` to the range from `start` to `end`.
-    pub(crate) fn insert(&mut self, start: &Bytes, end: &UpperBound, id: u64) {
+    pub fn insert(&mut self, start: &Bytes, end: &UpperBound, id: u64) {
         if let Some(node) = self.find(start, end) {
             let ids = &mut self.nodes[node].ids;
             if let Err(position) = ids.binary_search(&id) {
@@ -99,7 +99,7 @@ impl Ranges {
     }
 
     /// Calls `visit` with the id of every watcher whose range contains `key`.
-    pub(crate) fn containing(&self, key: &[u8], mut visit: impl FnMut(u64)) {
+    pub fn containing(&self, key: &[u8], mut visit: impl FnMut(u64)) {
         let mut pending: Vec<usize> = self.root.into_iter().collect();
         while let Some(at) = pending.pop() {
             let node = &self.nodes[at];

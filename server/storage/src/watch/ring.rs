@@ -99,7 +99,7 @@ fn event_bytes(event: &Event) -> usize {
 }
 
 /// Encodes one `events` field of a `WatchResponse`.
-pub(crate) fn encode_event(
+pub fn encode_event(
     kind: EventKind,
     kv: &mvccpb::KeyValue,
     prev_kv: Option<&mvccpb::KeyValue>,

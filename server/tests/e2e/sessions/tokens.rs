@@ -13,7 +13,7 @@ use crate::support::{requests, until};
 const JWT: &str = concat!(
     "--auth-token=jwt,sign-method=RS256,priv-key=",
     env!("CARGO_MANIFEST_DIR"),
-    "/src/auth/testdata/rsa.pem"
+    "/base/src/auth/testdata/rsa.pem"
 );
 
 /// Returns a server, and a session of the user `both` with a TTL of an hour.

@@ -106,8 +106,7 @@ impl Metrics {
     }
 
     /// Creates a recorder for a test, without installing it globally.
-    #[cfg(test)]
-    pub(crate) fn local() -> (PrometheusRecorder, Self) {
+    pub fn local() -> (PrometheusRecorder, Self) {
         let recorder = recorder();
         let metrics = Self::of(&recorder);
         (recorder, metrics)

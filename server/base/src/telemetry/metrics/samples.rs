@@ -2,7 +2,7 @@
 
 /// The recorded metrics at one time.
 #[derive(Debug)]
-pub struct Samples(pub(crate) String);
+pub struct Samples(pub String);
 
 impl Samples {
     /// Returns the series of a metric that has at most one label: the label's escaped value, and the sample.

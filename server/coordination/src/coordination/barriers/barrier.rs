@@ -15,7 +15,7 @@ use crate::rpc::field_limits;
 use crate::rpc::validate::check_unreserved;
 
 /// Validates a barrier's name and returns its key.
-pub(crate) fn key(request: pb::BarrierRequest) -> Result<Bytes, RpcError> {
+pub fn key(request: pb::BarrierRequest) -> Result<Bytes, RpcError> {
     check_unreserved(request.barrier.as_bytes())?;
     match request.barrier.is_empty() {
         true => Err(RpcError::InvalidField(
@@ -25,11 +25,7 @@ pub(crate) fn key(request: pb::BarrierRequest) -> Result<Bytes, RpcError> {
     }
 }
 
-pub(crate) async fn close(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    key: Bytes,
-) -> Result<(), RpcError> {
+pub async fn close(coordinator: &Coordinator, caller: &Caller, key: Bytes) -> Result<(), RpcError> {
     field_limits::barrier(&key)?;
     coordinator
         .rpc
@@ -38,11 +34,7 @@ pub(crate) async fn close(
         .map(drop)
 }
 
-pub(crate) async fn open(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    key: Bytes,
-) -> Result<(), RpcError> {
+pub async fn open(coordinator: &Coordinator, caller: &Caller, key: Bytes) -> Result<(), RpcError> {
     let delete = DeleteRangeRequest {
         key,
         ..DeleteRangeRequest::default()
@@ -51,7 +43,7 @@ pub(crate) async fn open(
 }
 
 /// Streams keepalives while the barrier is closed, then reports that it is open.
-pub(crate) async fn wait(
+pub async fn wait(
     coordinator: &Coordinator,
     caller: &Caller,
     key: &Bytes,

@@ -16,7 +16,7 @@ use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Records an arrival. A retried call gets its first response.
-pub(crate) async fn arrive(
+pub async fn arrive(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ArriveAtLatchRequest,
@@ -63,11 +63,7 @@ async fn record_arrival(
     }
 }
 
-pub(crate) async fn reset(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    name: &str,
-) -> Result<(), RpcError> {
+pub async fn reset(coordinator: &Coordinator, caller: &Caller, name: &str) -> Result<(), RpcError> {
     check_segment("latch name", name)?;
     let delete = txn::delete_prefix(&Latch(name).prefix());
     coordinator.rpc.write(caller, delete).await.map(drop)
@@ -75,7 +71,7 @@ pub(crate) async fn reset(
 
 /// Streams the number of missing participants until it is 0, even if a reset follows at once. The caller has validated the
 /// latch's name.
-pub(crate) async fn wait(
+pub async fn wait(
     coordinator: &Coordinator,
     caller: &Caller,
     request: &pb::WaitAtLatchRequest,

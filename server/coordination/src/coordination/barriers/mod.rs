@@ -1,4 +1,4 @@
 //! Barriers and countdown latches.
 
-pub(crate) mod barrier;
-pub(crate) mod latch;
+pub mod barrier;
+pub mod latch;

@@ -61,7 +61,7 @@ pub(crate) fn after_partial_effect(error: RpcError) -> RpcError {
 
 impl Coordinator {
     /// Admits a call of `baton.v1` as its row says. The caller of a deduplicated call carries the request ID and a fingerprint.
-    pub(crate) fn admit<R: Rpc<Request: Message>>(
+    pub fn admit<R: Rpc<Request: Message>>(
         &self,
         request: &mut Request<R::Request>,
     ) -> Result<Caller, RpcError> {
@@ -88,7 +88,7 @@ impl Coordinator {
     }
 
     /// Runs `work` unless the call is a retry, in which case the remembered [note](with_note) is the response.
-    pub(crate) async fn deduplicate<A: Message + Default>(
+    pub async fn deduplicate<A: Message + Default>(
         &self,
         caller: &Caller,
         work: impl Future<Output = Result<A, RpcError>>,
@@ -98,7 +98,7 @@ impl Coordinator {
     }
 
     /// Like [`deduplicate`](Self::deduplicate), but `replay` builds the response of a retry from the remembered result.
-    pub(crate) async fn deduplicate_with<A>(
+    pub async fn deduplicate_with<A>(
         &self,
         caller: &Caller,
         replay: impl Fn(Remembered) -> Option<A>,

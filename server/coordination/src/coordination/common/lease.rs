@@ -16,9 +16,9 @@ use crate::rpc::error::RpcError;
 pub(crate) const RENEWALS_PER_TTL: u32 = 3;
 
 /// A lease, and a lower bound on its remaining lifetime.
-pub(crate) struct Session {
+pub struct Session {
     pub(crate) lease: i64,
-    pub(crate) ttl: Duration,
+    pub ttl: Duration,
     /// The lease lives until this time even without another renewal. Measured as uptime, which includes suspension.
     until: Mutex<Duration>,
 }

@@ -28,10 +28,7 @@ impl Coordinator {
     /// Runs `check` now and after each change of users or roles, and returns its first error.
     ///
     /// Never blocks on the state's lock: the same task may have a lease to renew while a long entry is being applied.
-    pub(crate) async fn until_denied(
-        &self,
-        check: impl Fn(&State) -> Result<(), ApplyError>,
-    ) -> RpcError {
+    pub async fn until_denied(&self, check: impl Fn(&State) -> Result<(), ApplyError>) -> RpcError {
         let mut revision = self.rpc.auth.revision();
         loop {
             let is_enabled = *revision.borrow_and_update() != 0;

@@ -23,7 +23,7 @@ use crate::rpc::error::RpcError;
 use crate::watch::{Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 
 /// An instance or a member.
-pub(crate) trait Entry: Clone + PartialEq {
+pub trait Entry: Clone + PartialEq {
     /// The response with all entries.
     type List;
     /// The response with the entries that have changed.
@@ -97,16 +97,16 @@ fn by_id<E: Entry>(entries: impl Iterator<Item = E>) -> Vec<E> {
 }
 
 /// A service or a group.
-pub(crate) struct Directory<E> {
+pub struct Directory<E> {
     keys: RangeRequest,
     entry: PhantomData<E>,
 }
 
-pub(crate) fn service(name: String) -> Result<Directory<pb::Instance>, RpcError> {
+pub fn service(name: String) -> Result<Directory<pb::Instance>, RpcError> {
     Directory::new(name)
 }
 
-pub(crate) fn group(name: String) -> Result<Directory<pb::Member>, RpcError> {
+pub fn group(name: String) -> Result<Directory<pb::Member>, RpcError> {
     Directory::new(name)
 }
 
@@ -123,7 +123,7 @@ impl<E: Entry> Directory<E> {
     }
 
     /// Lists the directory with a linearizable read.
-    pub(crate) async fn list(
+    pub async fn list(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -136,7 +136,7 @@ impl<E: Entry> Directory<E> {
     }
 
     /// Streams the whole list: now, after each change, and as a keepalive.
-    pub(crate) async fn watch(
+    pub async fn watch(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -147,7 +147,7 @@ impl<E: Entry> Directory<E> {
     }
 
     /// Streams a snapshot, and then only the changes. A keepalive is empty.
-    pub(crate) async fn watch_changes(
+    pub async fn watch_changes(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,

@@ -1,4 +1,4 @@
 //! Service discovery and group membership.
 
-pub(crate) mod directory;
+pub mod directory;
 pub(super) mod presence;

@@ -40,10 +40,10 @@ use crate::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, Watch
 const REVISIONS_SEARCHED_MAX: usize = 1000;
 
 /// The response stream of an observer.
-pub(crate) type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
+pub type Leaders = Pin<Box<dyn Stream<Item = Result<LeaderResponse, Status>> + Send>>;
 
 /// Streams the leaders of `name` until `end` resolves with an error.
-pub(crate) fn leaders(
+pub fn leaders(
     coordinator: Coordinator,
     caller: Caller,
     name: &[u8],

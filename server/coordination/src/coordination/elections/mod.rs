@@ -1,4 +1,4 @@
 //! Observation of elections. Candidates wait like the waiters of a [lock](super::locks), whose holder is the leader.
 
-pub(crate) mod etcd_observe;
-pub(crate) mod observe;
+pub mod etcd_observe;
+pub mod observe;

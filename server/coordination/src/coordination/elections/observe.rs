@@ -18,7 +18,7 @@ use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// Streams the leader until the client disconnects.
-pub(crate) async fn observe(
+pub async fn observe(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ObserveElectionRequest,

@@ -11,7 +11,7 @@ use crate::coordination::Coordinator;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
-pub(crate) async fn list(
+pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListRequest,

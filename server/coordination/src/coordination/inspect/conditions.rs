@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn every_shipped_alert_has_a_condition() {
-        let rules = include_str!("../../../../packaging/alerts.yaml").lines();
+        let rules = include_str!("../../../../../packaging/alerts.yaml").lines();
         let shipped = rules.filter_map(|line| line.trim().strip_prefix("- alert: "));
         let kinds = (0..).map_while(|number| Kind::try_from(number).ok());
         let covered = kinds.flat_map(|kind| describe(kind).1).copied();

@@ -104,7 +104,7 @@ pub(super) async fn select<T: Clone + Sync>(
     Page::by_name(found, &request.after, request.most, name)
 }
 
-pub(crate) async fn list_services(
+pub async fn list_services(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListRequest,
@@ -120,7 +120,7 @@ pub(crate) async fn list_services(
     })
 }
 
-pub(crate) async fn list_groups(
+pub async fn list_groups(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListRequest,
@@ -173,7 +173,7 @@ async fn entries<E: Entry>(
     Ok((found.into_iter().map(with_session).collect(), next))
 }
 
-pub(crate) async fn describe_service(
+pub async fn describe_service(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DescribeServiceRequest,
@@ -189,7 +189,7 @@ pub(crate) async fn describe_service(
     Ok(pb::DescribeServiceResponse { instances, next })
 }
 
-pub(crate) async fn describe_group(
+pub async fn describe_group(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DescribeGroupRequest,
@@ -204,7 +204,7 @@ pub(crate) async fn describe_group(
     Ok(pb::DescribeGroupResponse { members, next })
 }
 
-pub(crate) async fn drain(
+pub async fn drain(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DrainInstanceRequest,

@@ -42,7 +42,7 @@ fn parse_rank(cursor: &str) -> Option<Rank<'_>> {
     Some((Reverse(waiters.parse().ok()?), name))
 }
 
-pub(crate) async fn list(
+pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListLocksRequest,
@@ -73,7 +73,7 @@ pub(crate) async fn list(
     })
 }
 
-pub(crate) async fn describe(
+pub async fn describe(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DescribeLockRequest,

@@ -4,21 +4,21 @@
 //! and a [`Viewer`](viewer::Viewer) then removes what the caller may not read.
 
 mod backup;
-pub(crate) mod barriers;
+pub mod barriers;
 mod cluster;
 mod conditions;
-pub(crate) mod directories;
+pub mod directories;
 mod leased_key;
 mod lock_status;
-pub(crate) mod locks;
-pub(crate) mod monitoring;
-pub(crate) mod overview;
+pub mod locks;
+pub mod monitoring;
+pub mod overview;
 mod problems;
 mod resource;
-pub(crate) mod sessions;
+pub mod sessions;
 mod survey;
 mod viewer;
-pub(crate) mod waits;
+pub mod waits;
 
 pub(crate) use lock_status::LockStatus;
 pub(crate) use survey::{Survey, SurveyCache};

@@ -21,7 +21,7 @@ use crate::rpc::error::RpcError;
 /// Maximum number of problems of one kind in a response.
 const PER_KIND_MAX: usize = 100;
 
-pub(crate) async fn get(
+pub async fn get(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::GetOverviewRequest,
@@ -78,7 +78,7 @@ pub(crate) async fn get(
 }
 
 /// Serves GetQuorum, whose caller is not authenticated.
-pub(crate) async fn quorum(
+pub async fn quorum(
     coordinator: &Coordinator,
     _: &Caller,
     _: pb::GetQuorumRequest,

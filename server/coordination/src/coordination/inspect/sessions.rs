@@ -28,7 +28,7 @@ const DESCRIBED_USES: usize = 1000;
 const LISTED_KEYS: usize = 1000;
 const DESCRIBED_KEYS: usize = 100_000;
 
-pub(crate) async fn list(
+pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListSessionsRequest,
@@ -65,7 +65,7 @@ pub(crate) async fn list(
     Ok(page)
 }
 
-pub(crate) async fn describe(
+pub async fn describe(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DescribeSessionRequest,

@@ -13,7 +13,7 @@ use crate::coordination::locks::status::waits::{Edge, VisibleWaits};
 use crate::coordination::locks::wait_queue::Actor;
 use crate::rpc::error::RpcError;
 
-pub(crate) async fn graph(
+pub async fn graph(
     coordinator: &Coordinator,
     caller: &Caller,
     _: pb::GetWaitGraphRequest,

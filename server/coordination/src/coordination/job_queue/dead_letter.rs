@@ -18,7 +18,7 @@ const DEFAULT_PAGE_SIZE: usize = 100;
 
 impl Queue {
     /// Lists dead jobs in id order, starting after the id `after` unless that is empty.
-    pub(crate) async fn dead(
+    pub async fn dead(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -53,7 +53,7 @@ impl Queue {
     }
 
     /// Requeues the dead jobs with these ids, or all, and returns how many.
-    pub(crate) async fn revive(
+    pub async fn revive(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -67,7 +67,7 @@ impl Queue {
     }
 
     /// Deletes the dead jobs with these ids, or all, and returns how many.
-    pub(crate) async fn discard(
+    pub async fn discard(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,

@@ -57,7 +57,7 @@ pub(super) fn fitting(mut room: Room, acks: &[QueueFinish]) -> usize {
 
 impl Queue {
     /// Acknowledges jobs and writes their results. Returns the IDs of the jobs whose fencing token is stale.
-    pub(crate) async fn acknowledge(
+    pub async fn acknowledge(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -126,7 +126,7 @@ impl Queue {
     }
 
     /// Schedules a retry of a failed job, or dead-letters it after its last attempt.
-    pub(crate) async fn fail(
+    pub async fn fail(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -150,7 +150,7 @@ impl Queue {
     }
 
     /// Puts a job back at its old position or postpones it, without counting the attempt.
-    pub(crate) async fn release(
+    pub async fn release(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -168,7 +168,7 @@ impl Queue {
     }
 
     /// Starts the attempt of an isolated job.
-    pub(crate) async fn start(
+    pub async fn start(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -185,7 +185,7 @@ impl Queue {
     }
 
     /// Stores the progress of a running job.
-    pub(crate) async fn report_progress(
+    pub async fn report_progress(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,

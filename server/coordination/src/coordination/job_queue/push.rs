@@ -31,7 +31,7 @@ type Pushed = Option<Vec<pb::PushJobResponse>>;
 
 impl Queue {
     /// Pushes the job of a PushJob request.
-    pub(crate) async fn push_one(
+    pub async fn push_one(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -44,7 +44,7 @@ impl Queue {
     }
 
     /// Pushes the jobs of a PushJobs request, or none if one is invalid.
-    pub(crate) async fn push_all(
+    pub async fn push_all(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,

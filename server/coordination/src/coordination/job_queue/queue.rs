@@ -10,12 +10,12 @@ use crate::watch::HistoryView;
 
 /// A job queue with a valid name.
 #[derive(Clone, Debug)]
-pub(crate) struct Queue {
+pub struct Queue {
     pub(super) keys: Keys,
 }
 
 impl Queue {
-    pub(crate) fn new(name: String) -> Result<Self, RpcError> {
+    pub fn new(name: String) -> Result<Self, RpcError> {
         let keys = Keys::new(&name)
             .map_err(|error| RpcError::invalid_segment("queue name", &name, error))?;
         Ok(Self { keys })

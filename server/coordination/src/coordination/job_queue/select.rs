@@ -23,7 +23,7 @@ use crate::rpc::error::RpcError;
 const QUEUES_MAX: usize = 4096;
 
 /// Waits until one of the queues has a claimable job, and returns that queue.
-pub(crate) async fn select(
+pub async fn select(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::SelectQueueRequest,

@@ -9,11 +9,11 @@ use super::visibility::RecentRenewals;
 
 /// This member's bookkeeping for all queues.
 #[derive(Default)]
-pub(crate) struct JobQueues {
+pub struct JobQueues {
     pub(super) idle: IdleWorkers,
     pub(super) parked: ParkedWaiters,
     pub(super) selectors: Selectors,
     pub(super) renewals: RecentRenewals,
     /// Set shortly before the member stops, while it can still commit.
-    pub(crate) is_shutting_down: watch::Sender<bool>,
+    pub is_shutting_down: watch::Sender<bool>,
 }

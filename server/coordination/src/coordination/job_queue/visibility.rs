@@ -200,7 +200,7 @@ impl Queue {
 }
 
 /// Renews the lease of all jobs claimed with this session. Returns for how many milliseconds the claims are guaranteed.
-pub(crate) async fn extend(
+pub async fn extend(
     coordinator: &Coordinator,
     caller: &Caller,
     session: i64,
@@ -214,7 +214,7 @@ pub(crate) async fn extend(
 }
 
 /// Gives one claim a new timeout: as its deadline if its worker renews the lease, and otherwise as the TTL of a new lease.
-pub(crate) async fn extend_job(
+pub async fn extend_job(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ExtendJobRequest,

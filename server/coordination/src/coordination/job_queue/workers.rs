@@ -19,7 +19,7 @@ const LISTED_MAX: usize = 100;
 
 impl Queue {
     /// Counts the jobs in each state.
-    pub(crate) async fn stats(
+    pub async fn stats(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
@@ -31,7 +31,7 @@ impl Queue {
     }
 
     /// Lists busy workers and then idle ones, each oldest first, with what they wait for elsewhere.
-    pub(crate) async fn workers(
+    pub async fn workers(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,

@@ -26,7 +26,7 @@ const OWN_KEYS_MAX: i64 = 1000;
 
 impl Coordinator {
     /// Deletes the holder, waiter or candidate with this fencing token, if there is one.
-    pub(crate) async fn force_release(
+    pub async fn force_release(
         &self,
         caller: &Caller,
         of: QueueName,
@@ -68,7 +68,7 @@ impl Coordinator {
     }
 
     /// Writes a release request for every holder, or only for the one with `fencing_token`.
-    pub(crate) async fn ask_to_release(
+    pub async fn ask_to_release(
         &self,
         caller: &Caller,
         of: QueueName,
@@ -119,7 +119,7 @@ impl Coordinator {
         Ok(requested)
     }
 
-    pub(crate) async fn set_limit(
+    pub async fn set_limit(
         &self,
         caller: &Caller,
         request: pb::SetLimitRequest,
@@ -138,7 +138,7 @@ impl Coordinator {
 
     /// Changes the value of a holder or waiter. A candidate with a priority is not matched, because its client supplies the
     /// value again when it is elected.
-    pub(crate) async fn proclaim(
+    pub async fn proclaim(
         &self,
         caller: &Caller,
         of: QueueName,
@@ -158,7 +158,7 @@ impl Coordinator {
     }
 
     /// Replaces the leader that has `fencing_token` with a candidate. Returns the new leader's token.
-    pub(crate) async fn hand_over(
+    pub async fn hand_over(
         &self,
         caller: &Caller,
         request: pb::HandOverRequest,

@@ -33,7 +33,7 @@ impl From<WaitError> for RpcError {
 }
 
 /// An acquired lock or leadership.
-pub(crate) struct Held {
+pub struct Held {
     pub waiter: Waiter,
     /// Lease of the holder's key.
     pub lease: i64,
@@ -48,7 +48,7 @@ impl Coordinator {
     /// # Errors
     /// The request was rejected, the key was deleted, or the member cannot continue. Only a stopping member leaves the key
     /// behind.
-    pub(crate) async fn hold(
+    pub async fn hold(
         &self,
         caller: &Caller,
         kind: Kind,
@@ -150,7 +150,7 @@ impl Coordinator {
 
 impl Held {
     /// Builds the response with the fencing token. The hold is released unless the response is sent.
-    pub(crate) fn respond<T>(self, message: T) -> Response<T> {
+    pub fn respond<T>(self, message: T) -> Response<T> {
         let Self {
             waiter, waiting, ..
         } = self;

@@ -13,7 +13,7 @@ const COUNT_MAX: u32 = 100_000;
 /// Maximum number of holds in a response.
 const PAGE: usize = 1000;
 
-pub(crate) async fn keep(
+pub async fn keep(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::KeepHistoryRequest,
@@ -28,7 +28,7 @@ pub(crate) async fn keep(
 }
 
 /// Returns a page of past holds. It requires read permission on the lock's wait queue.
-pub(crate) async fn read(
+pub async fn read(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::HistoryRequest,

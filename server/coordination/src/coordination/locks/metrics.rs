@@ -8,7 +8,7 @@ use crate::rpc::error::RpcError;
 
 /// The kind of recipe, which selects the metrics and the expiry error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     Lock,
     Election,
     Queue,

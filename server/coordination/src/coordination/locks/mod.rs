@@ -5,9 +5,9 @@
 
 mod control;
 mod etcd;
-pub(crate) mod history;
-pub(crate) mod metrics;
+pub mod history;
+pub mod metrics;
 pub(super) mod release_requests;
 pub(crate) mod status;
 pub mod wait_queue;
-pub(crate) mod write_guards;
+pub mod write_guards;

@@ -10,7 +10,7 @@ use crate::rpc::error::RpcError;
 /// Maximum length of a prefix and of a lock name, which become keys in the state store.
 const BYTES_MAX: usize = 4096;
 
-pub(crate) async fn add(
+pub async fn add(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::AddGuardRequest,
@@ -31,7 +31,7 @@ pub(crate) async fn add(
     Ok(())
 }
 
-pub(crate) async fn remove(
+pub async fn remove(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::RemoveGuardRequest,
@@ -42,7 +42,7 @@ pub(crate) async fn remove(
     Ok(())
 }
 
-pub(crate) async fn list(coordinator: &Coordinator) -> Result<Vec<pb::Guard>, RpcError> {
+pub async fn list(coordinator: &Coordinator) -> Result<Vec<pb::Guard>, RpcError> {
     coordinator.core().read_barrier().await?;
     let state = coordinator.core().state().read();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -88,7 +88,7 @@ impl Drop for Permits {
 
 /// The dispatchers of the limiters that have calls on this member, by key.
 #[derive(Default)]
-pub(crate) struct RateLimiters(Mutex<BTreeMap<Bytes, mpsc::UnboundedSender<Call>>>);
+pub struct RateLimiters(Mutex<BTreeMap<Bytes, mpsc::UnboundedSender<Call>>>);
 
 impl RateLimiters {
     /// Queues a call, and starts the limiter's dispatcher if necessary.

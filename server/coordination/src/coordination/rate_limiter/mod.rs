@@ -28,7 +28,7 @@ impl From<RateError> for RpcError {
 }
 
 /// Responds when the permits are valid, or as soon as it is clear that they cannot be valid within `wait_ms`.
-pub(crate) async fn acquire(
+pub async fn acquire(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::AcquireRateRequest,

@@ -27,7 +27,7 @@ const PAGE_BYTES: usize = 1 << 20;
 const OVERDUE: u64 = 10;
 
 /// Returns one page: cron jobs first, and then the schedules of each queue. The cursor is the key of the last entry.
-pub(crate) async fn list(
+pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListSchedulesRequest,
@@ -40,7 +40,7 @@ pub(crate) async fn list(
 }
 
 /// Returns all schedules without their payloads, and without authorization.
-pub(crate) async fn all(core: &Core) -> Result<Vec<pb::ScheduleInfo>, RpcError> {
+pub async fn all(core: &Core) -> Result<Vec<pb::ScheduleInfo>, RpcError> {
     let (mut all, mut request) = (Vec::new(), pb::ListSchedulesRequest::default());
     loop {
         let mut page = page(core, None, request.clone()).await?;

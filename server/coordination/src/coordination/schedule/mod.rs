@@ -12,7 +12,7 @@ use baton_recipes_core::{cron, txn};
 use baton_state_machine::{Access, KeyRange, Remembered, Response};
 use bytes::Bytes;
 
-pub(crate) use self::list::{all, list};
+pub use self::list::{all, list};
 pub(crate) use self::scheduler::run;
 use crate::base::feature_level::{self, WITH_QUEUE_STEPS};
 use crate::coordination::{Coordinator, check_name};
@@ -24,7 +24,7 @@ use crate::rpc::error::RpcError;
 const KEYS_PER_READ: usize = 1000;
 
 /// Creates, replaces, pauses or resumes a schedule.
-pub(crate) async fn set(
+pub async fn set(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::SetScheduleRequest,
@@ -76,7 +76,7 @@ fn check_new(core: &Core, keys: &Keys) -> Result<(), RpcError> {
 }
 
 /// Deletes a schedule.
-pub(crate) async fn delete(
+pub async fn delete(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DeleteScheduleRequest,

@@ -158,7 +158,7 @@ impl Scheduler<'_> {
             return Ok(None);
         }
         let warn = |kind, problem: &str| self.warn(kind, &String::from_utf8_lossy(key), problem);
-        let mut schedule = match stored.load(jiff::tz::db()) {
+        let schedule = match stored.load(jiff::tz::db()) {
             Ok(schedule) => schedule,
             Err(problem) => {
                 warn("invalid", &problem);

@@ -48,7 +48,7 @@ struct Acquisition<'a> {
     value: Bytes,
 }
 
-pub(crate) async fn acquire(
+pub async fn acquire(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::AcquireRequest,

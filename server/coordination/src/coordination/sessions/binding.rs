@@ -22,14 +22,14 @@ use crate::rpc::error::RpcError;
 const STREAM_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns the hash of a request's token, or empty bytes if the request has none.
-pub(crate) fn token_hash<T>(request: &Request<T>) -> Bytes {
+pub fn token_hash<T>(request: &Request<T>) -> Bytes {
     let token = request.extensions().get::<PresentedToken>();
     token.map_or_else(Bytes::new, |token| Bytes::copy_from_slice(token.hash()))
 }
 
 /// Like [`token_hash`], but empty for a token that only a binding keeps valid. A renewal with such a token may have been overtaken
 /// by one with a newer token, whose binding it must not replace.
-pub(crate) fn renewal_token_hash<T>(request: &Request<T>) -> Bytes {
+pub fn renewal_token_hash<T>(request: &Request<T>) -> Bytes {
     match request.extensions().get::<PresentedToken>() {
         Some(token) if token.is_from_binding => Bytes::new(),
         _ => token_hash(request),
@@ -37,7 +37,7 @@ pub(crate) fn renewal_token_hash<T>(request: &Request<T>) -> Bytes {
 }
 
 /// Rejects a call on a session that another user has opened, and an expired token of another session.
-pub(crate) fn authorize<T>(
+pub fn authorize<T>(
     coordinator: &Coordinator,
     request: &Request<T>,
     lease: i64,
@@ -104,7 +104,7 @@ pub(super) fn refresh(coordinator: &Coordinator, caller: &Caller, lease: i64, to
 
 /// Keeps the simple token of a `LeaseKeepAlive` stream bound to one of the stream's leases. Otherwise the other members would forget
 /// the token, and after a failover the renewals would wait for a login, behind the logins of all other clients.
-pub(crate) struct StreamBinding {
+pub struct StreamBinding {
     coordinator: Coordinator,
     caller: Caller,
     token_hash: Bytes,
@@ -113,7 +113,7 @@ pub(crate) struct StreamBinding {
 
 impl StreamBinding {
     /// Returns `None` unless the request has a simple token.
-    pub(crate) fn new<T>(coordinator: &Coordinator, request: &Request<T>) -> Option<Self> {
+    pub fn new<T>(coordinator: &Coordinator, request: &Request<T>) -> Option<Self> {
         let caller = request.extensions().get::<Caller>()?;
         let token_hash = token_hash(request);
         let is_simple = matches!(coordinator.rpc.auth.tokens, Tokens::Simple(_));
@@ -126,7 +126,7 @@ impl StreamBinding {
     }
 
     /// Takes note that the stream has renewed `lease`.
-    pub(crate) fn renewed(&mut self, lease: i64) {
+    pub fn renewed(&mut self, lease: i64) {
         let (now, core) = (Instant::now(), self.coordinator.core());
         if now < self.next_check {
             return;

@@ -24,7 +24,7 @@ const PART_KEYS: usize = (cost::LIGHT / cost::ROW / 2) as usize;
 const PART_BYTES: usize = 32 << 10;
 
 /// Revokes a session's lease, which deletes all of its keys.
-pub(crate) async fn close(
+pub async fn close(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::CloseSessionRequest,

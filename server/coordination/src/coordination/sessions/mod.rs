@@ -4,9 +4,9 @@
 //! ends a hold on its own, not even after a failed call: a concurrent retry may already have told the client that it holds.
 
 mod acquire;
-pub(crate) mod binding;
+pub mod binding;
 mod close;
-pub(crate) mod hold;
+pub mod hold;
 mod release;
 mod status;
 mod stream_pacer;
@@ -29,14 +29,14 @@ use crate::base::feature_level::WITH_SESSIONS;
 use crate::core::admission::txn_cost;
 use crate::rpc::error::RpcError;
 
-pub(crate) use acquire::acquire;
-pub(crate) use close::close;
-pub(crate) use release::release;
+pub use acquire::acquire;
+pub use close::close;
+pub use release::release;
 pub(super) use stream_pacer::StreamPacer;
-pub(crate) use watch::watch;
+pub use watch::watch;
 
 /// Grants a lease and writes the keys that make it a session.
-pub(crate) async fn open(
+pub async fn open(
     coordinator: &Coordinator,
     caller: &Caller,
     token_hash: Bytes,
@@ -79,7 +79,7 @@ pub(crate) async fn open(
 }
 
 /// Renews a session. Must not wait for the state's lock: see [`crate::base::core_thread`].
-pub(crate) async fn renew(
+pub async fn renew(
     coordinator: &Coordinator,
     caller: &Caller,
     token_hash: Bytes,

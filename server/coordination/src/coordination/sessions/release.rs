@@ -17,7 +17,7 @@ use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Deletes a hold's keys and its record, and retires its ID.
-pub(crate) async fn release(
+pub async fn release(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ReleaseHoldRequest,

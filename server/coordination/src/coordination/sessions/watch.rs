@@ -45,7 +45,7 @@ struct Watch<'a> {
 }
 
 /// Streams the session's holds until the client disconnects or the session ends.
-pub(crate) async fn watch(
+pub async fn watch(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::WatchSessionRequest,

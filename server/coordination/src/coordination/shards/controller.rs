@@ -9,7 +9,7 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::mvccpb::event::EventType;
 use baton_proto::v1::shard_owner::State;
-use baton_recipes_core::shards::{self, Group, Key, Keys};
+use baton_recipes_core::shards::{self, Group, Keys};
 use baton_recipes_core::txn;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};

@@ -25,7 +25,7 @@ const PAGE_MAX: usize = 1000;
 /// Maximum number of failures in a group's description.
 const FAILURES_MAX: usize = 200;
 
-pub(crate) async fn set(
+pub async fn set(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::SetShardGroupRequest,
@@ -66,7 +66,7 @@ pub(crate) async fn set(
     }
 }
 
-pub(crate) async fn get(
+pub async fn get(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::GetShardGroupRequest,
@@ -115,7 +115,7 @@ pub(crate) async fn get(
 }
 
 /// Lists the groups that the caller may read, skipping from one group to the next.
-pub(crate) async fn list(
+pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListShardGroupsRequest,
@@ -153,7 +153,7 @@ pub(crate) async fn list(
     Ok(response)
 }
 
-pub(crate) async fn delete(
+pub async fn delete(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DeleteShardGroupRequest,
@@ -168,7 +168,7 @@ pub(crate) async fn delete(
     }
 }
 
-pub(crate) async fn drain(
+pub async fn drain(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::DrainShardWorkerRequest,

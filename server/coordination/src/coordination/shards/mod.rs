@@ -1,10 +1,10 @@
 //! Shard groups. [`baton_recipes_core::shards`] defines the keys and the assignment, which the leader runs.
 
 pub(crate) mod controller;
-pub(crate) mod manage;
-pub(crate) mod owners;
+pub mod manage;
+pub mod owners;
 pub(crate) mod summary;
-pub(crate) mod worker;
+pub mod worker;
 
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;

@@ -14,7 +14,7 @@ use crate::coordination::{Coordinator, Responses};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
-pub(crate) async fn find(
+pub async fn find(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::FindShardOwnerRequest,
@@ -40,7 +40,7 @@ pub(crate) async fn find(
 }
 
 /// Streams the configuration and the owners until the client disconnects.
-pub(crate) async fn watch(
+pub async fn watch(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::WatchShardOwnersRequest,

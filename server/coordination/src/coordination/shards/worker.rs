@@ -93,7 +93,7 @@ impl Snapshot {
 }
 
 /// Waits for news, then returns the worker's shards and extends their deadline.
-pub(crate) async fn sync(
+pub async fn sync(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::SyncShardsRequest,
@@ -155,7 +155,7 @@ pub(crate) async fn sync(
     Ok(response)
 }
 
-pub(crate) async fn release(
+pub async fn release(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ReleaseShardsRequest,

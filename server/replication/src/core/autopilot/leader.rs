@@ -65,7 +65,7 @@ impl Monitor {
 
 impl Core {
     /// Maintains the membership whenever this member leads. Never returns.
-    pub(crate) async fn run_autopilot(self, settings: Autopilot) {
+    pub async fn run_autopilot(self, settings: Autopilot) {
         let mut leadership = self.leadership();
         loop {
             let leads = leadership.borrow_and_update().leader == self.member_id();
@@ -131,7 +131,7 @@ impl Core {
     ///
     /// # Errors
     /// The reason why the joiner cannot be admitted now.
-    pub(crate) async fn admit(&self, joiner: &Member) -> Result<Option<u64>, String> {
+    pub async fn admit(&self, joiner: &Member) -> Result<Option<u64>, String> {
         if !self.is_leader() || !self.confirms_quorum().await {
             return Ok(None);
         }

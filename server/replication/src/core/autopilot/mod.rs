@@ -36,7 +36,7 @@ impl Core {
     }
 
     /// Decides whether this stopping member leaves the cluster. From then on, a member that leaves refuses leadership.
-    pub(crate) fn prepare_to_leave(&self) {
+    pub fn prepare_to_leave(&self) {
         let voters = self.voters();
         let is_surplus = voters.contains(&self.member_id())
             && self.expected_size().is_some_and(|size| voters.len() > size);
@@ -44,12 +44,12 @@ impl Core {
     }
 
     /// See [`prepare_to_leave`](Self::prepare_to_leave).
-    pub(crate) fn is_leaving(&self) -> bool {
+    pub fn is_leaving(&self) -> bool {
         self.shared.is_leaving.load(Ordering::Relaxed)
     }
 
     /// Removes this member if the cluster still has more voters than expected, and returns whether that is confirmed.
-    pub(crate) async fn leave(&self) -> bool {
+    pub async fn leave(&self) -> bool {
         let left = self.change_members(Kind::Leave(self.member_id())).await;
         match &left {
             Ok(_) => tracing::info!("left the cluster, which had more voters than expected"),
@@ -60,7 +60,7 @@ impl Core {
 
     /// Waits until this member learns of its removal, and returns whether it should join again. Autopilot removes only members
     /// that are out of contact, so any other removal is an operator's decision.
-    pub(crate) async fn until_removed(&self) -> bool {
+    pub async fn until_removed(&self) -> bool {
         let (mut removed, tick) = (self.removed(), self.identity().election_timeout);
         let window = REMOVAL_TIMEOUTS * tick;
         let (mut had_leader_at, mut isolated_at) = (Instant::now(), None);

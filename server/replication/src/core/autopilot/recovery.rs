@@ -12,7 +12,7 @@ use crate::storage::inheritance::Inheritance;
 impl Core {
     /// Reserves a new ID for each observer, and then sets the expected size. No member is admitted until the size is set, so an
     /// observer cannot join as a voter. Has no effect afterwards, or without autopilot.
-    pub(crate) async fn inherit(&self, lost: &Inheritance) {
+    pub async fn inherit(&self, lost: &Inheritance) {
         if self.identity().autopilot.is_none() {
             return;
         }

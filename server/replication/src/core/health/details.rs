@@ -35,7 +35,7 @@ impl Core {
     }
 
     /// Returns the reports of this member and of the voters that have recently replied to its probes.
-    pub(crate) fn recent_health_reports(&self) -> BTreeMap<u64, HealthReport> {
+    pub fn recent_health_reports(&self) -> BTreeMap<u64, HealthReport> {
         let own = (self.member_id(), self.report_with(HealthDetails::default()));
         let probes = self.shared.health.probes.lock();
         let others = probes.iter().map(|(id, probe)| (*id, probe.report.clone()));
@@ -58,11 +58,11 @@ impl Core {
         }
     }
 
-    pub(crate) async fn until_self_check_is_requested(&self) {
+    pub async fn until_self_check_is_requested(&self) {
         self.shared.health.self_check.requested.notified().await;
     }
 
-    pub(crate) fn publish_self_check(&self, details: HealthDetails) {
+    pub fn publish_self_check(&self, details: HealthDetails) {
         let check = &self.shared.health.self_check;
         check.latest.send_replace(Some(details));
     }

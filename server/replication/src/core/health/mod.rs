@@ -43,7 +43,7 @@ const SPEEDUP_MIN: u32 = 4;
 const RENEWAL_THRESHOLDS: u32 = 10;
 
 #[derive(Default)]
-pub(crate) struct Health {
+pub struct Health {
     verdict: Mutex<Verdict>,
     /// Recent reports by member ID.
     probes: Mutex<BTreeMap<u64, Probe>>,
@@ -92,7 +92,7 @@ impl Core {
 
     /// Watches the peer that reports itself as the leader, while this member is out of service. Raft learns of a new leader only
     /// once the new term is on disk.
-    pub(crate) fn reported_leader(&self) -> watch::Receiver<Option<u64>> {
+    pub fn reported_leader(&self) -> watch::Receiver<Option<u64>> {
         self.shared.health.reported_leader.subscribe()
     }
 
@@ -122,7 +122,7 @@ impl Core {
     }
 
     /// Sets the number of diverged states that await review.
-    pub(crate) fn set_saved_states(&self, count: usize) {
+    pub fn set_saved_states(&self, count: usize) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
         self.shared
             .health
@@ -131,7 +131,7 @@ impl Core {
     }
 
     /// Monitors this member's health and acts on it. Never returns.
-    pub(crate) async fn monitor_health(self) {
+    pub async fn monitor_health(self) {
         tokio::join!(
             self.probe_forever(),
             self.sample_forever(),
@@ -139,13 +139,13 @@ impl Core {
         );
     }
 
-    pub(crate) fn stall_threshold(&self) -> Duration {
+    pub fn stall_threshold(&self) -> Duration {
         THRESHOLD_MIN.max(2 * self.identity().election_timeout)
     }
 
     /// Puts a member into service that has caught up after its start. Otherwise it would refuse its first clients, even their
     /// renewals, while an operator who sees it ready stops the next member.
-    pub(crate) fn forget_startup_lag(&self) {
+    pub fn forget_startup_lag(&self) {
         self.shared.health.verdict.lock().forget_lag();
         self.publish_verdict(false);
     }

@@ -33,7 +33,7 @@ impl Core {
     }
 
     /// Like [`health_of`](Self::health_of), with the details for the overview.
-    pub(crate) async fn detailed_health_of(&self, member: u64) -> Result<HealthReport, CallError> {
+    pub async fn detailed_health_of(&self, member: u64) -> Result<HealthReport, CallError> {
         if member == self.member_id() {
             return Ok(self.detailed_health_report().await);
         }
@@ -42,7 +42,7 @@ impl Core {
     }
 
     /// Returns the time since a voter last replied to this member's probe.
-    pub(crate) fn since_probed(&self, member: u64) -> Option<Duration> {
+    pub fn since_probed(&self, member: u64) -> Option<Duration> {
         let last_probed = self.shared.health.last_probed.lock();
         last_probed.get(&member).map(Instant::elapsed)
     }
@@ -74,7 +74,7 @@ impl Core {
     }
 
     /// Probes every other voter once, and updates the cluster time.
-    pub(crate) async fn probe_voters(&self) {
+    pub async fn probe_voters(&self) {
         let voters = self.voters();
         if voters == [self.member_id()] {
             self.clock().use_local();

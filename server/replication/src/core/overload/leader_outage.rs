@@ -25,7 +25,7 @@ pub(super) struct OutageProbes {
 
 impl Core {
     /// Returns when the client of a pending renewal should be told to retry. That may be never.
-    pub(crate) async fn until_renewal_retry(&self, attempt_timeout: Option<Duration>) {
+    pub async fn until_renewal_retry(&self, attempt_timeout: Option<Duration>) {
         // A client that announces no timeout relies on the promise that renewals are never shed.
         let Some(attempt_timeout) = attempt_timeout else {
             return pending().await;

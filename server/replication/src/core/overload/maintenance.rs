@@ -38,7 +38,7 @@ impl Overload {
 
 impl Core {
     /// Pauses background work that has just run for `worked`, but only in a failover. For work that others wait for.
-    pub(crate) async fn yield_to_failover(&self, worked: Duration) {
+    pub async fn yield_to_failover(&self, worked: Duration) {
         self.shared
             .overload
             .pause(worked, self.failover().is_some(), 0)
@@ -47,7 +47,7 @@ impl Core {
 
     /// Like [`yield_to_failover`](Self::yield_to_failover), but also pauses while renewals are delayed, which can last as long as
     /// the load does.
-    pub(crate) async fn yield_to_sessions(&self, worked: Duration) {
+    pub async fn yield_to_sessions(&self, worked: Duration) {
         let (overload, is_failover) = (&self.shared.overload, self.failover().is_some());
         overload.pause(worked, is_failover, PAUSE_IF_DELAYED).await;
     }

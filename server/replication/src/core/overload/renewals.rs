@@ -23,7 +23,7 @@ const RECONNECT_TIME: Duration = Duration::from_secs(2);
 const MANY_LEASES: usize = 100;
 
 /// RAII guard that records the duration of renewals, also if their clients give up.
-pub(crate) struct RenewalTimer<'a> {
+pub struct RenewalTimer<'a> {
     core: &'a Core,
     count: usize,
     started: Instant,
@@ -31,7 +31,7 @@ pub(crate) struct RenewalTimer<'a> {
 
 impl RenewalTimer<'_> {
     /// Records that the leader has responded with these TTLs in seconds.
-    pub(crate) fn succeed(self, ttls: &[i64]) {
+    pub fn succeed(self, ttls: &[i64]) {
         let shared = &self.core.shared;
         let term = shared.leadership.borrow().term;
         shared.overload.renewed(term, self.started.elapsed(), ttls);
@@ -75,7 +75,7 @@ impl Core {
     }
 
     /// Starts timing a request that renews `count` leases.
-    pub(crate) fn time_renewals(&self, count: usize) -> RenewalTimer<'_> {
+    pub fn time_renewals(&self, count: usize) -> RenewalTimer<'_> {
         RenewalTimer {
             core: self,
             count,
@@ -87,7 +87,7 @@ impl Core {
     ///
     /// # Errors
     /// The session is shed.
-    pub(crate) fn admit_session(&self, caller: &Caller) -> Result<(), ProposeError> {
+    pub fn admit_session(&self, caller: &Caller) -> Result<(), ProposeError> {
         let overload = &self.shared.overload;
         if overload.slow_renewals.is_present() {
             let shed = overload.shed("renewal latency", Class::Acquire, &caller.user);

@@ -62,7 +62,7 @@ impl Overload {
 
 impl Core {
     /// Returns the cost of the queue work that this member now admits at once.
-    pub(crate) fn write_window(&self) -> u64 {
+    pub fn write_window(&self) -> u64 {
         self.shared.overload.window()
     }
 

@@ -8,8 +8,8 @@
 //!
 //! All checks end in the same [`verdict`]. A diverged member repairs itself when it restarts: see `node/recovery.rs`.
 
-pub(crate) mod kv_hash;
-pub(crate) mod monitor;
+pub mod kv_hash;
+pub mod monitor;
 mod verdict;
 
 use crate::config::DataChecks;

@@ -1,5 +1,8 @@
 //! Tests of TLS listeners.
 
+#[path = "../../../../base/src/tls/fixtures.rs"]
+mod fixtures;
+
 use baton_test_cluster::certificates::Authority;
 use http_body_util::{BodyExt, Full};
 
@@ -7,7 +10,7 @@ use super::*;
 use crate::api::http::Encrypted;
 use crate::api::transport::listen::Socket;
 use crate::api::transport::tls::open;
-use crate::tls::tests::{caller, server};
+use fixtures::{caller, server};
 
 /// Returns a handler that reports whether the request used TLS, and its client certificate.
 fn report_origin() -> Handler {

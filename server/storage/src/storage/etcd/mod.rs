@@ -112,7 +112,7 @@ impl Fingerprint {
 
 /// The WAL entries whose effects the database may lack.
 #[derive(Debug, Default)]
-pub(crate) struct Tail {
+pub struct Tail {
     /// The database is older than the last Raft snapshot, so the entries in between are not in the WAL either.
     pub has_gap: bool,
     /// Committed requests after the database's applied index.
@@ -124,7 +124,7 @@ pub(crate) struct Tail {
 }
 
 /// An etcd data directory. etcd cannot start on it until the value is dropped.
-pub(crate) struct EtcdDir {
+pub struct EtcdDir {
     pub database: Database,
     pub fingerprint: Fingerprint,
     pub identity: Identity,
@@ -200,19 +200,19 @@ impl EtcdDir {
 }
 
 /// Whether `data_dir` has an etcd database.
-pub(crate) fn has_database(data_dir: &Path) -> bool {
+pub fn has_database(data_dir: &Path) -> bool {
     data_dir.join(DATABASE).exists()
 }
 
 /// Marks the restored database in `data_dir` as imported. A later restore, which may have the same [`Fingerprint`], lacks the mark.
-pub(crate) fn mark_imported(data_dir: &Path) -> io::Result<()> {
+pub fn mark_imported(data_dir: &Path) -> io::Result<()> {
     let database = data_dir.join(DATABASE);
     let directory = database.parent().unwrap_or(data_dir);
     super::fs_util::write_durably(directory, IMPORT_MARKER, &[])
 }
 
 /// Whether [`mark_imported`] was called for the database in `data_dir`.
-pub(crate) fn is_marked_imported(data_dir: &Path) -> bool {
+pub fn is_marked_imported(data_dir: &Path) -> bool {
     data_dir
         .join(DATABASE)
         .with_file_name(IMPORT_MARKER)

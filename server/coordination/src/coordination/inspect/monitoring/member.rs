@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::telemetry::metrics::ScrapeValues;
 
 /// Reads the member's current status.
-pub(crate) fn scrape_values(core: &Core) -> ScrapeValues {
+pub fn scrape_values(core: &Core) -> ScrapeValues {
     let status = core.raft_status();
     let disk_bytes = core.disk_bytes();
     let state = core.state().read();

@@ -26,7 +26,7 @@ use crate::config::NamePatterns;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 use crate::telemetry::metrics::{Metrics, Text};
-pub(crate) use member::scrape_values;
+pub use member::scrape_values;
 use quotas::QuotaSeries;
 
 /// How long a scrape waits for a survey. By default, `batonctl` gives up after 5 s and Prometheus after 10 s.
@@ -34,7 +34,7 @@ const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The sources of monitoring data that belong to the process. A simulated member has none.
 #[derive(Debug)]
-pub(crate) struct ProcessInfo {
+pub struct ProcessInfo {
     /// The release and the build.
     pub version: String,
     /// The flags, with secrets redacted.
@@ -48,7 +48,7 @@ pub(crate) struct ProcessInfo {
 impl Coordinator {
     /// Returns the metrics of locks, queues, schedules, quotas, backups and voters in the Prometheus text format. Only the leader
     /// reports the gauges of recipes, and the other members report 0, so that a sum over all members is the cluster's total.
-    pub(crate) async fn recipe_metrics(&self) -> String {
+    pub async fn recipe_metrics(&self) -> String {
         let counts = self.activity().map(Activity::counts);
         let (names, counts) = counts.unwrap_or_default();
         let mut text = Text::default();
@@ -77,7 +77,7 @@ impl Coordinator {
     }
 
     /// Serves GetDiagnostics from this member's state alone.
-    pub(crate) async fn diagnostics(&self) -> pb::Diagnostics {
+    pub async fn diagnostics(&self) -> pb::Diagnostics {
         let Some(process) = &self.process else {
             return pb::Diagnostics::default();
         };
@@ -92,7 +92,7 @@ impl Coordinator {
     }
 
     /// Serves GetQueueActivity.
-    pub(crate) async fn queue_activity(
+    pub async fn queue_activity(
         &self,
         caller: &Caller,
         request: pb::GetQueueActivityRequest,

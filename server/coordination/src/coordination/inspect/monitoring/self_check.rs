@@ -31,7 +31,7 @@ const PROMOTION_GRACE: Duration = Duration::from_secs(5 * 60);
 
 impl Coordinator {
     /// Checks this member periodically and on request.
-    pub(crate) async fn run_self_checks(&self) {
+    pub async fn run_self_checks(&self) {
         let Some(process) = &self.process else { return };
         let (core, started, mut trends) = (self.core(), Instant::now(), Trends::default());
         let mut handshakes = Handshakes::default();

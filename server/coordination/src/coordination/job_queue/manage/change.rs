@@ -20,7 +20,7 @@ struct Changed {
     jobs: Vec<u32>,
 }
 
-pub(crate) async fn cancel(
+pub async fn cancel(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::CancelJobsRequest,
@@ -31,7 +31,7 @@ pub(crate) async fn cancel(
     Ok(pb::CancelJobsResponse { cancelled, skipped })
 }
 
-pub(crate) async fn run_now(
+pub async fn run_now(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::RunJobsNowRequest,
@@ -82,7 +82,7 @@ async fn by_id(
     Ok((changed, change.skipped().map(str::to_owned).collect()))
 }
 
-pub(crate) async fn purge(
+pub async fn purge(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::PurgeQueueRequest,
@@ -106,7 +106,7 @@ pub(crate) async fn purge(
 ///
 /// Its transactions are too many to remember, but idempotent. Only the starting revision and the final count are remembered, so a
 /// retry completes the first attempt and spares the jobs that have arrived since.
-pub(crate) async fn bulk(
+pub async fn bulk(
     coordinator: &Coordinator,
     caller: &Caller,
     queue: &Queue,

@@ -35,7 +35,7 @@ async fn info(
 }
 
 /// Describes all queues, without a read barrier or authorization.
-pub(crate) async fn all_queues(coordinator: &Coordinator) -> Result<Vec<pb::QueueInfo>, RpcError> {
+pub async fn all_queues(coordinator: &Coordinator) -> Result<Vec<pb::QueueInfo>, RpcError> {
     let (local, mut all) = (Local::internal(coordinator), Vec::new());
     for keys in queues(coordinator.core(), None) {
         all.push(info(coordinator, &local, &keys).await?);
@@ -43,7 +43,7 @@ pub(crate) async fn all_queues(coordinator: &Coordinator) -> Result<Vec<pb::Queu
     Ok(all)
 }
 
-pub(crate) async fn list_queues(
+pub async fn list_queues(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListQueuesRequest,
@@ -76,7 +76,7 @@ pub(crate) async fn list_queues(
     Ok(page)
 }
 
-pub(crate) async fn get_queue(
+pub async fn get_queue(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::GetQueueRequest,
@@ -86,7 +86,7 @@ pub(crate) async fn get_queue(
     info(coordinator, &Local::new(coordinator, caller), &queue.keys).await
 }
 
-pub(crate) async fn list_jobs(
+pub async fn list_jobs(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ListJobsRequest,
@@ -102,7 +102,7 @@ pub(crate) async fn list_jobs(
     .await
 }
 
-pub(crate) async fn get_job(
+pub async fn get_job(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::GetJobRequest,

@@ -11,11 +11,11 @@ mod retention;
 mod settings;
 mod wait;
 
-pub(crate) use change::{bulk, cancel, purge, run_now};
-pub(crate) use inspect::{all_queues, get_job, get_queue, list_jobs, list_queues};
+pub use change::{bulk, cancel, purge, run_now};
+pub use inspect::{all_queues, get_job, get_queue, list_jobs, list_queues};
 pub(crate) use names::queues;
-pub(crate) use settings::{pause, resume, set_policy};
-pub(crate) use wait::wait_for_job;
+pub use settings::{pause, resume, set_policy};
+pub use wait::wait_for_job;
 
 use crate::base::background::join_loops;
 use crate::coordination::Coordinator;

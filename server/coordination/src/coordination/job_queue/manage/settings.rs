@@ -12,7 +12,7 @@ use crate::coordination::job_queue::Queue;
 use crate::coordination::job_queue::step::has_job_options;
 use crate::rpc::error::RpcError;
 
-pub(crate) async fn set_policy(
+pub async fn set_policy(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::SetQueuePolicyRequest,
@@ -57,7 +57,7 @@ pub(crate) async fn set_policy(
     coordinator.deduplicate(caller, change).await
 }
 
-pub(crate) async fn pause(
+pub async fn pause(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::PauseQueueRequest,
@@ -67,7 +67,7 @@ pub(crate) async fn pause(
     Ok(pb::PauseQueueResponse {})
 }
 
-pub(crate) async fn resume(
+pub async fn resume(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::ResumeQueueRequest,

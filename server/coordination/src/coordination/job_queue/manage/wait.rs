@@ -15,7 +15,7 @@ use crate::coordination::job_queue::Queue;
 use crate::rpc::error::RpcError;
 
 /// Returns a job once it is completed or dead, or in any state once the wait has passed.
-pub(crate) async fn wait_for_job(
+pub async fn wait_for_job(
     coordinator: &Coordinator,
     caller: &Caller,
     request: pb::WaitForJobRequest,

@@ -35,7 +35,7 @@ use crate::rpc::error::RpcError;
 use crate::rpc::receipt::Receipt;
 
 /// Serves TakeJobs, which is NextJobs without acknowledgements.
-pub(crate) async fn take(
+pub async fn take(
     coordinator: &Coordinator,
     identified: Caller,
     request: pb::TakeJobsRequest,
@@ -59,7 +59,7 @@ pub(crate) async fn take(
 }
 
 /// Acknowledges and claims jobs. Returns the claimed jobs to the queue if the response cannot be sent.
-pub(crate) async fn next(
+pub async fn next(
     coordinator: &Coordinator,
     identified: Caller,
     mut request: pb::NextJobsRequest,

@@ -26,7 +26,7 @@ const FENCE_FRONT: u16 = 32;
 
 /// The lock, election or semaphore that a request names.
 #[derive(Clone)]
-pub(crate) enum QueueName {
+pub enum QueueName {
     Lock(String),
     Election(String),
     Semaphore(String),
@@ -194,7 +194,7 @@ impl Coordinator {
     }
 
     /// Returns the holders and waiters of a queue, and an election's candidates with a priority.
-    pub(crate) async fn list_queue(
+    pub async fn list_queue(
         &self,
         caller: &Caller,
         of: QueueName,
@@ -219,7 +219,7 @@ impl Coordinator {
     }
 
     /// Whether a current holder has this fencing token.
-    pub(crate) async fn is_valid(
+    pub async fn is_valid(
         &self,
         caller: &Caller,
         of: QueueName,

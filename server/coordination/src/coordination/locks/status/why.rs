@@ -14,11 +14,7 @@ const SHOWN_MAX: u16 = 100;
 
 impl Coordinator {
     /// Returns a queue's holders and waiters, and the waits that involve their sessions elsewhere.
-    pub(crate) async fn why(
-        &self,
-        caller: &Caller,
-        of: QueueName,
-    ) -> Result<pb::WhyResponse, RpcError> {
+    pub async fn why(&self, caller: &Caller, of: QueueName) -> Result<pb::WhyResponse, RpcError> {
         let (mut status, _) = self.read_front(caller, of, Some(SHOWN_MAX)).await?;
         // The name of a lock may also be that of an election.
         if status.limit().is_none() {

@@ -50,7 +50,7 @@ const WAITERS_PER_INTERVAL: usize = 1000;
 pub(crate) type Responses = mpsc::Sender<Result<pb::HoldResponse, Status>>;
 
 /// A `Hold` call, waiting or holding.
-pub(crate) struct Hold {
+pub struct Hold {
     coordinator: Coordinator,
     caller: Caller,
     target: Target,
@@ -78,7 +78,7 @@ pub(crate) struct Hold {
     keeps_on_disconnect: bool,
     /// Keys that outlive the call if it ends now.
     retention: Mutex<Option<Retention>>,
-    pub(crate) session: Session,
+    pub session: Session,
 }
 
 /// The resource that a call holds.
@@ -128,7 +128,7 @@ impl Drop for Hold {
 }
 
 impl Hold {
-    pub(crate) async fn open(
+    pub async fn open(
         coordinator: Coordinator,
         caller: Caller,
         mut request: pb::HoldRequest,
@@ -221,7 +221,7 @@ impl Hold {
     }
 
     /// Serves the call until the hold ends, the client disconnects or `end` returns.
-    pub(crate) async fn serve(self, responses: Responses, end: impl Future<Output = RpcError>) {
+    pub async fn serve(self, responses: Responses, end: impl Future<Output = RpcError>) {
         // If the channel is full, the client has unread responses anyway.
         let renewed = || drop(responses.try_send(Ok(self.response(None))));
         let end = async {
