@@ -14,14 +14,18 @@ const TEXT_BYTES_MAX: usize = 256;
 pub struct Origin {
     /// `None` on a Unix socket.
     pub address: Option<SocketAddr>,
+    /// Whether the request came through the HTTP API rather than gRPC.
     pub is_http: bool,
 }
 
+/// The outcome of an audited call.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Outcome {
+    /// The call completed without an error.
     Success,
     /// The credentials or permissions were insufficient.
     Denied,
+    /// The call failed for a reason other than credentials or permissions.
     Failure,
     /// The client disconnected or the call timed out. The action may have taken effect.
     #[default]
@@ -35,13 +39,18 @@ pub struct Record {
     origin: Origin,
     /// The arguments, without secrets or values.
     request: Value,
+    /// The caller's user name, or empty if it is unknown.
     pub user: String,
+    /// [`Outcome::Unknown`] until the caller sets it.
     pub outcome: Outcome,
+    /// The error message, if any. A long message is truncated in the log.
     pub error: Option<String>,
+    /// The fields of a successful response to log. Must contain no secrets or values.
     pub result: Option<Value>,
 }
 
 impl Record {
+    /// Starts a record with an unknown outcome. `request` must contain no secrets or values.
     pub fn new(action: &str, origin: Origin, request: Value) -> Self {
         Self {
             action: bounded(action),

@@ -41,12 +41,17 @@ use locks::wait_queue::WaitQueues;
 /// The state that a member's recipe calls share. Cloning is cheap.
 #[derive(Clone)]
 pub struct Coordinator {
+    /// The context through which recipes read, write and manage leases.
     pub rpc: Context,
+    /// The wait queues of locks, elections and semaphores.
     pub wait_queues: WaitQueues,
+    /// The dispatchers of the rate limiters that have calls on this member.
     pub rate_limiters: Arc<rate_limiter::RateLimiters>,
+    /// This member's bookkeeping for all job queues.
     pub job_queues: Arc<JobQueues>,
     stream_pacer: Arc<sessions::StreamPacer>,
     surveys: Arc<inspect::SurveyCache>,
+    /// The process's sources of monitoring data, or `None` for a simulated member.
     pub process: Option<Arc<inspect::monitoring::ProcessInfo>>,
 }
 
@@ -72,6 +77,7 @@ impl Coordinator {
         (coordinator, Box::pin(work))
     }
 
+    /// Returns this member's handle on the cluster.
     pub fn core(&self) -> &Core {
         &self.rpc.core
     }

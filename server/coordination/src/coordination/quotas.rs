@@ -90,6 +90,7 @@ async fn check_user(coordinator: &Coordinator, user: &str) -> Result<(), RpcErro
     }
 }
 
+/// The SetQuota RPC: creates the quota of a prefix, queue or user, or replaces all of its limits.
 pub async fn set(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -107,6 +108,7 @@ pub async fn set(
     Ok(())
 }
 
+/// The RemoveQuota RPC: removes the quota of a prefix, queue or user. Fails if there is none.
 pub async fn remove(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -150,6 +150,7 @@ pub async fn complete(
     coordinator.deduplicate(caller, complete).await
 }
 
+/// The GetOnce RPC: returns a task's result, if it has completed. The read is linearizable.
 pub async fn get(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -163,6 +164,7 @@ pub async fn get(
     })
 }
 
+/// The ForgetOnce RPC: deletes a task's result, so that the task can run again.
 pub async fn forget(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -29,17 +29,25 @@ use crate::storage::compactor::Compactor;
 /// The parts of a member that a client call uses. Cloning is cheap.
 #[derive(Clone)]
 pub struct Context {
+    /// The handle on the cluster, for proposals and reads.
     pub core: Core,
+    /// Tracks lease deadlines while this member is the leader.
     pub lessor: Arc<Lessor>,
+    /// This member's local authentication state.
     pub auth: Arc<Auth>,
+    /// Removes compacted revisions in the background.
     pub compactor: Arc<Compactor>,
+    /// Rejects writes for which this member has no room.
     pub admission: Admission,
+    /// Request limits and the schedules of background jobs.
     pub limits: Limits,
+    /// Generates lease IDs for grants that specify none.
     pub lease_ids: Arc<lease::Ids>,
     renewals: Arc<renewal_batches::RenewalBatches>,
 }
 
 impl Context {
+    /// Creates a context with its own compactor, admission control and lease ID generator.
     pub fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
         Self {
             compactor: Arc::new(Compactor::new(

@@ -6,9 +6,11 @@ use super::field_limits::Checked;
 
 /// An RPC, as a type, so that a handler finds its row at compile time.
 pub trait Rpc {
+    /// The request type that the functions in the row inspect.
     type Request;
     /// The method's name, without its service.
     const NAME: &str;
+    /// The RPC's row in the table of RPCs.
     const ROW: Row<Self::Request>;
 }
 
@@ -30,7 +32,9 @@ pub enum Requirement {
 /// The calls of an RPC that leave an [audit record](crate::telemetry::audit).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audit {
+    /// No calls. The default unless the requirement is `Root` or `Backup`.
     Never,
+    /// Every call, whatever its outcome.
     Always,
     /// Logins whose credentials are rejected.
     FailedLogins,
@@ -45,9 +49,11 @@ pub enum Audit {
 /// How a member that is out of service treats an RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OutOfService {
+    /// Refused, so that the client fails over. This is the default.
     Refused,
     /// Served for as long as the member still serves renewals.
     Renewal,
+    /// Still served, for operators.
     Served,
 }
 
@@ -67,28 +73,47 @@ pub enum Deduplication {
 /// The properties of an RPC that apply before its request is decoded.
 #[derive(Clone, Copy, Debug)]
 pub struct Method {
+    /// The permission that the caller needs.
     pub requirement: Requirement,
+    /// The calls that leave an audit record.
     pub audit: Audit,
+    /// Whether a call marks its connection as holding leases, so revocations on it are routine.
     pub holds_lease: bool,
+    /// The treatment of a call while this member is out of service.
     pub out_of_service: OutOfService,
+    /// Whether the expired auth token of a live session is accepted.
     pub accepts_expired_token: bool,
+    /// Whether a call is normally fast enough to run on the core thread.
     pub is_brief: bool,
+    /// Whether a call keeps running while a heavy entry holds the state lock.
     pub is_urgent: bool,
+    /// Whether a call waits for as long as the client asks, and so is never logged as slow.
     pub is_long_poll: bool,
+    /// Whether the RPC may be called in an HTTP batch.
     pub is_batchable: bool,
+    /// Whether a call may keep or end a hold, and so is served even over the connection limit.
     pub is_essential: bool,
 }
 
 /// The properties of an RPC whose request is a `T`.
 pub struct Row<T> {
+    /// The properties that apply before the request is decoded.
     pub method: Method,
+    /// Whether a call is served whatever the member's role and the call's metadata.
     pub skips_admission: bool,
+    /// Whether a call needs a member with a leader, even if the client did not ask for one.
     pub requires_leader: bool,
+    /// The handling of a retry with the same request ID.
     pub deduplication: Deduplication,
+    /// Returns the bytes that a retry must repeat. If `None`, they are the encoded request.
     pub fingerprint: Option<fn(&T) -> Vec<u8>>,
+    /// Returns a request's priority for load shedding and rate limits, if it has one of its own.
     pub priority: fn(&T) -> Option<Priority>,
+    /// Returns whether a learner may serve the request.
     pub is_served_by_learner: fn(&T) -> bool,
+    /// Checks a request's field limits on admission.
     pub check_limits: fn(&T) -> Checked,
+    /// Returns the session in which a request acts, so that another user's session is refused.
     pub session: Option<fn(&T) -> i64>,
     is_exempt: fn(&T) -> bool,
 }

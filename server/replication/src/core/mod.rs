@@ -78,28 +78,47 @@ pub struct Identity {
     pub leader_priority: u32,
 }
 
+/// The components of a running member, shared by all clones of its [`Core`].
 pub struct Shared {
+    /// The IDs and limits of this member.
     pub identity: Identity,
+    /// The applied state. See [`Core::state`] for the locking rules.
     pub state: Arc<StateLock>,
+    /// The applied leases, users and roles, which stay readable while the state is locked.
     pub lease_view: Arc<LeaseView>,
+    /// The reader for every key-value pair that has not been compacted.
     pub history: Arc<History>,
+    /// The index of this member's watchers.
     pub hub: Arc<WatchHub>,
+    /// Wakes local waiters when a key is deleted.
     pub wakes: Arc<DeleteNotifier>,
+    /// This member's proposals that are waiting for their outcome.
     pub waiters: Arc<PendingProposals>,
+    /// The state hashes of the most recent entries.
     pub hashes: Arc<StateHashes>,
+    /// Computes the state digests that members compare, in the background.
     pub digests: Arc<StateDigests>,
+    /// This member's local authentication state.
     pub auth: Arc<Auth>,
+    /// The revisions that in-flight reads protect from compaction.
     pub pins: Arc<ReadPins>,
+    /// The pass that is removing compacted revisions, if any.
     pub removal: Arc<Removal>,
     /// Whether this member has diverged from its peers.
     pub differs: watch::Receiver<bool>,
+    /// The handle on this member's Raft node.
     pub raft: Raft,
+    /// The other members, and the streams to them.
     pub peers: Peers,
+    /// Queues work on the flusher, the only writer of the state store.
     pub flusher: Flusher,
     /// See [`Core::rewriting`].
     pub rewriting: Arc<tokio::sync::Mutex<()>>,
+    /// The state store, which can lag behind the applied state.
     pub store: Arc<dyn StateStore>,
+    /// The current leader, as this member sees it.
     pub leadership: watch::Receiver<Leadership>,
+    /// The ID of the last applied Raft log entry, if any.
     pub applied: watch::Receiver<Option<log::LogId>>,
     /// The membership as of the last applied entry. It is updated under the state's lock.
     pub membership: Arc<Mutex<log::StoredMembership>>,
@@ -109,13 +128,21 @@ pub struct Shared {
     pub has_raised_nospace: AtomicBool,
     /// See [`Core::prepare_to_leave`].
     pub is_leaving: AtomicBool,
+    /// Requests ReadIndex rounds for linearizable reads.
     pub rounds: ReadRounds,
+    /// Set when the server begins to stop.
     pub stopping: watch::Sender<bool>,
+    /// Set once this member has seen a leader and published its attributes.
     pub ready: watch::Sender<bool>,
+    /// The revision below which history may be physically removed.
     pub compacted: watch::Receiver<i64>,
+    /// The hashes from before the last compactions.
     pub compaction_hashes: Arc<CompactionHashes>,
+    /// Request latency histograms by kind.
     pub request_times: RequestTimes,
+    /// The pools that bound the work in flight.
     pub overload: overload::Overload,
+    /// The health state that decides whether this member is in service.
     pub health: health::Health,
     /// Set before this member serves clients.
     pub incarnation: OnceLock<Incarnation>,
@@ -124,6 +151,7 @@ pub struct Shared {
 /// The handle on the cluster that all services share. Cloning is cheap.
 #[derive(Clone)]
 pub struct Core {
+    /// The components that all clones of this handle share.
     pub shared: Arc<Shared>,
 }
 
@@ -143,6 +171,7 @@ impl Core {
         self.incarnation().cluster_id
     }
 
+    /// Returns the cluster's incarnation, or an unmarked one until it is known.
     pub fn incarnation(&self) -> Incarnation {
         let known = self.shared.incarnation.get().copied();
         known.unwrap_or(Incarnation::unmarked(self.identity().cluster_id))

@@ -90,18 +90,22 @@ impl Marker {
         }
     }
 
+    /// Returns the path of the file, which need not exist.
     pub fn path(&self) -> PathBuf {
         self.dir.join(self.name)
     }
 
+    /// Whether the file exists. An I/O error counts as a missing file.
     pub fn exists(&self) -> bool {
         self.path().exists()
     }
 
+    /// Returns the content, or `None` if the file is missing, unreadable or not UTF-8.
     pub fn read(&self) -> Option<String> {
         fs::read_to_string(self.path()).ok()
     }
 
+    /// Atomically creates or replaces the file, and creates its directory if necessary.
     pub fn write(&self, content: &str) -> io::Result<()> {
         self.write_with(|_| Ok(content.to_owned()))
     }
@@ -118,6 +122,7 @@ impl Marker {
             .map_err(|error| self.explain(&error))
     }
 
+    /// Removes the file and syncs its directory. Succeeds if the file does not exist.
     pub fn clear(&self) -> io::Result<()> {
         if !self.exists() {
             return Ok(());

@@ -25,6 +25,7 @@ pub fn key(request: pb::BarrierRequest) -> Result<Bytes, RpcError> {
     }
 }
 
+/// The CloseBarrier RPC: makes waiters block until the barrier is opened. Idempotent.
 pub async fn close(coordinator: &Coordinator, caller: &Caller, key: Bytes) -> Result<(), RpcError> {
     field_limits::barrier(&key)?;
     coordinator
@@ -34,6 +35,7 @@ pub async fn close(coordinator: &Coordinator, caller: &Caller, key: Bytes) -> Re
         .map(drop)
 }
 
+/// The OpenBarrier RPC: deletes the barrier's key, which unblocks all waiters. Idempotent.
 pub async fn open(coordinator: &Coordinator, caller: &Caller, key: Bytes) -> Result<(), RpcError> {
     let delete = DeleteRangeRequest {
         key,

@@ -63,6 +63,7 @@ async fn record_arrival(
     }
 }
 
+/// The ResetLatch RPC: deletes the count and all arrivals, so that the latch can be reused.
 pub async fn reset(coordinator: &Coordinator, caller: &Caller, name: &str) -> Result<(), RpcError> {
     check_segment("latch name", name)?;
     let delete = txn::delete_prefix(&Latch(name).prefix());

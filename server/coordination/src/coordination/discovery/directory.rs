@@ -31,8 +31,11 @@ pub trait Entry: Clone + PartialEq {
 
     /// Returns `None` if the pair is invalid or belongs to a nested name.
     fn decode(prefix: &[u8], kv: &KeyValue) -> Option<Self>;
+    /// Returns the instance ID or member name, by which entries are sorted.
     fn id(&self) -> &str;
+    /// Builds the response that lists all entries.
     fn list(all: Vec<Self>) -> Self::List;
+    /// Builds a response of a change stream. `removed` holds IDs; a `snapshot` has all entries.
     fn changes(snapshot: bool, changed: Vec<Self>, removed: Vec<String>) -> Self::Changes;
 }
 
@@ -102,10 +105,12 @@ pub struct Directory<E> {
     entry: PhantomData<E>,
 }
 
+/// Returns the directory of a service's instances. Fails if the name is invalid.
 pub fn service(name: String) -> Result<Directory<pb::Instance>, RpcError> {
     Directory::new(name)
 }
 
+/// Returns the directory of a group's members. Fails if the name is invalid.
 pub fn group(name: String) -> Result<Directory<pb::Member>, RpcError> {
     Directory::new(name)
 }

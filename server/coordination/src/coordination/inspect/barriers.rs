@@ -11,6 +11,7 @@ use crate::coordination::Coordinator;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
+/// The ListDoubleBarriers RPC: returns one page of the double barriers that have a participant.
 pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,

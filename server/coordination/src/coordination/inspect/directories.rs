@@ -104,6 +104,7 @@ pub(super) async fn select<T: Clone + Sync>(
     Page::by_name(found, &request.after, request.most, name)
 }
 
+/// The ListServices RPC: returns one page of the non-empty services that the caller may read.
 pub async fn list_services(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -120,6 +121,7 @@ pub async fn list_services(
     })
 }
 
+/// The ListGroups RPC: returns one page of the non-empty groups that the caller may read.
 pub async fn list_groups(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -173,6 +175,7 @@ async fn entries<E: Entry>(
     Ok((found.into_iter().map(with_session).collect(), next))
 }
 
+/// The DescribeService RPC: returns one page of a service's instances, with their sessions.
 pub async fn describe_service(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -189,6 +192,7 @@ pub async fn describe_service(
     Ok(pb::DescribeServiceResponse { instances, next })
 }
 
+/// The DescribeGroup RPC: returns one page of a group's members, with their sessions.
 pub async fn describe_group(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -204,6 +208,7 @@ pub async fn describe_group(
     Ok(pb::DescribeGroupResponse { members, next })
 }
 
+/// The DrainInstance RPC: starts or ends an operator's drain. The instance stays registered.
 pub async fn drain(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -42,6 +42,7 @@ fn parse_rank(cursor: &str) -> Option<Rank<'_>> {
     Some((Reverse(waiters.parse().ok()?), name))
 }
 
+/// The ListLocks RPC: returns one page of the locks, elections and semaphores the caller may read.
 pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -73,6 +74,7 @@ pub async fn list(
     })
 }
 
+/// The DescribeLock RPC: returns a page of holders and waiters, write guards and a wait-for graph.
 pub async fn describe(
     coordinator: &Coordinator,
     caller: &Caller,

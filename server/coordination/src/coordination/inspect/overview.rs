@@ -21,6 +21,7 @@ use crate::rpc::error::RpcError;
 /// Maximum number of problems of one kind in a response.
 const PER_KIND_MAX: usize = 100;
 
+/// The GetOverview RPC: returns the members and the problems, most severe first. Needs no quorum.
 pub async fn get(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -28,6 +28,7 @@ const DESCRIBED_USES: usize = 1000;
 const LISTED_KEYS: usize = 1000;
 const DESCRIBED_KEYS: usize = 100_000;
 
+/// The ListSessions RPC: returns one page of the leases visible to the caller, ordered by ID.
 pub async fn list(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -65,6 +66,7 @@ pub async fn list(
     Ok(page)
 }
 
+/// The DescribeSession RPC: describes a lease. A lease hidden from the caller counts as not found.
 pub async fn describe(
     coordinator: &Coordinator,
     caller: &Caller,

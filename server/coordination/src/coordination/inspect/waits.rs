@@ -13,6 +13,7 @@ use crate::coordination::locks::status::waits::{Edge, VisibleWaits};
 use crate::coordination::locks::wait_queue::Actor;
 use crate::rpc::error::RpcError;
 
+/// The GetWaitGraph RPC: returns the cluster's wait-for graph, as far as the caller may see it.
 pub async fn graph(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -15,6 +15,7 @@ pub struct Queue {
 }
 
 impl Queue {
+    /// Validates the name and returns a handle. The queue need not exist.
     pub fn new(name: String) -> Result<Self, RpcError> {
         let keys = Keys::new(&name)
             .map_err(|error| RpcError::invalid_segment("queue name", &name, error))?;

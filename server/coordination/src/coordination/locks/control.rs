@@ -119,6 +119,7 @@ impl Coordinator {
         Ok(requested)
     }
 
+    /// The SetLimit RPC: sets a semaphore's total permits. A lower limit revokes no held permit.
     pub async fn set_limit(
         &self,
         caller: &Caller,

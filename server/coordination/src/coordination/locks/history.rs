@@ -13,6 +13,7 @@ const COUNT_MAX: u32 = 100_000;
 /// Maximum number of holds in a response.
 const PAGE: usize = 1000;
 
+/// The KeepHistory RPC: enables, resizes or disables the cluster-wide hold history.
 pub async fn keep(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -9,8 +9,11 @@ use crate::rpc::error::RpcError;
 /// The kind of recipe, which selects the metrics and the expiry error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
+    /// A wait for a lock, semaphore permits or a registration.
     Lock,
+    /// A wait for the leadership of an election.
     Election,
+    /// A worker's wait for a job.
     Queue,
 }
 

@@ -10,6 +10,7 @@ use crate::rpc::error::RpcError;
 /// Maximum length of a prefix and of a lock name, which become keys in the state store.
 const BYTES_MAX: usize = 4096;
 
+/// The AddGuard RPC: adds a write guard, replacing any guard on the same prefix.
 pub async fn add(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -31,6 +32,7 @@ pub async fn add(
     Ok(())
 }
 
+/// The RemoveGuard RPC: removes the write guard with exactly this prefix. Fails if there is none.
 pub async fn remove(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -42,6 +44,7 @@ pub async fn remove(
     Ok(())
 }
 
+/// The ListGuards RPC: returns all write guards. The read is linearizable.
 pub async fn list(coordinator: &Coordinator) -> Result<Vec<pb::Guard>, RpcError> {
     coordinator.core().read_barrier().await?;
     let state = coordinator.core().state().read();

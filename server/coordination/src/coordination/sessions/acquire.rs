@@ -48,6 +48,7 @@ struct Acquisition<'a> {
     value: Bytes,
 }
 
+/// The Acquire RPC: acquires a resource for a session or joins its wait queue. Does not wait.
 pub async fn acquire(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -25,6 +25,7 @@ const PAGE_MAX: usize = 1000;
 /// Maximum number of failures in a group's description.
 const FAILURES_MAX: usize = 200;
 
+/// The SetShardGroup RPC: creates or reconfigures a group. Omitted settings keep their values.
 pub async fn set(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -66,6 +67,7 @@ pub async fn set(
     }
 }
 
+/// The GetShardGroup RPC: returns a group's configuration and workers at one revision.
 pub async fn get(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -153,6 +155,7 @@ pub async fn list(
     Ok(response)
 }
 
+/// The DeleteShardGroup RPC: deletes a group. Fails while the group has a worker or an owner.
 pub async fn delete(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -168,6 +171,7 @@ pub async fn delete(
     }
 }
 
+/// The DrainShardWorker RPC: starts or ends a drain, which moves a worker's shards to others.
 pub async fn drain(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -14,6 +14,7 @@ use crate::coordination::{Coordinator, Responses};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
+/// The FindShardOwner RPC: resolves a shard by name or by key, and returns its owner, if any.
 pub async fn find(
     coordinator: &Coordinator,
     caller: &Caller,

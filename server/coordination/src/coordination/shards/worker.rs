@@ -155,6 +155,7 @@ pub async fn sync(
     Ok(response)
 }
 
+/// The ReleaseShards RPC: ends ownerships, so that the shards can be granted again. Idempotent.
 pub async fn release(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -58,10 +58,12 @@ impl Core {
         }
     }
 
+    /// Waits until a detailed health report needs a self-check. Concurrent requests are coalesced.
     pub async fn until_self_check_is_requested(&self) {
         self.shared.health.self_check.requested.notified().await;
     }
 
+    /// Stores the result of a self-check, and wakes the health reports that wait for it.
     pub fn publish_self_check(&self, details: HealthDetails) {
         let check = &self.shared.health.self_check;
         check.latest.send_replace(Some(details));

@@ -139,6 +139,7 @@ impl Core {
         );
     }
 
+    /// Returns the delay that counts as a stall: two election timeouts, and at least 2 s.
     pub fn stall_threshold(&self) -> Duration {
         THRESHOLD_MIN.max(2 * self.identity().election_timeout)
     }

@@ -125,14 +125,19 @@ pub struct Tail {
 
 /// An etcd data directory. etcd cannot start on it until the value is dropped.
 pub struct EtcdDir {
+    /// etcd's bbolt database, opened read-only.
     pub database: Database,
+    /// The version of the database, which changes whenever etcd runs.
     pub fingerprint: Fingerprint,
+    /// The member that owns the directory, as recorded in the WAL.
     pub identity: Identity,
+    /// The membership after the last change that this member knows to be committed.
     pub membership: Membership,
     /// `etcdutl snapshot restore` wrote the directory, and etcd has not committed anything since.
     pub is_restored: bool,
     /// Clients have written keys through the v2 API.
     pub has_v2_keys: bool,
+    /// The WAL entries whose effects the database may lack.
     pub tail: Tail,
     _lock: FileLock,
 }

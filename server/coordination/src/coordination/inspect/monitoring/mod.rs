@@ -39,7 +39,9 @@ pub struct ProcessInfo {
     pub version: String,
     /// The flags, with secrets redacted.
     pub settings: BTreeMap<&'static str, String>,
+    /// All metrics recorded in this process.
     pub metrics: Metrics,
+    /// The activity of locks and job queues, as observed by the apply loop.
     pub activity: Arc<Activity>,
     /// The runtime for surveys, which must not run on the core thread.
     pub background: Handle,

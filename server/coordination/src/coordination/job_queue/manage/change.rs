@@ -20,6 +20,7 @@ struct Changed {
     jobs: Vec<u32>,
 }
 
+/// The CancelJobs RPC: deletes uncompleted jobs by ID, even if they are claimed.
 pub async fn cancel(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -31,6 +32,7 @@ pub async fn cancel(
     Ok(pb::CancelJobsResponse { cancelled, skipped })
 }
 
+/// The RunJobsNow RPC: makes jobs that are delayed or in retry backoff available immediately.
 pub async fn run_now(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -82,6 +84,7 @@ async fn by_id(
     Ok((changed, change.skipped().map(str::to_owned).collect()))
 }
 
+/// The PurgeQueue RPC: deletes jobs in batches, so a failed call may have deleted only some.
 pub async fn purge(
     coordinator: &Coordinator,
     caller: &Caller,

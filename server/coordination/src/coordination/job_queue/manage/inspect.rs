@@ -43,6 +43,7 @@ pub async fn all_queues(coordinator: &Coordinator) -> Result<Vec<pb::QueueInfo>,
     Ok(all)
 }
 
+/// The ListQueues RPC: returns one page of the queues that the caller may read.
 pub async fn list_queues(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -76,6 +77,7 @@ pub async fn list_queues(
     Ok(page)
 }
 
+/// The GetQueue RPC: returns a queue's policy and job counts. An unused queue is reported as empty.
 pub async fn get_queue(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -86,6 +88,7 @@ pub async fn get_queue(
     info(coordinator, &Local::new(coordinator, caller), &queue.keys).await
 }
 
+/// The ListJobs RPC: returns one page of a queue's jobs in one state, without claiming them.
 pub async fn list_jobs(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -102,6 +105,7 @@ pub async fn list_jobs(
     .await
 }
 
+/// The GetJob RPC: returns one job in any state, without claiming it.
 pub async fn get_job(
     coordinator: &Coordinator,
     caller: &Caller,

@@ -12,6 +12,7 @@ use crate::coordination::job_queue::Queue;
 use crate::coordination::job_queue::step::has_job_options;
 use crate::rpc::error::RpcError;
 
+/// The SetQueuePolicy RPC: merges changes into the stored policy, and returns the result.
 pub async fn set_policy(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -57,6 +58,7 @@ pub async fn set_policy(
     coordinator.deduplicate(caller, change).await
 }
 
+/// The PauseQueue RPC: stops the delivery of jobs. Pushes and existing claims are unaffected.
 pub async fn pause(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -67,6 +69,7 @@ pub async fn pause(
     Ok(pb::PauseQueueResponse {})
 }
 
+/// The ResumeQueue RPC: resumes the delivery of a paused queue's jobs. Idempotent.
 pub async fn resume(
     coordinator: &Coordinator,
     caller: &Caller,

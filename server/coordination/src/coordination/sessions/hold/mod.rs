@@ -78,6 +78,7 @@ pub struct Hold {
     keeps_on_disconnect: bool,
     /// Keys that outlive the call if it ends now.
     retention: Mutex<Option<Retention>>,
+    /// The hold's lease, either granted for this call or named in the request.
     pub session: Session,
 }
 
@@ -128,6 +129,7 @@ impl Drop for Hold {
 }
 
 impl Hold {
+    /// Validates and authorizes a Hold RPC, and opens or joins its session. Acquires nothing yet.
     pub async fn open(
         coordinator: Coordinator,
         caller: Caller,
