@@ -269,9 +269,14 @@ impl Client {
     }
 
     /// Sends a read that the server may hold for `wait_ms`, and fails over if the endpoint stops responding.
-    async fn long_poll<T, F>(&self, wait_ms: u32, send: impl Fn(Raw) -> F) -> Result<T, Error>
+    async fn long_poll<T, F>(
+        &self,
+        wait_ms: u32,
+        send: impl Fn(Raw) -> F + Sync,
+    ) -> Result<T, Error>
     where
-        F: Future<Output = Result<Response<T>, Status>>,
+        T: Send,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let mut policy = self.policy(Rpc::Range);
         policy.limit = policy.limit.filter(|_| wait_ms == 0);
@@ -303,10 +308,11 @@ impl Client {
     async fn job_call<T, F>(
         &self,
         policy: RequestPolicy,
-        send: impl Fn(Raw) -> F,
+        send: impl Fn(Raw) -> F + Sync,
     ) -> Result<T, Error>
     where
-        F: Future<Output = Result<Response<T>, Status>>,
+        T: Send,
+        F: Future<Output = Result<Response<T>, Status>> + Send,
     {
         if self.is_namespaced() {
             let why = "the job queue RPCs do not support a namespace: use a client without one";

@@ -5,6 +5,7 @@ use std::sync::mpsc;
 
 use baton_client::{Client, Delete, Error};
 use baton_test_cluster::process::{Cluster, Program};
+use futures_util::future::LocalBoxFuture;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::runtime::Builder;
@@ -65,7 +66,12 @@ impl Drop for PooledCluster {
 }
 
 /// Runs a test on a pooled server.
-pub fn run_test<F: Future<Output = ()>>(program: Program, test: impl FnOnce(Server) -> F) {
+pub fn run_test<F: Future<Output = ()>>(program: Program, test: impl Fn(Server) -> F) {
+    run_boxed(program, &|server| Box::pin(test(server)));
+}
+
+/// Not generic, so that the runtime is not compiled again for each test.
+fn run_boxed<'a>(program: Program, test: &dyn Fn(Server) -> LocalBoxFuture<'a, ()>) {
     let (back, returned) = mpsc::channel();
     let mut runtime = Builder::new_multi_thread();
     let runtime = runtime.worker_threads(2).enable_all().build().unwrap();

@@ -242,6 +242,8 @@ fn services_of(cluster: &Cluster, member: u64) -> Services {
 /// Starts a cluster from `seed` and runs `scenario` on it.
 pub fn with_cluster<F: Future>(seed: u64, scenario: impl FnOnce(Arc<Cluster>) -> F) -> F::Output {
     let run = async { scenario(Cluster::start(seed).await).await };
+    // Boxed, so that the runtime is not compiled again for each test.
+    let run = futures_util::FutureExt::boxed_local(run);
     runtime(seed).block_on(seeded(seed, run))
 }
 

@@ -31,9 +31,11 @@ use baton_proto::peer::{
     TransferResponse, call, frame, reply,
 };
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
+use openraft::errors::Fatal;
 use openraft::metrics::RaftDataMetrics;
 use openraft::raft::TransferLeaderRequest;
 use openraft::{Config, Instant, ServerState, SnapshotPolicy};
@@ -185,6 +187,17 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
     .map_err(|e| io::Error::new(io::ErrorKind::InvalidInput, e))
 }
 
+/// An `async fn` is compiled in the crate that awaits it. The box keeps openraft in this one.
+fn start_openraft(
+    member_id: u64,
+    config: Arc<Config>,
+    network: Network,
+    log_store: LogStore,
+    state_machine: StateMachine,
+) -> BoxFuture<'static, Result<openraft::Raft<TypeConfig, StateMachine>, Fatal<TypeConfig>>> {
+    openraft::Raft::new(member_id, config, network, log_store, state_machine).boxed()
+}
+
 impl Raft {
     /// Starts Raft on `log` and feeds committed entries to `apply_loop`. Calls `fatal` with the reason if the member must stop,
     /// or `on_stale` if it must also never vote again.
@@ -237,7 +250,7 @@ impl Raft {
         if !apply_loop.state.loaded().has(0) {
             log_store.hide_committed();
         }
-        let start = openraft::Raft::new(member_id, config, network, log_store, state_machine);
+        let start = start_openraft(member_id, config, network, log_store, state_machine);
         let inner = seeded(seed, start).await.map_err(io::Error::other)?;
         Ok(Self {
             inner,
