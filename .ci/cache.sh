@@ -4,18 +4,16 @@
 # inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
 inputs() {
     local libraries=(client proto recipes snapshot trust shims Cargo.lock Cargo.toml .cargo 'LICENSE-*')
-    local ui=(tools/ui 'server/*/ui/page/*' proto/proto)
     local no_rust_tests=':(exclude,glob)**/tests/**/*.rs' no_app=':!chaos-tests/app'
     case $1 in
     simulation | campaign)
         set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':!.ci' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests"
         ;;
     sdks) set -- . "$no_rust_tests" ;;
-    sdk_lints) set -- sdk examples "${ui[@]}" packaging/helm packaging/helm-tests ;;
-    tools/ui/check) set -- "${ui[@]}" ;;
+    sdk_lints) set -- sdk examples packaging/helm packaging/helm-tests ;;
     sdk_packages) set -- sdk/{go,java,python,typescript} examples 'LICENSE-*' ;;
     helm_chart) set -- packaging/{helm,helm-tests,kubernetes.yaml} ;;
-    debian_package) set -- packaging ':!packaging/helm*' ':!packaging/pgo' docs/{install,from-etcd}.md 'server/*/config/*' ;;
+    debian_package) set -- packaging ':!packaging/helm*' ':!packaging/pgo' docs/{install,from-etcd}.md server/base/src/config ;;
     .ci/check-tools) set -- tools/fuzz tools/interop proto/generator sdk clippy.toml ;;
     workload) set -- . ':!docs' ':!examples' ':!packaging' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests" ;;
     .ci/check-api) set -- "${libraries[@]}" ;;

@@ -73,10 +73,8 @@ print_timings() {
         'NR == 1 || $1 == run { printf "%6s %6s  %-7s  %s\n", $3, $4, $5, $6 }' "$timings"
 }
 
-# is_as_released PATHSPEC...: succeeds if these files are the same as in the last release. The
-# scripts that check them are not compared.
+# is_as_released PATHSPEC...: succeeds if these files are the same as in the last release.
 is_as_released() {
-    set -- "$@" ':!*/check' ':!packaging/helm-tests'
     git diff --quiet "$release" -- "$@" && [ -z "$(git ls-files --others --exclude-standard -- "$@")" ]
 }
 
