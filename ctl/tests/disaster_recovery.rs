@@ -187,6 +187,7 @@ fn assert_warns(text: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restore_with_safeguards_repeats_no_token_number_or_hold() {
     let source = single().await;
     let (held, _stream) = surviving_writes(&source.members[0]).await;

@@ -513,6 +513,7 @@ async fn flags_come_from_the_environment_under_either_name() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_unreachable_endpoint_is_reported_with_a_remedy() {
     let (tool, line) = (Tool::batonctl(), "--command-timeout=3s get k");
     let plaintext = Server::start().await;

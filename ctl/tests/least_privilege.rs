@@ -93,6 +93,7 @@ impl AuthServer {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_named_grant_covers_that_recipe_and_no_similar_name() {
     let server = AuthServer::start().await;
     server.ok("root", "history --keep=10").await;

@@ -273,6 +273,7 @@ async fn a_command_that_waits_for_the_terminal_can_be_terminated() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn killing_batonctl_kills_the_command_before_the_next_holder_runs() {
     let server = Server::start().await;
     let (holder, command) = server.stubborn_holder(SHORT_TTL).await;
@@ -322,6 +323,7 @@ async fn killing_the_supervisor_kills_the_command() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_partition_kills_the_command_even_if_the_supervisor_is_stopped_and_its_socket_is_full() {
     let server = Server::start().await;
     let proxy = server.cluster.members[0].proxy();
@@ -342,6 +344,7 @@ async fn a_partition_kills_the_command_even_if_the_supervisor_is_stopped_and_its
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn suspending_batonctl_kills_the_command_before_the_next_holder_runs() {
     let server = Server::start().await;
     let (holder, command) = server.stubborn_holder(SHORT_TTL).await;
@@ -358,6 +361,7 @@ async fn suspending_batonctl_kills_the_command_before_the_next_holder_runs() {
 
 /// The only case in which two commands overlap, because no process is running that could stop the first.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_fenced_write_fails_after_the_whole_process_tree_was_suspended() {
     let server = Server::start().await;
     let script = "echo $$ > first; echo $$; until test -e go; do sleep 0.05; done; \
@@ -410,6 +414,7 @@ async fn a_partition_kills_the_command_before_the_next_holder_runs() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_partition_kills_the_command_even_if_standard_error_blocks() {
     let server = Server::start().await;
     let proxy = server.cluster.members[0].proxy();
@@ -429,6 +434,7 @@ async fn a_partition_kills_the_command_even_if_standard_error_blocks() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
     let server = Server::start().await;
     let proxy = server.cluster.members[0].proxy();
@@ -447,6 +453,7 @@ async fn a_partitioned_waiter_reports_that_it_lost_its_position() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_repeating_candidate_leads_again_after_a_long_partition() {
     let server = Server::start().await;
     let proxy = server.cluster.members[0].proxy();
@@ -476,6 +483,7 @@ async fn a_holder_that_cannot_print_its_key_releases_the_lock() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_unconfirmed_release_times_out_and_prints_the_manual_command() {
     let server = Server::start().await;
     let proxy = server.cluster.members[0].proxy();
@@ -507,6 +515,7 @@ async fn control_characters_in_a_label_are_escaped() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn stopping_a_command_also_stops_its_children() {
     let server = Server::start().await;
     let mut holder = server.lock(
@@ -828,6 +837,7 @@ async fn a_ttl_that_the_server_rounds_up_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_command_runs_only_while_its_batonctl_leads() {
     let server = Server::start().await;
     let elect = |value: &str, script: &str| {

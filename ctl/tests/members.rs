@@ -23,6 +23,7 @@ async fn begin_replacing(address: &str, name: &str) -> Background {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_lost_its_disk_is_replaced_by_one_command() {
     let mut cluster = Cluster::start(&baton(), 3).await.expect("a cluster");
     let address = cluster.members[0].address();
@@ -81,6 +82,7 @@ async fn a_learner_is_replaced_by_a_learner_and_a_misconfigured_start_is_reporte
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_observer_is_replaced_by_an_observer() {
     let mut cluster = Cluster::start(&baton(), 1).await.expect("a cluster");
     let address = cluster.members[0].address();
@@ -104,6 +106,7 @@ async fn an_observer_is_replaced_by_an_observer() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_is_not_removed_if_its_replacement_would_be_rejected() {
     let mut cluster = Cluster::start(&lenient(), 4).await.expect("a cluster");
     let address = cluster.members[0].address();

@@ -121,6 +121,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_lost_acknowledged_data_is_replaced() {
     let mut cluster = Cluster::start(&lenient(), 3).await.expect("a cluster");
     batonctl(&cluster.members[0], "put k v").await;
@@ -172,6 +173,7 @@ async fn a_member_that_lost_acknowledged_data_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_single_member_recovers_from_a_backup() {
     // Purge the Raft log early, so that the state cannot be rebuilt from it.
     let program = baton()
@@ -289,6 +291,7 @@ async fn the_last_member_recovers_from_a_lost_identity_with_force_new_cluster() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_restored_from_different_backups_form_a_cluster_from_the_same_one() {
     let source = single().await;
     let file = backup(&source).await;

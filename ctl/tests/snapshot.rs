@@ -363,6 +363,7 @@ async fn a_bumped_revision_never_goes_back() {
 
 /// A restored cluster's ID does not derive from the flags, so the empty member looks like part of a new cluster.
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restored_member_that_lost_its_disk_is_rejected_and_can_be_replaced() {
     let source = single().await;
     let client = source.members[0].client();

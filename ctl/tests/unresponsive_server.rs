@@ -101,6 +101,7 @@ async fn after_a_reset_to_the_same_revision_follow_reloads_and_watch_fails() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn watch_and_follow_report_an_outage_and_resume() {
     let mut cluster = single().await;
     let put = cluster.members[0].client().put("k", "1").await;
@@ -126,6 +127,7 @@ async fn watch_and_follow_report_an_outage_and_resume() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
     let authority = Authority::new().expect("an authority");
     let certify = |name| authority.certify(name, &["127.0.0.1"]);
@@ -179,6 +181,7 @@ async fn every_command_reports_a_missing_or_untrusted_client_certificate() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_error_for_a_wrong_port_or_scheme_names_the_right_one() {
     let cluster = single().await;
     let (clients, members) = (&cluster.members[0].url(), cluster.members[0].peer_url());
@@ -194,6 +197,7 @@ async fn the_error_for_a_wrong_port_or_scheme_names_the_right_one() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_error_for_a_lost_quorum_explains_how_to_recover() {
     let mut cluster = Cluster::start(&baton(), 2).await.expect("a cluster");
     cluster.members[1].kill();

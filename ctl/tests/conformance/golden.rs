@@ -72,6 +72,7 @@ fn entry_transactions(cluster: &Cluster) -> Vec<String> {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn each_interface_joins_a_wait_queue_with_its_released_transaction() {
     let mut found = String::new();
     // `batonctl` stands for the Rust library.

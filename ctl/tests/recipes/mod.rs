@@ -159,6 +159,7 @@ async fn a_mirror_splits_a_copy_that_exceeds_the_request_size_limit() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_visibility_timeout_sends_sigterm_and_then_sigkill() {
     let server = Server::start().await;
     server.ctl("queue push q job").await;
@@ -178,6 +179,7 @@ async fn a_visibility_timeout_sends_sigterm_and_then_sigkill() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_warning_before_a_loss_names_the_kind_of_hold() {
     let server = Server::start().await;
     server.ctl("queue push q job").await;

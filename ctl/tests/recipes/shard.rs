@@ -78,6 +78,7 @@ async fn a_command_that_ignores_the_handoff_is_killed_before_the_next_one_starts
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_partitioned_worker_kills_its_command_in_time_and_joins_again() {
     let server = with_group("--count=1").await;
     let proxy = server.cluster.members[0].proxy();

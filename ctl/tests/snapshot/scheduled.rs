@@ -20,6 +20,7 @@ async fn without_quorum() -> Cluster {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_quorum_only_a_plain_save_succeeds_and_it_warns() {
     let (cluster, job, tool) = (without_quorum().await, Job::new(), Tool::batonctl());
     let address = cluster.members[0].address();

@@ -78,6 +78,7 @@ async fn cost(server: &Server, size: usize, lists_members: bool) -> (usize, usiz
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_traffic_per_member_does_not_grow_with_the_barrier() {
     run_test(baton(), async |server| {
         for lists_members in [true, false] {

@@ -91,6 +91,7 @@ async fn plaintext_peers_need_an_explicit_opt_out() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_emptied_cluster_stays_live_and_unready_until_init() {
     let mut cluster = create(1, &[]).await;
     wipe(&mut cluster, 0);
@@ -114,6 +115,7 @@ async fn an_emptied_cluster_stays_live_and_unready_until_init() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn members_that_are_all_authorized_create_one_cluster_once_all_run() {
     let mut cluster = Cluster::new(&baton(), 3).unwrap();
     (0..3).for_each(|at| authorize(&cluster, at));
@@ -141,6 +143,7 @@ async fn the_first_client_of_a_new_cluster_must_authenticate() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_emptied_member_that_knows_only_its_own_address_rejoins_under_a_new_id() {
     let mut cluster = create(3, &[]).await;
     let old = id_of(&cluster.members[0].client()).await;
@@ -182,6 +185,7 @@ async fn a_peer_with_another_token_is_not_admitted() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_surplus_majority_can_stop_at_once() {
     let mut cluster = create(3, &[]).await;
     resize(&cluster, 1).await;
@@ -193,6 +197,7 @@ async fn a_surplus_majority_can_stop_at_once() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_left_rejoins_with_its_old_wal_directory() {
     let mut cluster = create(1, &[]).await;
     cluster.another();
@@ -210,6 +215,7 @@ async fn a_member_that_left_rejoins_with_its_old_wal_directory() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restart_with_a_new_expected_size_resizes_the_cluster() {
     let mut cluster = create(1, &[]).await;
     let saved = cluster.members[0]

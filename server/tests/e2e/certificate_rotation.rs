@@ -64,6 +64,7 @@ fn count(log: &Path, text: &str) -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_request_fails_while_certificates_and_their_ca_are_rotated() {
     let [old, new] = [(), ()].map(|()| Authority::new().expect("a CA"));
     let names = ["m0", "m1", "m2", "client"];

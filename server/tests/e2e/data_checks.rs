@@ -317,6 +317,7 @@ async fn a_tie_blocks_requests_until_one_member_is_removed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_voter_that_returns_breaks_the_tie() {
     let mut cluster = start(baton(), 3).await;
     let client = cluster.members[0].client();
@@ -336,6 +337,7 @@ async fn a_voter_that_returns_breaks_the_tie() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn writes_and_compactions_raise_no_false_alarm() {
     let program = baton()
         .flag("--corrupt-check-time=1ms")

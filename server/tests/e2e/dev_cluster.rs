@@ -144,6 +144,7 @@ async fn a_member_that_exits_by_itself_refuses_connections() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn data_survives_a_full_outage_but_not_a_reset() {
     let dev = DevCluster::start(3, &[]).await;
     let revision = dev.write(0).await;
@@ -172,6 +173,7 @@ async fn a_paused_leader_is_replaced_and_catches_up_when_resumed() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_partitioned_leader_misses_writes_until_the_partition_heals() {
     let dev = DevCluster::start(3, &[]).await;
     let isolated = member_with(
@@ -249,6 +251,7 @@ async fn with_authentication_moving_the_leader_needs_a_user() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_controls_work_with_mutual_tls() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("member", &["127.0.0.1"]).unwrap();

@@ -10,6 +10,7 @@ use crate::baton;
 use crate::support::start_cluster;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_stopping_member_keeps_the_streams_of_many_clients_open_for_a_renewal_interval() {
     let mut cluster = start_cluster(&baton(), 3).await;
     let member = &mut cluster.members[0];

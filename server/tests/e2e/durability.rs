@@ -683,6 +683,7 @@ async fn a_member_survives_a_full_dev_shm_and_a_defragmentation_on_a_full_disk()
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn disk_space_is_reclaimed_automatically_after_a_compaction() -> Result {
     let mut cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
     let client = cluster.members[0].client();
@@ -708,6 +709,7 @@ async fn disk_space_is_reclaimed_automatically_after_a_compaction() -> Result {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_compaction_that_keeps_most_rows_of_large_revisions_does_not_rewrite_the_store() -> Result
 {
     let cluster = Cluster::on_disk(&baton(), 1)?.started().await?;

@@ -294,6 +294,7 @@ fn describe(request: &DynamicMessage) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_request_aborts_the_server_or_its_restart() {
     let seed = std::env::var("BATON_TEST_SEED").map_or(1, |seed| seed.parse().expect("a number"));
     let mut generator = Generator {

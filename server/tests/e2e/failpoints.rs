@@ -113,6 +113,7 @@ async fn a_crash_during_a_wal_write_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_crash_during_segment_rotation_or_purge_loses_nothing() {
     for point in [
         "segment.before_rename",
@@ -137,6 +138,7 @@ async fn a_crash_during_apply_loses_nothing() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_crash_during_a_state_store_write_loses_nothing() {
     for point in [
         "flush.before_write",

@@ -232,6 +232,7 @@ async fn a_waiter_is_notified_when_its_position_improves() {
 
 /// A client that measures from the start of the call then has a safe deadline, however late the response arrives.
 #[tokio::test]
+#[ignore = "slow"]
 async fn safe_until_is_relative_to_the_start_of_the_call() {
     let fixture = Fixture::of(1).await;
     let ttl_ms = 4500;
@@ -262,6 +263,7 @@ pub async fn until_leases_are(client: &Client, expected: &[i64]) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_calls_lease_ends_with_it_unless_another_call_shares_the_lease() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();

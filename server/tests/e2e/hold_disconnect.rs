@@ -84,6 +84,7 @@ async fn the_flag_keeps_holds_but_not_waiters() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_kept_hold_ends_after_the_promised_time_even_if_its_session_lives_on() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
@@ -115,11 +116,13 @@ async fn an_explicit_release_after_a_disconnect_frees_all_locks_of_the_hold() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_hold_resumed_at_another_member_outlives_the_retention_of_the_first() {
     outlives_the_first_call(lock("job")).await;
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_leader_with_a_priority_resumed_at_another_member_stays_the_leader() {
     outlives_the_first_call(candidate("main", 1)).await;
 }

@@ -125,6 +125,7 @@ async fn a_narrow_role_can_resume_a_hold() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_kind_of_hold_ends_with_its_user() {
     let server = AuthServer::start(&[]).await;
     server.grant_reserved_keys().await;

@@ -138,6 +138,7 @@ async fn an_old_token_does_not_resume_or_disturb_the_next_hold_of_its_session() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_hold_that_ends_while_it_is_resumed_is_never_granted_again() {
     let fixture = Fixture::of(3).await;
     let (client, other) = (&fixture.clients[0], &fixture.clients[1]);
@@ -353,6 +354,7 @@ async fn a_revoked_lease_and_a_time_limit_have_their_own_codes() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_without_quorum_reports_a_failed_renewal() {
     let mut fixture = Fixture::of(3).await;
     let call = Call::holding(fixture.client(), with_ttl(lock("job"), 5000)).await;

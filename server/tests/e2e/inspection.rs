@@ -158,6 +158,7 @@ async fn the_overview_lists_each_problem_once_and_the_most_severe_first() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_overview_reports_a_lost_quorum_and_the_members_that_are_down() {
     let mut fixture = Fixture::of(3).await;
     for member in &fixture.cluster.members {

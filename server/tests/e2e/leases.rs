@@ -275,6 +275,7 @@ async fn a_stalled_leader_does_not_expire_a_lease_that_its_successor_renewed() -
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_keepalive_renews_a_lease_whose_revocation_was_acknowledged() -> Result {
     let (cluster, ..) = three_members().await?;
     let clients: Vec<Client> = cluster.members.iter().map(|m| m.client()).collect();

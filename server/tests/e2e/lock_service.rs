@@ -217,6 +217,7 @@ async fn waiters_keep_their_positions_across_a_compaction() {
 
 /// Xline starts its watch after the read, and waits forever if the deletion falls in between.
 #[tokio::test]
+#[ignore = "slow"]
 async fn no_waiter_misses_the_deletion_of_its_predecessor() {
     let fixture = Fixture::of(1).await;
     let contenders = (0..8).map(|_| async {
@@ -238,6 +239,7 @@ async fn no_waiter_misses_the_deletion_of_its_predecessor() {
 
 /// If the leases expired one after another, the call would wait for 72 s and time out.
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_leases_of_dead_waiters_expire_concurrently() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();

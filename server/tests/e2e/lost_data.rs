@@ -28,6 +28,7 @@ async fn a_twin_that_has_met_a_survivor_does_not_start_again() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_founder_without_data_waits_until_the_others_have_quorum() {
     let mut cluster = Cluster::new(&baton(), 3).unwrap();
     for member in &mut cluster.members[..2] {

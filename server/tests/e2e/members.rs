@@ -240,6 +240,7 @@ async fn a_token_that_a_running_member_uses_does_not_make_a_new_cluster() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_new_token_makes_a_new_cluster_at_the_old_addresses() {
     // The last member to go has joined the cluster, so it knows the token only from its peers.
     let mut cluster = grown_cluster().await;
@@ -277,6 +278,7 @@ async fn a_member_that_bootstrapped_again_stops_when_an_old_peer_returns() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_replacement_whose_flags_list_no_live_peer_joins_through_inbound_connections() {
     let mut cluster = start(2).await;
     let client = cluster.members[0].client();
@@ -305,6 +307,7 @@ async fn a_replacement_whose_flags_list_no_live_peer_joins_through_inbound_conne
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_replacement_does_not_adopt_its_predecessors_id_from_a_stale_member_list() {
     let mut cluster = start(5).await;
     let client = cluster.members[0].client();

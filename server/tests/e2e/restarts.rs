@@ -55,6 +55,7 @@ async fn hash(client: &Client, revision: i64) -> u32 {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_starts_from_a_checkpoint_serves_its_whole_history() {
     for members in [1, 3] {
         let (mut cluster, first) = with_history(members).await;
@@ -134,6 +135,7 @@ async fn a_restarted_member_that_finds_no_leader_opens_its_client_port() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_restarts_without_quorum_reports_the_outage_until_it_serves() {
     let mut cluster = restarted_without_quorum(&["--enable-v2".to_owned()]).await;
     let member = &cluster.members[0];

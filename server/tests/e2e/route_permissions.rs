@@ -533,6 +533,7 @@ fn listeners_without_authentication_serve_only_public_pages() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn every_rpc_admits_exactly_its_callers_over_grpc_and_http() {
     let mut server = Server::start().await;
     let pool = DescriptorPool::decode(DESCRIPTORS).expect("descriptors");

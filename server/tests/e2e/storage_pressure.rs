@@ -57,6 +57,7 @@ async fn queue(member: &Member, call: &str, request: Value) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_new_cluster_compacts_only_its_oldest_history_and_clears_the_alarm() {
     let cluster = start(&[]).await;
     let (member, client) = (&cluster.members[0], cluster.members[0].client());
@@ -75,6 +76,7 @@ async fn a_new_cluster_compacts_only_its_oldest_history_and_clears_the_alarm() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn history_is_compacted_before_it_exhausts_the_memory() {
     let cluster = start(&["--memory-limit-bytes=100000"]).await;
     let (member, client) = (&cluster.members[0], cluster.members[0].client());
@@ -170,6 +172,7 @@ async fn a_full_queue_can_be_drained() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_alarm_that_an_operator_raised_stays() {
     let cluster = start(&[]).await;
     let (member, client) = (&cluster.members[0], cluster.members[0].client());

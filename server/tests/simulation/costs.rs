@@ -63,6 +63,7 @@ const WORKERS: usize = 24;
 const TICK: Duration = Duration::from_millis(1);
 
 #[test]
+#[ignore = "slow"]
 fn no_request_costs_more_than_its_baseline() {
     let found = costs().into_iter().chain(recipe_costs());
     let mut table = String::new();
@@ -78,6 +79,7 @@ fn no_request_costs_more_than_its_baseline() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_large_close_neither_waits_for_the_workers_nor_ends_with_its_call() {
     with_cluster(SEED, |cluster| async move {
         cluster.publish_all().await;

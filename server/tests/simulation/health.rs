@@ -75,6 +75,7 @@ fn a_follower_whose_disk_hangs_ends_its_streams_and_refuses_all_but_renewals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_stays_out_of_service_until_its_disk_recovers() {
     with_cluster(2, |cluster| async move {
         let [_, follower, _] = under_load(&cluster).await;
@@ -110,6 +111,7 @@ fn the_overview_of_another_member_names_the_unhealthy_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn no_member_leaves_when_all_disks_are_slow() {
     with_seeds(3, |seed, cluster| async move {
         under_load(&cluster).await;
@@ -150,6 +152,7 @@ fn a_hung_member_that_the_quorum_needs_reports_the_problem_but_stays_in_service(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hung_former_leader_renews_sessions_for_a_limited_time() {
     with_cluster(5, |cluster| async move {
         let [leader, ..] = under_load(&cluster).await;

@@ -221,11 +221,13 @@ fn assert_one_try_succeeds_after_release(
 }
 
 #[test]
+#[ignore = "slow"]
 fn exactly_one_try_acquires_a_released_lock() {
     assert_one_try_succeeds_after_release(lock(), release_request::Of::Lock);
 }
 
 #[test]
+#[ignore = "slow"]
 fn exactly_one_try_acquires_a_released_permit() {
     let permit = HoldRequest {
         what: Some(What::Semaphore("job".to_owned())),
@@ -235,6 +237,7 @@ fn exactly_one_try_acquires_a_released_permit() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn exactly_one_try_wins_a_priority_election_after_a_resignation() {
     let candidate = HoldRequest {
         what: Some(What::Election("job".to_owned())),

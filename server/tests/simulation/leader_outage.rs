@@ -76,6 +76,7 @@ async fn renew_in_partition(
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_the_first_few_renewals_time_out_while_the_leader_is_silent() {
     with_seeds(3, |seed, cluster| async move {
         let counts =

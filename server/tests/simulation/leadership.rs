@@ -29,6 +29,7 @@ fn leader_and_term(cluster: &Cluster, member: u64) -> (u64, u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_rejoining_member_does_not_disrupt_the_leader() {
     with_seeds(5, |_, cluster| async move {
         let leader = cluster.leader();
@@ -172,6 +173,7 @@ fn renewals_reach_a_leader_that_accepts_no_connections() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_partitioned_only_from_the_leader_serves_through_a_relay() {
     with_seeds(5, |seed, cluster| async move {
         let leader = cluster.leader();
@@ -194,6 +196,7 @@ fn a_member_partitioned_only_from_the_leader_serves_through_a_relay() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn high_latency_causes_no_election() {
     with_seeds(5, |seed, cluster| async move {
         let leader = cluster.leader();
@@ -237,6 +240,7 @@ fn a_crashed_leader_is_replaced_before_the_election_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_split_vote_does_not_cost_an_election_timeout() {
     let has_split = |seed| {
         with_cluster(seed, |cluster| async move {

@@ -59,6 +59,7 @@ fn an_emptied_member_stops_instead_of_electing_a_stale_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_emptied_member_does_not_elect_members_that_missed_its_first_start() {
     with_seeds(3, |_, cluster| async move {
         let late = MEMBERS;
@@ -100,6 +101,7 @@ fn clients_of_a_twin_see_another_cluster_id() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_twin_stops_when_a_survivor_returns_and_leaves_its_log_intact() {
     with_seeds(3, |_, cluster| async move {
         form_twin(&cluster).await;

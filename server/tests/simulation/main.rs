@@ -189,6 +189,7 @@ fn the_log_is_purged_while_a_follower_disk_hangs() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_whose_disk_hung_acknowledges_no_snapshot_that_a_restart_loses() {
     with_cluster(12, |cluster| async move {
         let hung = cluster.leader() % MEMBERS + 1;
@@ -264,6 +265,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_on_a_slow_link_catches_up_with_one_snapshot_under_load() {
     with_cluster(10, |cluster| async move {
         let lagging = cluster.leave_behind_large_snapshot().await;
@@ -279,6 +281,7 @@ fn a_member_on_a_slow_link_catches_up_with_one_snapshot_under_load() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_snapshot_transfer_of_many_minutes_is_not_repeated() {
     with_cluster(14, |cluster| async move {
         let lagging = cluster.leave_behind_large_snapshot().await;

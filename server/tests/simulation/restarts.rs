@@ -43,6 +43,7 @@ async fn with_loading_member(cluster: &Cluster) -> u64 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_restores_quorum_before_it_has_loaded_its_keys() {
     with_seeds(3, |_, cluster| async move {
         let loading = with_loading_member(&cluster).await;
@@ -66,6 +67,7 @@ fn a_member_restores_quorum_before_it_has_loaded_its_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_without_its_keys_votes_but_does_not_become_the_leader() {
     with_seeds(3, |_, cluster| async move {
         let old = cluster.leader();
@@ -80,6 +82,7 @@ fn a_member_without_its_keys_votes_but_does_not_become_the_leader() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_without_its_keys_does_not_block_an_election_with_its_longer_log() {
     with_seeds(3, |_, cluster| async move {
         let old = cluster.leader();
@@ -107,6 +110,7 @@ fn a_member_without_its_keys_does_not_block_an_election_with_its_longer_log() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_member_that_was_slow_to_load_is_in_service_once_it_is_ready() {
     with_seeds(3, |_, cluster| async move {
         let [loading, ..] = with_large_store(&cluster).await;

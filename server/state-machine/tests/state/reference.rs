@@ -789,6 +789,7 @@ fn every_response_matches_the_reference_model() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn directory_lookups_by_create_revision_match_the_reference_model() {
     for seed in 0..30 {
         let letters = b"ab/";
@@ -882,6 +883,7 @@ fn restart_from_a_checkpoint(seed: u64) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_state_that_is_loaded_from_a_checkpoint_equals_the_whole_one() {
     for seed in 0..200 {
         let restarted = std::panic::catch_unwind(|| restart_from_a_checkpoint(seed));

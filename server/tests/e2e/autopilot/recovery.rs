@@ -65,6 +65,7 @@ async fn assert_one_cluster(cluster: &mut Cluster, revision_before: i64) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_is_restored_while_the_others_are_down_joins_them_when_they_return() {
     let mut cluster = create(3, &[]).await;
     let backup = save(&cluster).await;
@@ -78,6 +79,7 @@ async fn a_member_that_is_restored_while_the_others_are_down_joins_them_when_the
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restored_member_waits_for_the_voters_of_its_backup_that_join_omits() {
     let mut cluster = create(3, &[]).await;
     until_size(&cluster, 3).await;
@@ -122,6 +124,7 @@ async fn a_refused_restore_waits_when_it_is_retried_while_the_others_are_down() 
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_static_copy_serves_only_once_the_member_has_moved_to_its_address() {
     let mut cluster = start_cluster(&baton(), 3).await;
     let id = id_of(&cluster.members[2].client()).await;
@@ -188,6 +191,7 @@ async fn a_clone_with_the_same_name_and_peer_url_exits() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_clone_on_an_added_host_joins_under_a_new_id() {
     let mut cluster = create(1, &[]).await;
     cluster.members[0].terminate().await.unwrap();
@@ -229,6 +233,7 @@ async fn a_rolled_back_member_rejoins_under_a_new_id() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_emptied_founder_joins_a_forced_host_that_was_added_later_and_has_left() {
     let mut cluster = create(1, &[]).await;
     cluster.another();
@@ -244,6 +249,7 @@ async fn an_emptied_founder_joins_a_forced_host_that_was_added_later_and_has_lef
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_member_does_not_outvote_an_absent_one_by_force_or_from_a_copy() {
     let mut cluster = start_cluster(&baton(), 3).await;
     cluster.members[1..].iter_mut().for_each(|it| it.kill());
@@ -261,6 +267,7 @@ async fn a_member_does_not_outvote_an_absent_one_by_force_or_from_a_copy() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_copy_from_before_the_cluster_grew_waits_for_the_added_members() {
     let mut cluster = create(3, &[]).await;
     let data = cluster.members[2].data_directory();

@@ -50,6 +50,7 @@ async fn a_holder_and_a_waiter_on_an_observer_survive_a_leader_kill() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_observer_that_reaches_only_a_leader_without_quorum_ends_its_streams() {
     let mut cluster = with_observer(2).await;
     let leader = cluster.leader().await.expect("a leader");

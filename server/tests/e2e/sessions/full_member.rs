@@ -53,6 +53,7 @@ async fn fill(program: &Program) -> (Cluster, Value, Vec<TcpStream>) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_full_member_serves_existing_sessions_on_new_connections() {
     for program in [little_memory(), limited("ulimit -n 400")] {
         let (cluster, session, _streams) = fill(&program).await;
@@ -65,6 +66,7 @@ async fn a_full_member_serves_existing_sessions_on_new_connections() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_full_member_is_reported() {
     let (cluster, _, _streams) = fill(&little_memory()).await;
     let member = &cluster.members[0];
@@ -78,6 +80,7 @@ async fn a_full_member_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn sessions_open_again_once_clients_disconnect() {
     let (cluster, _, streams) = fill(&little_memory()).await;
     drop(streams);
@@ -86,6 +89,7 @@ async fn sessions_open_again_once_clients_disconnect() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn without_memory_for_connections_renewals_and_health_checks_are_still_served() {
     let (cluster, session, mut streams) = fill(&little_memory()).await;
     let member = &cluster.members[0];

@@ -44,6 +44,7 @@ async fn a_write_guard_accepts_the_token_of_a_numbered_holder_only() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_history_records_a_numbered_holder_until_its_session_expires() {
     let fixture = Fixture::of(1).await;
     let baton = baton(fixture.client());

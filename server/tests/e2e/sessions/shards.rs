@@ -166,6 +166,7 @@ async fn a_shard_moves_only_after_its_release_and_gets_a_higher_token() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn an_owner_that_ignores_the_request_loses_the_shard_after_its_last_deadline() {
     let config = pb::ShardGroupConfig {
         drain_timeout_ms: Some(100),

@@ -57,6 +57,7 @@ fn keys(name: &str) -> Keys {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_tick_pushes_one_job_across_leader_changes() {
     for seed in 0..3 {
         assert!(

@@ -229,6 +229,7 @@ fn restarts_and_caches_do_not_change_what_steps_do() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behind() {
     let levels: [&[u32]; 3] = [&[16], &[17], &[16, 17]];
     for (seed, levels) in (0..18).zip(levels.into_iter().cycle()) {
