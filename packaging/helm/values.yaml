@@ -66,7 +66,8 @@ backup:
   storage:
     size: 20Gi
     className: ""
-  # Shell command that uploads the backup "$1", such as: rclone copy "$1" s3:bucket/baton
+  # Shell command that uploads the backup "$1", such as:
+  #   rclone copy --s3-no-check-bucket "$1" s3:bucket/baton
   upload: ""
   # Image with batonctl, sh and the tools for `upload` and `restore.download`, such as the Containerfile's target `backup`.
   image: ""

@@ -35,7 +35,7 @@ kept in addition to --keep.
 Examples:
   batonctl snapshot save backup.db
   batonctl snapshot save --require-quorum - | gzip > backup.db.gz
-  batonctl snapshot save --every 1h --keep 24 --upload 'rclone copy \"$1\" s3:backups/baton' /var/backups/baton
+  batonctl snapshot save --every 1h --keep 24 --upload 'rclone copy --s3-no-check-bucket \"$1\" s3:backups/baton' /var/backups/baton
   batonctl snapshot save --every 24h --once --keep 7 /var/backups/baton    # from a daily cron job"
 )]
 pub struct Save {
