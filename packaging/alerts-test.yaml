@@ -1,11 +1,12 @@
 # Tests of alerts.yaml: promtool test rules packaging/alerts-test.yaml
-# The members are a and b. Samples are one minute apart.
+# The members are a, b and c. Samples are one minute apart.
 rule_files: [alerts.yaml]
 tests:
   - name: a member that is down, or has no leader, alerts after a delay
     interval: 1m
     input_series:
       - { series: 'up{job="baton", instance="a"}', values: 1 0x5 }
+      - { series: 'up{job="baton", instance="b"}', values: 1x6 }
       - { series: 'etcd_server_has_leader{job="baton", instance="b"}', values: 1 0x5 }
     promql_expr_test:
       - { expr: 'ALERTS{alertstate="firing"}', eval_time: 1m, exp_samples: [] }
@@ -19,6 +20,7 @@ tests:
     interval: 1m
     input_series:
       - &scraped { series: 'up{job="baton", instance="a"}', values: 1x50 }
+      - &leader { series: 'etcd_server_is_leader{job="baton", instance="a"}', values: 1x50 }
       - { series: 'baton_cluster_expected_voters{job="baton", instance="a"}', values: 1x9 3x19 5x19 }
       - { series: 'baton_cluster_failure_tolerance{job="baton", instance="a"}', values: 0x9 1x9 0x9 2x9 1x9 }
     promql_expr_test:
@@ -34,6 +36,143 @@ tests:
       - { series: 'up{job="pods", instance="a"}', values: 1x9 }
     promql_expr_test:
       - { expr: *firing, eval_time: 9m, exp_samples: [{ labels: '{alertname="BatonNotScraped"}', value: 1 }] }
+
+  - name: a cluster that is entirely down is critical until it returns
+    interval: 1m
+    input_series:
+      - { series: 'up{job="baton", instance="a"}', values: 1 0x4 1x3 }
+      - { series: 'up{job="baton", instance="b"}', values: 1 0x8 }
+    promql_expr_test:
+      - expr: &critical count by (alertname, namespace, cluster) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="BatonClusterDown"}', value: 1 }
+      - { expr: *critical, eval_time: 6m, exp_samples: [] }
+
+  - name: members that could never be scraped are critical
+    interval: 1m
+    input_series:
+      - { series: 'up{job="baton", instance="a"}', values: 0x9 }
+      - { series: 'up{job="baton", instance="b"}', values: 0x9 }
+    promql_expr_test:
+      - expr: *critical
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BatonClusterDown"}', value: 1 }
+
+  - name: one failed scrape of a single member is not critical
+    interval: 1m
+    input_series:
+      - { series: 'up{job="baton", instance="a"}', values: 1 0 1 }
+    promql_expr_test:
+      - { expr: *critical, eval_time: 1m, exp_samples: [] }
+      - { expr: *critical, eval_time: 2m, exp_samples: [] }
+
+  - name: the only cluster stays critical after its targets have vanished
+    interval: 1m
+    input_series:
+      - { series: 'up{job="baton", instance="a"}', values: 1 stale }
+    promql_expr_test:
+      - expr: *critical
+        eval_time: 2m
+        exp_samples:
+          - { labels: '{alertname="BatonClusterDown"}', value: 1 }
+      - expr: *critical
+        eval_time: 90m
+        exp_samples:
+          - { labels: '{alertname="BatonNotScraped"}', value: 1 }
+
+  - name: a healthy cluster hides neither one that is down nor one whose targets have vanished
+    interval: 1m
+    input_series:
+      - *scraped
+      - *leader
+      - { series: 'up{job="baton", namespace="x", instance="b"}', values: 0x9 }
+      - { series: 'up{job="baton", cluster="y", instance="c"}', values: 1 stale }
+    promql_expr_test:
+      - expr: *critical
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BatonClusterDown", namespace="x"}', value: 1 }
+          - { labels: '{alertname="BatonClusterDown", cluster="y"}', value: 1 }
+
+  - name: observers that are down are not critical, even if they outnumber the voters
+    interval: 1m
+    input_series:
+      - *scraped
+      - *leader
+      - { series: 'up{job="baton", instance="b"}', values: 0x9 }
+      - { series: 'up{job="baton", instance="c"}', values: 0x9 }
+    promql_expr_test:
+      - { expr: *critical, eval_time: 9m, exp_samples: [] }
+
+  - name: an observer that outlives the voters raises one critical alert
+    interval: 1m
+    input_series:
+      - { series: 'up{job="baton", instance="a"}', values: 0x9 }
+      - { series: 'up{job="baton", instance="b"}', values: 1x9 }
+      - { series: 'etcd_server_is_leader{job="baton", instance="b"}', values: 0x9 }
+      - { series: 'etcd_server_has_leader{job="baton", instance="b"}', values: 0x9 }
+    promql_expr_test:
+      - expr: *critical
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BatonNoLeader"}', value: 1 }
+
+  - name: a leader that is not scraped is critical, even beside the leader of another cluster
+    interval: 1m
+    input_series:
+      - *scraped
+      - *leader
+      - { series: 'up{job="baton", namespace="x", instance="b"}', values: 1x9 }
+      - { series: 'etcd_server_is_leader{job="baton", namespace="x", instance="b"}', values: 0x9 }
+      - { series: 'etcd_server_has_leader{job="baton", namespace="x", instance="b"}', values: 1x9 }
+    promql_expr_test:
+      - { expr: *critical, eval_time: 4m, exp_samples: [] }
+      - expr: *critical
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BatonLeaderNotScraped", namespace="x"}', value: 1 }
+
+  - name: targets that respond without a member's metrics are critical
+    interval: 1m
+    input_series:
+      - *scraped
+    promql_expr_test:
+      - expr: *critical
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BatonLeaderNotScraped"}', value: 1 }
+
+  - name: a healthy cluster does not hide the missing voter of another
+    interval: 1m
+    input_series:
+      - *scraped
+      - *leader
+      - { series: 'baton_cluster_expected_voters{job="baton", instance="a"}', values: 3x9 }
+      - { series: 'baton_cluster_failure_tolerance{job="baton", instance="a"}', values: 1x9 }
+      - { series: 'baton_cluster_expected_voters{job="baton", namespace="x", instance="b"}', values: 3x9 }
+      - { series: 'baton_cluster_failure_tolerance{job="baton", namespace="x", instance="b"}', values: 0x9 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BatonVoterMissing"}', value: 1 }
+
+  - name: a healthy cluster does not hide the stopped backup job of another
+    interval: 1m
+    input_series:
+      - *scraped
+      - *leader
+      - { series: 'baton_backup_age_seconds{job="baton", instance="a"}', values: 0x9 }
+      - { series: 'baton_backup_age_limit_seconds{job="baton", instance="a"}', values: 300x9 }
+      - { series: 'baton_backup_age_seconds{job="baton", namespace="x", instance="b"}', values: 0+60x9 }
+      - { series: 'baton_backup_age_limit_seconds{job="baton", namespace="x", instance="b"}', values: 300x9 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 9m
+        exp_samples:
+          - { labels: '{alertname="BatonBackupOverdue"}', value: 1 }
 
   - name: each problem in the health report of member a raises one alert
     interval: 1m
@@ -56,6 +195,7 @@ tests:
     interval: 1m
     input_series:
       - *scraped
+      - *leader
       - { series: 'baton_backup_age_seconds{job="baton", instance="a"}', values: 0+60x9 }
       - { series: 'baton_backup_age_seconds{job="baton", instance="b"}', values: 900+60x9 }
       - { series: 'baton_backup_age_limit_seconds{job="baton", instance="a"}', values: 300x9 }
@@ -83,6 +223,7 @@ tests:
     interval: 1m
     input_series:
       - *scraped
+      - *leader
       - { series: 'etcd_server_leader_changes_seen_total{job="baton", instance="a"}', values: 0+1x15 }
       - { series: 'etcd_server_leader_changes_seen_total{job="baton", instance="b"}', values: 0 1x14 }
       - { series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="baton", instance="a", le="0.008"}', values: 0x15 }
@@ -130,6 +271,7 @@ tests:
     interval: 1m
     input_series:
       - *scraped
+      - *leader
       - { series: 'baton_problems{job="baton", instance="a", kind="deadlock"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="lock_blocked"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="long_hold"}', values: 1x15 }

@@ -1,4 +1,6 @@
-# Prometheus alert rules for the members of one cluster, scraped as the job `baton`. Load them with rule_files.
+# Prometheus alert rules for members that are scraped as the job `baton`. Load them with rule_files.
+# The optional target labels `namespace` and `cluster` tell clusters apart. Aggregations keep them,
+# so that a healthy cluster cannot hide a failing one.
 # The runbook in docs/trouble.md has an entry for each alert, and alerts-test.yaml tests them. `batonctl status` reports the
 # condition behind each alert.
 groups:
@@ -15,13 +17,37 @@ groups:
       # A pod that is pending or deleted leaves the scrape targets, so only the other members can report it.
       - alert: BatonVoterMissing
         expr: |
-          max by (job) (baton_cluster_failure_tolerance{job="baton"})
-            < floor((max by (job) (baton_cluster_expected_voters{job="baton"}) - 1) / 2)
+          max by (job, namespace, cluster) (baton_cluster_failure_tolerance{job="baton"})
+            < floor((max by (job, namespace, cluster) (baton_cluster_expected_voters{job="baton"}) - 1) / 2)
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "A voter is missing or unhealthy, and the cluster tolerates {{ $value }} more failures"
           description: "`batonctl status` names the member. Restart or replace it before you stop another one."
+
+      # The hour covers a cluster whose targets have vanished while those of other clusters remain.
+      - alert: BatonClusterDown
+        expr: |
+          count by (job, namespace, cluster) (max_over_time(up{job="baton"}[1h]))
+            unless max by (job, namespace, cluster) (up{job="baton"}) == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No member of the cluster can be scraped"
+          description: "The cluster is down, or Prometheus cannot reach it. Run `batonctl status`."
+
+      # Counting targets cannot prove quorum, because observers are targets too.
+      # The last clause leaves a reported loss of quorum to BatonNoLeader.
+      - alert: BatonLeaderNotScraped
+        expr: |
+          max by (job, namespace, cluster) (up{job="baton"}) == 1
+            unless max by (job, namespace, cluster) (etcd_server_is_leader{job="baton"}) == 1
+            unless max by (job, namespace, cluster) (etcd_server_has_leader{job="baton"}) == 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "No scraped member is the leader"
+          description: "Alerts about locks and queues cannot fire. Check that every voter is up and is scraped."
 
       - alert: BatonNotScraped
         expr: absent(up{job="baton"})
@@ -29,7 +55,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The scrape job baton has no targets"
-          description: "No other alert can fire. Check that the members exist, and that their job is named baton."
+          description: "No member is monitored. Check that the members exist, and that their job is named baton."
 
       - alert: BatonNoLeader
         expr: etcd_server_has_leader{job="baton"} == 0
@@ -49,7 +75,7 @@ groups:
       - alert: BatonSlowDisk
         expr: |
           histogram_quantile(0.99,
-            sum by (instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="baton"}[5m]))) > 0.1
+            sum by (namespace, cluster, instance, le) (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="baton"}[5m]))) > 0.1
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -81,14 +107,14 @@ groups:
 
       # Every member reports every alarm. server_id is the member that the alarm names, or 0 for the whole cluster.
       - alert: BatonCorruptAlarm
-        expr: max by (job, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="CORRUPT"}) > 0
+        expr: max by (job, namespace, cluster, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="CORRUPT"}) > 0
         labels: { severity: critical }
         annotations:
           summary: 'CORRUPT alarm for {{ if eq $labels.server_id "0" }}the whole cluster{{ else }}member {{ $labels.server_id }}{{ end }}'
           description: "Replicas have diverged, and the affected members refuse requests. Run `batonctl alarm list` and read the server logs."
 
       - alert: BatonNoSpaceAlarm
-        expr: max by (job, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="NOSPACE"}) > 0
+        expr: max by (job, namespace, cluster, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="NOSPACE"}) > 0
         labels: { severity: critical }
         annotations:
           summary: "NOSPACE alarm raised by member {{ $labels.server_id }}"
@@ -134,7 +160,9 @@ groups:
 
       # The lowest age counts, because a member that lags has an old record.
       - alert: BatonBackupOverdue
-        expr: min by (job) (baton_backup_age_seconds{job="baton"}) > max by (job) (baton_backup_age_limit_seconds{job="baton"})
+        expr: |
+          min by (job, namespace, cluster) (baton_backup_age_seconds{job="baton"})
+            > max by (job, namespace, cluster) (baton_backup_age_limit_seconds{job="baton"})
         for: 1m
         labels: { severity: warning }
         annotations:
@@ -166,7 +194,7 @@ groups:
   - name: baton-recipes
     rules:
       - alert: BatonDeadlock
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="deadlock"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="deadlock"}[1m])) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -174,7 +202,7 @@ groups:
           description: "Clients wait for each other. Run `batonctl status`, and force-release one of the locks."
 
       - alert: BatonLockBlocked
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="lock_blocked"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="lock_blocked"}[1m])) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -182,7 +210,7 @@ groups:
           description: "Run `batonctl status`, which names the key. Delete the key, or rename the lock."
 
       - alert: BatonLongHold
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="long_hold"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="long_hold"}[1m])) > 0
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -190,7 +218,7 @@ groups:
           description: "Run `batonctl status`, and check whether the holder is stuck."
 
       - alert: BatonQueueWithoutWorkers
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="no_workers"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="no_workers"}[1m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -198,7 +226,7 @@ groups:
           description: "Run `batonctl status`, and start the workers."
 
       - alert: BatonQueueBacklog
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="backlog"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="backlog"}[1m])) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -206,7 +234,7 @@ groups:
           description: "Run `batonctl status`, and add workers or resume the queue."
 
       - alert: BatonDeadJobs
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="dead_jobs"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="dead_jobs"}[1m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -214,7 +242,7 @@ groups:
           description: "Run `batonctl status`, and revive or discard the jobs."
 
       - alert: BatonOverdueClaims
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="overdue_claims"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="overdue_claims"}[1m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -222,7 +250,7 @@ groups:
           description: "Run `batonctl status`, and restart the hung workers."
 
       - alert: BatonScheduleFailing
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="schedule_failing"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="schedule_failing"}[1m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -230,7 +258,7 @@ groups:
           description: "Run `batonctl schedule list` for the results."
 
       - alert: BatonScheduleOverdue
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="schedule_overdue"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="schedule_overdue"}[1m])) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -238,7 +266,7 @@ groups:
           description: "Run `batonctl status` for the reason."
 
       - alert: BatonScheduleSkipping
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="schedule_skipping"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="schedule_skipping"}[1m])) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -246,7 +274,7 @@ groups:
           description: "Run `batonctl status` for the reason."
 
       - alert: BatonServiceUnhealthy
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="service_unhealthy"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="service_unhealthy"}[1m])) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -254,7 +282,7 @@ groups:
           description: "Run `batonctl status`, and check the instances."
 
       - alert: BatonShardsUnowned
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="unowned_shards"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="unowned_shards"}[1m])) > 0
         for: 5m
         labels: { severity: critical }
         annotations:
@@ -262,7 +290,7 @@ groups:
           description: "Run `batonctl status` for the cause."
 
       - alert: BatonShardsFailing
-        expr: max by (job) (max_over_time(baton_problems{job="baton", kind="failing_shards"}[1m])) > 0
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="failing_shards"}[1m])) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -270,7 +298,7 @@ groups:
           description: "Run `batonctl status`, which names a worker and its error. Fix or drain the worker."
 
       - alert: BatonHoldsExpiring
-        expr: sum by (job, lock) (increase(baton_lock_holds_expired_total{job="baton"}[15m])) > 0
+        expr: sum by (job, namespace, cluster, lock) (increase(baton_lock_holds_expired_total{job="baton"}[15m])) > 0
         labels: { severity: warning }
         annotations:
           summary: "A holder of {{ if $labels.lock }}{{ $labels.lock }}{{ else }}a lock{{ end }} lost it because its lease expired"
@@ -278,8 +306,8 @@ groups:
 
       - alert: BatonJobsFailing
         expr: |
-          sum by (job, queue) (rate(baton_queue_failed_total{job="baton"}[10m]))
-            > sum by (job, queue) (rate(baton_queue_completed_total{job="baton"}[10m]))
+          sum by (job, namespace, cluster, queue) (rate(baton_queue_failed_total{job="baton"}[10m]))
+            > sum by (job, namespace, cluster, queue) (rate(baton_queue_completed_total{job="baton"}[10m]))
         for: 15m
         labels: { severity: warning }
         annotations:

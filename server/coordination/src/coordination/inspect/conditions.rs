@@ -11,11 +11,11 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
     match kind {
         Kind::Unspecified => ("Problem", &[],
             "Read the server log."),
-        Kind::NoQuorum => ("No quorum", &["BatonNoLeader"],
+        Kind::NoQuorum => ("No quorum", &["BatonNoLeader", "BatonClusterDown"],
             "Restart or reconnect members until a majority is up. If their data is lost, follow docs/recovery.md#when-quorum-is-lost."),
         Kind::NoLeader => ("Not replicating", &["BatonNoLeader"],
             "Check the member's server log, and the peer network and TLS files between the member and the leader."),
-        Kind::MemberUnreachable => ("Unreachable member", &["BatonMemberDown", "BatonVoterMissing", "BatonNotScraped"],
+        Kind::MemberUnreachable => ("Unreachable member", &["BatonMemberDown", "BatonVoterMissing", "BatonNotScraped", "BatonLeaderNotScraped"],
             "Restart or reconnect the member. Replace or empty it only while the others have quorum."),
         Kind::MemberUnhealthy => ("Unhealthy member", &["BatonMemberUnhealthy"],
             "Fix the cause, and the member recovers by itself. Replace a member whose hardware is failing."),
