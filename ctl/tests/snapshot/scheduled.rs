@@ -1,5 +1,7 @@
 //! Scheduled backups: their source, permission, upload hook and record.
 
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use baton_test_cluster::process::Cluster;
@@ -130,6 +132,33 @@ async fn a_restarted_job_uploads_what_an_earlier_one_could_not() {
     )
     .await;
     assert!(first.with_extension("db.copy").exists());
+}
+
+/// Runs a job with `--keep=2` until its upload has failed, and returns the backup.
+async fn fail_upload(server: &Server, job: &Job) -> PathBuf {
+    let mut running = job.start(
+        &server.address,
+        &["--every=1h", "--keep=2", "--upload=false"],
+    );
+    let backup = saved(&mut running).await;
+    running.wait_for_stderr("the command ended with").await;
+    running.signal(Signal::TERM);
+    running.exits_with(0).await;
+    backup
+}
+
+#[tokio::test]
+async fn only_the_newest_backups_are_kept_while_uploads_fail() {
+    let (server, job) = (Server::start().await, Job::new());
+    fail_upload(&server, &job).await;
+    let mut newest = BTreeSet::new();
+    for _ in 0..2 {
+        let backup = fail_upload(&server, &job).await;
+        newest.extend([backup.with_extension("pending"), backup]);
+    }
+    let files = std::fs::read_dir(job.directory()).expect("a directory");
+    let files: BTreeSet<_> = files.map(|it| it.expect("a file").path()).collect();
+    assert_eq!(files, newest);
 }
 
 #[tokio::test]

@@ -45,9 +45,21 @@ pub(super) fn prune(directory: &Path, newest: &Path, keep: usize) -> Result<(), 
                 fs::write(&marker, reason + "\n").map_err(in_file(&marker))?;
             }
             None if kept < keep => kept += 1,
-            None if Marker::Pending.of(&path).exists() => {}
-            None => fs::remove_file(&path).map_err(in_file(&path))?,
+            None => delete(&path)?,
         }
+    }
+    Ok(())
+}
+
+fn delete(backup: &Path) -> Result<(), Failure> {
+    fs::remove_file(backup).map_err(in_file(backup))?;
+    let marker = Marker::Pending.of(backup);
+    if marker.exists() {
+        print_stderr(format_args!(
+            "Warning: --keep deleted {}, which was never uploaded",
+            backup.display()
+        ));
+        fs::remove_file(&marker).map_err(in_file(&marker))?;
     }
     Ok(())
 }

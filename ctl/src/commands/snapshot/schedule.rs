@@ -161,18 +161,32 @@ impl<'a> Job<'a> {
                 return Err(failure);
             }
         };
+        let published = self.publish(backup).await;
+        // Retention also runs while uploads fail, or the volume would fill.
+        let pruned = self.prune(backup);
+        if let (Err(_), Err(failure)) = (&published, &pruned) {
+            print_stderr(format_args!("Error: {}", failure.text));
+        }
+        published.and(pruned)
+    }
+
+    /// Uploads and records a backup, and then uploads the earlier ones that are pending.
+    async fn publish(&self, backup: &mut Backup) -> Result<()> {
         self.upload(&backup.path).await?;
         let recorded = self.record(backup).await;
         let recorded = recorded.map_err(|it| {
             it.about("the backup is complete, but could not be recorded in the cluster")
         });
-        let uploaded = self.upload_backlog().await;
+        self.upload_backlog().await.and(recorded)
+    }
+
+    fn prune(&self, backup: &mut Backup) -> Result<()> {
         // The hook may have moved the file.
         if self.options.keep > 0 && !backup.is_pruned && backup.path.exists() {
             retention::prune(self.directory, &backup.path, self.options.keep)?;
             backup.is_pruned = true;
         }
-        uploaded.and(recorded)
+        Ok(())
     }
 
     async fn save(&self) -> Result<Backup> {
