@@ -203,6 +203,20 @@ tests:
       - { expr: *firing, eval_time: 5m, exp_samples: [] }
       - { expr: *firing, eval_time: 8m, exp_samples: [{ labels: '{alertname="BatonBackupOverdue"}', value: 1 }] }
 
+  - name: a backup job that never succeeds is overdue, counting from its first attempt
+    interval: 1m
+    input_series:
+      - *scraped
+      - *leader
+      - { series: 'baton_backup_age_seconds{job="baton", instance="a"}', values: NaN NaN NaN 0+60x9 }
+      - { series: 'baton_backup_age_limit_seconds{job="baton", instance="a"}', values: NaN NaN NaN 300x9 }
+    promql_expr_test:
+      - { expr: *firing, eval_time: 2m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 11m
+        exp_samples:
+          - { labels: '{alertname="BatonBackupOverdue"}', value: 1 }
+
   - name: only a member with a quota can be nearly full
     interval: 1m
     input_series:

@@ -166,7 +166,7 @@ groups:
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "The last backup is {{ $value | humanizeDuration }} old"
+          summary: "No backup has succeeded for {{ $value | humanizeDuration }}"
           description: "Check the log of the backup job."
 
       - alert: BatonSessionsRefused

@@ -107,14 +107,20 @@ async fn a_backup_is_recorded_only_after_a_retry_has_uploaded_it() {
     let hook = r#"--upload=cp "$1" "${BATON_BACKUP_FILE%/*}/remote/copy""#;
     let running = job.start(&server.address, &["--every=1h", hook]);
     running.wait_for_stderr("retrying").await;
-    assert_eq!(last_backup(&server).await, None);
+    assert!(
+        !last_backup(&server)
+            .await
+            .is_some_and(|it| it.is_complete())
+    );
     std::fs::create_dir(job.directory().join("remote")).expect("a directory");
+    // Revision 2 is the record of the first attempt.
     let mut watching = Background::start(
         &server.address,
-        &["watch", "--rev=1", "baton.recipes/backup"],
+        &["watch", "--rev=3", "baton.recipes/backup"],
     );
     watching.line().await;
     let record = last_backup(&server).await.expect("a record");
+    assert!(record.is_complete());
     assert_eq!(record.interval, Duration::from_secs(3600));
     assert!(job.directory().join("remote/copy").exists());
 }
@@ -159,6 +165,35 @@ async fn only_the_newest_backups_are_kept_while_uploads_fail() {
     let files = std::fs::read_dir(job.directory()).expect("a directory");
     let files: BTreeSet<_> = files.map(|it| it.expect("a file").path()).collect();
     assert_eq!(files, newest);
+}
+
+#[tokio::test]
+async fn a_job_records_its_first_attempt_before_the_upload_ends() {
+    let (server, job) = (Server::start().await, Job::new());
+    let hook = "--upload=echo uploading >&2; sleep 1000";
+    let running = job.start(&server.address, &["--every=1h", hook]);
+    running.wait_for_stderr("uploading").await;
+    running.signal(Signal::TERM);
+    running.exits_with(0).await;
+    assert!(!last_backup(&server).await.expect("a record").is_complete());
+}
+
+#[tokio::test]
+async fn a_job_that_cannot_write_its_file_records_its_first_attempt() {
+    let (server, job) = (Server::start().await, Job::new());
+    std::fs::create_dir(job.directory().join("snapshot.part")).expect("a directory");
+    let running = job.start(&server.address, &["--every=1h"]);
+    running.wait_for_stderr("snapshot.part").await;
+    assert!(!last_backup(&server).await.expect("a record").is_complete());
+}
+
+#[tokio::test]
+async fn restarting_a_failing_job_does_not_postpone_the_alert() {
+    let (server, job) = (Server::start().await, Job::new());
+    fail_upload(&server, &job).await;
+    let first = last_backup(&server).await.expect("a record");
+    fail_upload(&server, &job).await;
+    assert_eq!(last_backup(&server).await, Some(first));
 }
 
 #[tokio::test]

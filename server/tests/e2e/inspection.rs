@@ -305,6 +305,20 @@ async fn an_overdue_backup_appears_in_the_overview_and_the_metrics() {
 }
 
 #[tokio::test]
+async fn a_first_attempt_becomes_overdue_without_counting_as_a_backup() {
+    let cluster = start_single().await;
+    let (member, hour) = (&cluster.members[0], Duration::from_secs(3600));
+    let record = LastBackup::first_attempt(hour, hour).encode();
+    member.client().put(LastBackup::KEY, record).await.unwrap();
+    let overview = Api(member, "").call("/v1/overview", json!({})).await;
+    assert_eq!(overview["problems"][0]["kind"], "BACKUP_OVERDUE");
+    assert_eq!(overview["backup_age_ms"], Value::Null);
+    let page = metrics(member).await;
+    let limit = value(&page, "baton_backup_age_limit_seconds");
+    assert!(value(&page, "baton_backup_age_seconds") > limit);
+}
+
+#[tokio::test]
 async fn a_failing_schedule_stays_a_problem_while_its_next_job_is_queued() {
     let cluster = start_single().await;
     let api = Api(&cluster.members[0], "");

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use baton_client::{Code, Put};
+use baton_client::{Code, Compare, Put, Txn};
 use baton_proto::v1::GetCapabilitiesRequest;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_snapshot::LastBackup;
@@ -158,9 +158,16 @@ impl<'a> Job<'a> {
                 if let Err(upload) = self.upload_backlog().await {
                     print_stderr(format_args!("Error: {}", upload.text));
                 }
+                if !failure.is_transient {
+                    self.record_first_attempt().await;
+                }
                 return Err(failure);
             }
         };
+        // Before the upload, which may hang.
+        if self.options.upload.is_some() {
+            self.record_first_attempt().await;
+        }
         let published = self.publish(backup).await;
         // Retention also runs while uploads fail, or the volume would fill.
         let pruned = self.prune(backup);
@@ -237,23 +244,35 @@ impl<'a> Job<'a> {
         Ok(())
     }
 
+    /// Starts the clock of the overdue alert, unless the cluster already has a record.
+    async fn record_first_attempt(&self) {
+        let time = now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let record = LastBackup::first_attempt(time, self.every);
+        let txn = Txn::new()
+            .when(Compare::absent(LastBackup::KEY))
+            .then(Put::new(LastBackup::KEY, record.encode()));
+        // A failure must not stop the upload, and the next attempt repeats the write.
+        let _ = self.write_record(txn).await;
+    }
+
     async fn record(&self, backup: &mut Backup) -> Result<()> {
-        if backup.is_recorded {
-            return Ok(());
+        if !backup.is_recorded {
+            let put = Put::new(LastBackup::KEY, backup.record.encode());
+            self.write_record(Txn::new().then(put)).await?;
+            backup.is_recorded = true;
         }
+        Ok(())
+    }
+
+    async fn write_record(&self, txn: Txn) -> Result<()> {
         let client = source::find_member(self.context, 0).await?.client;
         let mut baton = BatonClient::new(client.raw().await?);
         let probe = baton.get_capabilities(GetCapabilitiesRequest {});
         match timeout(self.context.flags.command_timeout, probe).await {
             // etcd has no use for the record.
             Ok(Err(status)) if status.code() == Code::Unimplemented => {}
-            _ => drop(
-                client
-                    .put(Put::new(LastBackup::KEY, backup.record.encode()))
-                    .await?,
-            ),
+            _ => drop(client.txn(txn).await?),
         }
-        backup.is_recorded = true;
         Ok(())
     }
 }

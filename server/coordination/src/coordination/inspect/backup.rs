@@ -18,6 +18,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Backup {
     pub age: Duration,
+    /// If false, `age` counts from the job's first attempt.
+    pub is_complete: bool,
     overdue_after: Duration,
 }
 
@@ -31,16 +33,18 @@ impl Backup {
         let now = Duration::from_millis(core.clock().now_ms());
         Some(Self {
             age: last.age(now),
+            is_complete: last.is_complete(),
             overdue_after: last.overdue_after(),
         })
     }
 
     pub(super) fn problem(self) -> Option<pb::Problem> {
         (self.age > self.overdue_after).then(|| {
-            let message = format!(
-                "the last backup is {} old, and the next is overdue",
-                roughly(self.age)
-            );
+            let age = roughly(self.age);
+            let message = match self.is_complete {
+                true => format!("the last backup is {age} old, and the next is overdue"),
+                false => format!("no backup has succeeded since the job's first attempt {age} ago"),
+            };
             problems::of_cluster(Kind::BackupOverdue, Severity::Warning, message)
         })
     }
@@ -52,7 +56,7 @@ pub(super) fn write_gauges(text: &mut Text, last: Option<Backup>) {
         text.sample(name, &[], value.map_or(f64::NAN, |it| it.as_secs_f64()));
     };
     let (age, limit) = last.map(|it| (it.age, it.overdue_after)).unzip();
-    let help = "Age of the last scheduled backup; NaN if none is recorded.";
+    let help = "Age of the last scheduled backup, or else of the first attempt; NaN if neither.";
     gauge("baton_backup_age_seconds", help, age);
     let help = "Age of the last backup at which the next is overdue.";
     gauge("baton_backup_age_limit_seconds", help, limit);

@@ -49,7 +49,7 @@ pub async fn get(
             0
         }),
         expected_size: core.expected_size().unwrap_or(0) as u32,
-        backup_age_ms: backup.map(|it| millis(it.age)),
+        backup_age_ms: backup.filter(|it| it.is_complete).map(|it| millis(it.age)),
         store_bytes,
         quota_bytes: core.identity().quota_bytes.unwrap_or(0),
         totals: Some(totals(&viewer, &survey).await),
