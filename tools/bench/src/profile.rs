@@ -50,18 +50,32 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
     ),
     ("Protobuf", &["prost", "baton_wire", "baton_proto"]),
     ("Tasks and timers", &["tokio", "mio::", "futures_"]),
-    ("Raft", &["openraft", "batond_replication::raft"]),
-    ("Peer streams", &["batond_replication::peer"]),
+    (
+        "Raft",
+        &["openraft", "batond::raft", "batond_replication::raft"],
+    ),
+    (
+        "Peer streams",
+        &["batond::peer", "batond_replication::peer"],
+    ),
     (
         "Raft log and state store",
-        &["batond_storage::storage", "fjall", "lsm_tree"],
+        &[
+            "batond::storage",
+            "batond_storage::storage",
+            "fjall",
+            "lsm_tree",
+        ],
     ),
     (
         "Keys, watches, leases and wait queues",
         &[
             "baton_state_machine",
+            "batond::apply",
             "batond_storage::apply",
+            "batond::watch",
             "batond_storage::watch",
+            "batond::coordination::locks::wait_queue",
             "batond_coordination::coordination::locks::wait_queue",
         ],
     ),
