@@ -1,13 +1,20 @@
 //! A member that has restarted, but has not loaded its keys yet.
 
+use std::time::Duration;
+
 use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest};
 use batond::core::proposal::INTERNAL_CALLER;
+use batond::storage::StateStore;
+use futures_util::future::join_all;
 use futures_util::stream;
 use tokio::time::{sleep, timeout};
 
 use crate::health::until_out_of_service;
-use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, all_keys, put_request, services, with_seeds};
+use crate::sim_cluster::{
+    Cluster, ELECTION, MEMBERS, all_keys, put_request, services, successor, with_cluster,
+    with_seeds,
+};
 
 /// Returns the followers, of which the first has stored so much that it will join Raft before it loads its keys.
 async fn with_large_store(cluster: &Cluster) -> [u64; 4] {
@@ -126,4 +133,64 @@ fn a_member_that_was_slow_to_load_is_in_service_once_it_is_ready() {
         cluster.publish(&cluster.options(loading, 0)).await;
         assert!(!core.is_out_of_service());
     });
+}
+
+/// Crashes the leader with committed entries that its state store lacks, followed by `tail`
+/// uncommitted ones. Returns that member once it has a successor.
+async fn crash_leader_with_tail(cluster: &Cluster, tail: u64) -> u64 {
+    let old = cluster.leader();
+    let [follower, ..] = with_large_store(cluster).await;
+    let core = cluster.core(old).unwrap();
+    core.state_view().await.unwrap();
+    cluster.disks(old).state.sync().unwrap();
+    cluster.disks(old).hang_flusher(true);
+    let put = |n| core.propose(INTERNAL_CALLER, put_request(format!("old/{n}")));
+    for n in 0..5 {
+        put(n).await.unwrap();
+    }
+    cluster.isolate(old);
+    let _ = timeout(ELECTION / 2, join_all((0..tail).map(put))).await;
+    drop(core);
+    // The flusher must not catch up before the power is lost.
+    cluster.disks(old).lose_power(|_| 0);
+    cluster.disks(old).hang_flusher(false);
+    cluster.crash(old).await;
+    cluster.heal();
+    successor(&cluster.core(follower).unwrap(), old).await;
+    old
+}
+
+/// The log is repaired by an append, by a truncation, or by a snapshot that ends after the tail or
+/// inside it.
+#[test]
+#[ignore = "slow"]
+fn a_crashed_leader_restarts_however_its_log_is_repaired() {
+    for (tail, missed) in [(0, 10), (20, 10), (20, 300), (500, 300)] {
+        for load_time in [Duration::ZERO, 3 * ELECTION] {
+            with_cluster(tail + missed, |cluster| async move {
+                let old = crash_leader_with_tail(&cluster, tail).await;
+                cluster.put(missed).await;
+                sleep(ELECTION).await;
+
+                cluster.disks(old).hang_flusher(true);
+                cluster.start_member(old).await;
+                let core = cluster.core(old).unwrap();
+                assert!(!core.state().loaded().has_keys());
+                sleep(load_time).await;
+                cluster.disks(old).hang_flusher(false);
+
+                let case = format!("tail {tail}, missed {missed}, load time {load_time:?}");
+                let caught_up = async {
+                    while core.read_barrier().await.is_err() {
+                        sleep(ELECTION).await;
+                    }
+                };
+                timeout(20 * ELECTION, caught_up).await.expect(&case);
+                assert_eq!(cluster.net.snapshots() > 0, missed == 300, "{case}");
+                let leader = cluster.core(cluster.leader()).unwrap();
+                assert_eq!(all_keys(&core), all_keys(&leader), "{case}");
+                cluster.compare_hashes();
+            });
+        }
+    }
 }

@@ -37,7 +37,7 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::Fatal;
 use openraft::metrics::RaftDataMetrics;
-use openraft::raft::TransferLeaderRequest;
+use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{Config, Instant, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
@@ -246,7 +246,8 @@ impl Raft {
         let seed = options.seed;
         let weak_log = log.downgrade();
         let mut log_store = LogStore::new(log);
-        // openraft would apply the committed entries before it starts. The leader tells the member the commit index again.
+        // openraft would apply the committed entries before it starts. It learns the commit index
+        // from the leader's next append, or from `restore_commit_index` before a snapshot.
         if !apply_loop.state.loaded().has(0) {
             log_store.hide_committed();
         }
@@ -779,12 +780,32 @@ impl Raft {
             let vote = self.inner.metrics().borrow_watched().vote;
             openraft::raft::SnapshotResponse::new(vote)
         } else {
+            self.restore_commit_index(leader, &log).await?;
             let snapshot = self.prepare(meta, staged).await?;
             let installed = self.inner.install_full_snapshot(leader, snapshot).await;
             installed.map_err(io::Error::other)?
         };
         LogStore::new(log).flushed().await?;
         Ok(installed)
+    }
+
+    /// Tells openraft the commit index in the WAL, which [`start`](Self::start) may have hidden.
+    ///
+    /// Before it installs a snapshot that conflicts with the log, openraft truncates the log to the
+    /// commit index that it knows. Every later leader has the committed entry, so `leader` could
+    /// have sent this request itself. A stale leader's request is rejected, like its snapshot.
+    async fn restore_commit_index(&self, leader: types::Vote, log: &Log) -> io::Result<()> {
+        let committed = log.state().committed.map(types::log_id_from_wal);
+        if committed.is_some_and(|id| has_entry(log, &id)) {
+            let appended = self.inner.append_entries(AppendEntriesRequest {
+                vote: leader,
+                prev_log_id: committed,
+                entries: Vec::new(),
+                leader_commit: committed,
+            });
+            appended.await.map_err(io::Error::other)?;
+        }
+        Ok(())
     }
 
     async fn prepare(
