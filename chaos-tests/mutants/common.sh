@@ -28,7 +28,7 @@ apply_patches() (
     if [ "$status" -ne 0 ]; then
         for patch in "$patches"/*.patch; do copy_git apply --quiet --reject "$patch" || :; done
         echo "error: the mutants no longer apply. Make the changes of the .rej files under" \
-            "$copy by hand, then run chaos-tests/mutants/refresh" >&2
+            "$copy by hand, delete them, and run chaos-tests/mutants/refresh" >&2
     fi
     return "$status"
 )
