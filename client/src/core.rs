@@ -3,10 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryFutureExt;
-use futures_util::future::BoxFuture;
 use http::HeaderValue;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::{Response, Status};
 
@@ -36,9 +33,6 @@ macro_rules! call {
 }
 pub(crate) use call;
 
-/// One attempt of a request. It stores the response elsewhere.
-type Attempt<'a> = BoxFuture<'a, Result<(), Status>>;
-
 /// The retry and timeout policy of a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RequestPolicy {
@@ -62,34 +56,9 @@ impl Core {
     /// Sends a request, and retries until it succeeds, a retry is unsafe or pointless, or the timeout elapses.
     pub(crate) async fn call<T, F, Fut>(&self, policy: RequestPolicy, send: F) -> Result<T, Error>
     where
-        T: Send,
-        F: Fn(Raw) -> Fut + Sync,
-        Fut: Future<Output = Result<Response<T>, Status>> + Send,
+        F: Fn(Raw) -> Fut,
+        Fut: Future<Output = Result<Response<T>, Status>>,
     {
-        let response = Mutex::new(None);
-        let attempt = |via| -> Attempt<'_> {
-            let (sent, response) = (send(via), &response);
-            Box::pin(sent.map_ok(|it| *response.lock() = Some(it.into_inner())))
-        };
-        self.boxed_retry(policy, &attempt).await?;
-        Ok(response.lock().take().expect("the last attempt succeeded"))
-    }
-
-    /// Neither generic nor `async`, so that the loop is compiled once, and not for each RPC in each
-    /// program that uses this crate.
-    fn boxed_retry<'a>(
-        &'a self,
-        policy: RequestPolicy,
-        send: &'a (dyn Fn(Raw) -> Attempt<'a> + Sync),
-    ) -> BoxFuture<'a, Result<(), Error>> {
-        Box::pin(self.retry(policy, send))
-    }
-
-    async fn retry<'a>(
-        &self,
-        policy: RequestPolicy,
-        send: &(dyn Fn(Raw) -> Attempt<'a> + Sync),
-    ) -> Result<(), Error> {
         let started = Instant::now();
         let deadline = policy.limit.map(|limit| started + limit);
         // The last time an endpoint was processing the request.
@@ -121,10 +90,10 @@ impl Core {
             };
             let sent = Instant::now();
             let status = match within(attempt_deadline, send(via)).await {
-                Some(Ok(())) => {
+                Some(Ok(response)) => {
                     endpoint.record_response();
                     self.endpoints.prefer(&endpoint);
-                    return Ok(());
+                    return Ok(response.into_inner());
                 }
                 Some(Err(status)) => status,
                 None => {

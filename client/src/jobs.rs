@@ -269,14 +269,9 @@ impl Client {
     }
 
     /// Sends a read that the server may hold for `wait_ms`, and fails over if the endpoint stops responding.
-    async fn long_poll<T, F>(
-        &self,
-        wait_ms: u32,
-        send: impl Fn(Raw) -> F + Sync,
-    ) -> Result<T, Error>
+    async fn long_poll<T, F>(&self, wait_ms: u32, send: impl Fn(Raw) -> F) -> Result<T, Error>
     where
-        T: Send,
-        F: Future<Output = Result<Response<T>, Status>> + Send,
+        F: Future<Output = Result<Response<T>, Status>>,
     {
         let mut policy = self.policy(Rpc::Range);
         policy.limit = policy.limit.filter(|_| wait_ms == 0);
@@ -308,11 +303,10 @@ impl Client {
     async fn job_call<T, F>(
         &self,
         policy: RequestPolicy,
-        send: impl Fn(Raw) -> F + Sync,
+        send: impl Fn(Raw) -> F,
     ) -> Result<T, Error>
     where
-        T: Send,
-        F: Future<Output = Result<Response<T>, Status>> + Send,
+        F: Future<Output = Result<Response<T>, Status>>,
     {
         if self.is_namespaced() {
             let why = "the job queue RPCs do not support a namespace: use a client without one";
