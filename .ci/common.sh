@@ -144,7 +144,6 @@ cargo_at() {
 # build_release COMMIT: builds $tools/batond-COMMIT, once per machine. Overwrites target/debug/batond.
 build_release() {
     [ ! -x "$tools/batond-$1" ] || return 0
-    # Whatever today's profile says, a few upgrade tests do not repay an optimized build.
-    cargo_at "$1" build --locked -p batond --config profile.dev.package.batond.opt-level=0
+    cargo_at "$1" build --locked -p batond
     keep target/debug/batond "$tools/batond-$1"
 }
