@@ -64,6 +64,17 @@ fn a_startup_error_exits_with_1_and_logs_one_json_line() {
 }
 
 #[test]
+fn a_huge_config_file_is_refused_with_its_name_and_the_limit() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    file.as_file().set_len(3 << 30).expect("a sparse file");
+    let path = file.path().display().to_string();
+    let output = batond(&["--config-file", &path]);
+    let message = text(&output.stderr);
+    let cause = format!("{path}: the content exceeds the limit of 64 MiB");
+    assert!(message.contains(&cause), "{message}");
+}
+
+#[test]
 fn a_bind_error_names_the_address() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = taken.local_addr().expect("an address");

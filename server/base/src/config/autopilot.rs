@@ -84,7 +84,8 @@ impl Autopilot {
         let Some(path) = &self.root_password_file else {
             return Ok(None);
         };
-        let text = std::fs::read(path).and_then(|bytes| yaml::decode(&bytes));
+        let text =
+            baton_cli_common::bounded::read_file(path).and_then(|bytes| yaml::decode(&bytes));
         let hash = text
             .map_err(|error| error.to_string())
             .and_then(|text| hash_of(&text, cost));

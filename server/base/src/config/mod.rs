@@ -232,7 +232,9 @@ pub fn usage() -> &'static str {
 /// # Errors
 /// The configuration is invalid.
 pub fn load(args: &[String], env: &[(String, String)]) -> Result<Action, ConfigError> {
-    load_with(args, env, &|path| yaml::decode(&std::fs::read(path)?))
+    load_with(args, env, &|path| {
+        yaml::decode(&baton_cli_common::bounded::read_file(path)?)
+    })
 }
 
 fn load_with(

@@ -5,6 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use baton_cli_common::bounded;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{
     CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
@@ -17,6 +18,8 @@ use crate::config;
 const SECONDS_PER_DAY: f64 = 86_400.0;
 /// Number of days before expiry at which warnings start, leaving time to renew the certificate.
 const WARNING_DAYS: f64 = 30.0;
+/// Maximum size of a CRL file. A large CA can list millions of revoked certificates.
+const CRL_BYTES_MAX: usize = 256 << 20;
 
 /// A fingerprint that changes when a file is rewritten, replaced or re-linked. `None` if the file is missing.
 pub(super) type FileId = Option<(PathBuf, [u64; 2], [i64; 2])>;
@@ -60,8 +63,9 @@ impl Validity {
     }
 }
 
-fn read(path: &Path) -> Result<Vec<u8>, String> {
-    fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+fn read(path: &Path, max: usize) -> Result<Vec<u8>, String> {
+    bounded::read_file_up_to(path, max)
+        .map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 pub(super) fn parse<'a>(
@@ -79,7 +83,7 @@ pub(super) fn certificates(
     decode: fn(&[u8]) -> Vec<CertificateDer<'static>>,
 ) -> Result<(Vec<CertificateDer<'static>>, Vec<Validity>), String> {
     let unusable = |why: String| format!("{} has no certificates: {why}", path.display());
-    let found = decode(&read(path)?);
+    let found = decode(&read(path, bounded::BYTES_MAX)?);
     let validities = found
         .iter()
         .map(|certificate| Ok(Validity::of(&parse(certificate)?)))
@@ -93,7 +97,7 @@ pub(super) fn certificates(
 
 /// Reads a private key. Errors never include the file's contents.
 pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, String> {
-    baton_trust::pem::private_key(&read(path)?)
+    baton_trust::pem::private_key(&read(path, bounded::BYTES_MAX)?)
         .map_err(|why| format!("{} has no private key in PEM format: {why}", path.display()))
 }
 
@@ -110,7 +114,7 @@ impl Revoked {
                 path.display()
             )
         };
-        let bytes = read(path)?;
+        let bytes = read(path, CRL_BYTES_MAX)?;
         let lists: Result<Vec<_>, _> =
             CertificateRevocationListDer::pem_slice_iter(&bytes).collect();
         let mut lists = lists.map_err(|_| unusable())?;

@@ -39,7 +39,8 @@ impl KeyType {
 
 /// Reads a file; the error names its path.
 pub(super) fn read(path: &str) -> Result<Vec<u8>, String> {
-    std::fs::read(path).map_err(|error| format!("cannot read {path}: {error}"))
+    baton_cli_common::bounded::read_file(path)
+        .map_err(|error| format!("cannot read {path}: {error}"))
 }
 
 /// One PEM block of a key file.
