@@ -202,6 +202,14 @@ impl From<baton_recipes::Error> for Failure {
     }
 }
 
+/// Returns the failure for standard input that is unreadable or too large.
+pub fn unreadable_stdin(error: std::io::Error) -> Failure {
+    Failure::new(
+        INVALID_INPUT,
+        format!("cannot read standard input: {error}"),
+    )
+}
+
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
         Self::error(error.to_string())

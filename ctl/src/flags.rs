@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use baton_cli_common::bounded;
 use baton_client::{Client, Credentials, Domain, Identity, Options, Tls};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Parser};
@@ -279,7 +280,7 @@ impl Flags {
 
     fn tls(&self) -> Result<Tls> {
         let read = |flag: &str, path: &PathBuf| {
-            std::fs::read(path).map_err(|error| {
+            bounded::read_file(path).map_err(|error| {
                 Failure::arguments(format!("--{flag}={}: {error}", path.display()))
             })
         };
@@ -351,6 +352,11 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// Returns the maximum size of a value or line on standard input.
+    pub fn input(&self) -> usize {
+        self.request.max(bounded::BYTES_MAX)
+    }
+
     /// Rejects an oversized request before it is sent.
     pub fn check_request(&self, request: &impl Message) -> Result<()> {
         check("trying to send", request.encoded_len(), self.request)

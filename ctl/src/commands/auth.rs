@@ -6,8 +6,8 @@ mod recipe_grant;
 mod recipe_keys;
 
 use std::ffi::OsString;
-use std::io::BufRead;
 
+use baton_cli_common::bounded;
 use baton_client::{Client, prefix_end};
 use baton_proto::authpb;
 use baton_proto::etcdserverpb as pb;
@@ -16,7 +16,7 @@ use clap::{Args, Subcommand};
 
 use super::{bytes, is_refused_as, range_start, text};
 use crate::context::Context;
-use crate::error::{Failure, Result};
+use crate::error::{Failure, Result, unreadable_stdin};
 use crate::go;
 use crate::output::{self, Reply};
 use crate::terminal;
@@ -211,8 +211,9 @@ impl UserAdd {
 /// Prompts for a password twice or, if not `interactive`, reads the first word of standard input.
 fn new_password(name: &str, interactive: bool) -> Result<String> {
     if !interactive {
-        let mut line = String::new();
-        std::io::stdin().lock().read_line(&mut line)?;
+        let line = bounded::read_line(std::io::stdin().lock(), bounded::BYTES_MAX)
+            .map_err(unreadable_stdin)?;
+        let line = std::io::read_to_string(&line[..])?;
         let word = line.split_whitespace().next();
         return Ok(word.unwrap_or_default().to_owned());
     }

@@ -1,9 +1,10 @@
 //! `batonctl put`, `get`, `del` and `compaction`.
 
 use std::ffi::OsString;
-use std::io::Read;
+use std::io::ErrorKind;
 use std::time::Duration;
 
+use baton_cli_common::bounded;
 use baton_client::prefix_end;
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use pb::response_op::Response;
 use super::fence::{Fence, fenced, unexpected};
 use super::{bytes, is_serializable, range_start, text};
 use crate::context::Context;
-use crate::error::{BAD_FEATURE, Failure, Result};
+use crate::error::{BAD_FEATURE, Failure, Result, unreadable_stdin};
 use crate::go;
 use crate::output::{self, Format, Reply, print_stderr};
 use crate::progress::waiting;
@@ -58,7 +59,7 @@ impl Put {
         self.arguments.len() < 2 && !self.ignore_value
     }
 
-    pub(super) fn request(&self) -> Result<pb::PutRequest> {
+    pub(super) fn request(&self, stdin_max: usize) -> Result<pb::PutRequest> {
         let needs = || {
             Failure::arguments("put command needs 1 argument and input from stdin or 2 arguments")
         };
@@ -71,14 +72,13 @@ impl Put {
         let value = match self.arguments.get(1) {
             Some(value) => bytes(value),
             None if self.ignore_value => Bytes::new(),
-            None => {
-                let mut value = Vec::new();
-                let read = std::io::stdin().read_to_end(&mut value);
-                if read.is_err() || value.is_empty() {
-                    return Err(needs());
+            None => match bounded::read(std::io::stdin(), stdin_max) {
+                Ok(value) if !value.is_empty() => value.into(),
+                Err(error) if error.kind() == ErrorKind::FileTooLarge => {
+                    return Err(unreadable_stdin(error));
                 }
-                value.into()
-            }
+                _ => return Err(needs()),
+            },
         };
         let lease = go::parse_int(&self.lease, 16).map_err(|error| {
             Failure::arguments(format!("bad lease ID ({error}), expecting ID in Hex"))
@@ -94,7 +94,7 @@ impl Put {
     }
 
     pub async fn run(self, context: &Context) -> Result<()> {
-        let request = self.request()?;
+        let request = self.request(context.flags.limits().input())?;
         context.flags.limits().check_request(&request)?;
         let put = baton_client::Put { request };
         let response = match self.fence.compares()? {

@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::io::BufRead;
 
+use baton_cli_common::bounded;
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use clap::{Args, Parser};
@@ -11,7 +12,7 @@ use pb::request_op::Request;
 
 use super::{kv, words};
 use crate::context::Context;
-use crate::error::{BAD_ARGUMENTS, Failure, INVALID_INPUT, Result};
+use crate::error::{BAD_ARGUMENTS, Failure, INVALID_INPUT, Result, unreadable_stdin};
 use crate::flags;
 use crate::go;
 use crate::output::{self, Reply};
@@ -51,6 +52,7 @@ impl Txn {
             return Err(Failure::arguments("txn command does not accept argument"));
         }
         let mut input = std::io::stdin().lock();
+        let line_max = context.flags.limits().input();
         let prompt = |text: &str| {
             if self.interactive {
                 output::print(format!("{text}\n"))
@@ -59,11 +61,11 @@ impl Txn {
             }
         };
         prompt("compares:")?;
-        let compare = read_list(&mut input, compare)?;
+        let compare = read_list(&mut input, line_max, compare)?;
         prompt("success requests (get, put, del):")?;
-        let success = read_list(&mut input, operation)?;
+        let success = read_list(&mut input, line_max, operation)?;
         prompt("failure requests (get, put, del):")?;
-        let failure = read_list(&mut input, operation)?;
+        let failure = read_list(&mut input, line_max, operation)?;
         drop(input);
         let request = pb::TxnRequest {
             compare,
@@ -78,12 +80,14 @@ impl Txn {
 }
 
 /// Parses lines until an empty line.
-fn read_list<T>(input: &mut impl BufRead, parse: impl Fn(&str) -> Result<T>) -> Result<Vec<T>> {
+fn read_list<T>(
+    input: &mut impl BufRead,
+    line_max: usize,
+    parse: impl Fn(&str) -> Result<T>,
+) -> Result<Vec<T>> {
     let mut list = Vec::new();
     loop {
-        let mut line = Vec::new();
-        let read = input.read_until(b'\n', &mut line);
-        read.map_err(|error| Failure::new(INVALID_INPUT, error.to_string()))?;
+        let line = bounded::read_line(&mut *input, line_max).map_err(unreadable_stdin)?;
         // Even the last list needs its terminator, so that truncated input never runs as a partial transaction.
         if line.last() != Some(&b'\n') {
             return Err(Failure::new(INVALID_INPUT, "EOF"));
@@ -227,7 +231,7 @@ fn operation(line: &str) -> Result<pb::RequestOp> {
                 "put command needs 1 argument and input from stdin or 2 arguments",
             ));
         }
-        Operation::Put(put) => Request::RequestPut(put.request()?),
+        Operation::Put(put) => Request::RequestPut(put.request(0)?),
         Operation::Get(get) => Request::RequestRange(get.request()?),
         Operation::Del(del) => Request::RequestDeleteRange(del.request()?),
     };

@@ -4,13 +4,14 @@ use std::ffi::{OsStr, OsString};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use baton_cli_common::bounded;
 use baton_client::{Raw, ResumePoint, WatchError};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::Event;
 use clap::{Args, Parser};
 use pb::watch_client::WatchClient;
 use pb::watch_request::RequestUnion;
-use tokio::io::{AsyncBufReadExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::process::Command;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -154,7 +155,9 @@ impl Watch {
 
 /// Reads watch commands from standard input and runs them concurrently. `progress` requests a progress notification from each.
 async fn interactive(context: &Context) -> Result<()> {
-    let mut lines = BufReader::new(tokio::io::stdin()).lines();
+    // `bounded::read_line` would block the watches.
+    let room = bounded::BYTES_MAX as u64 + 1;
+    let mut lines = BufReader::new(tokio::io::stdin()).take(room).lines();
     let mut watches = JoinSet::new();
     let mut progress: Vec<mpsc::Sender<()>> = Vec::new();
     loop {
@@ -166,7 +169,12 @@ async fn interactive(context: &Context) -> Result<()> {
                 _ => continue,
             },
         };
+        lines.get_mut().set_limit(room);
         let line = match line {
+            Ok(Some(line)) if line.len() > bounded::BYTES_MAX => {
+                let error = bounded::too_large("a line", bounded::BYTES_MAX);
+                return Err(invalid_input(&error.to_string()));
+            }
             Ok(Some(line)) => line,
             Ok(None) => return Err(invalid_input("EOF")),
             Err(error) => return Err(invalid_input(&error.to_string())),

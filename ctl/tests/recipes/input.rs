@@ -26,6 +26,36 @@ async fn a_transaction_may_have_a_byte_order_mark_and_crlf() {
 }
 
 #[tokio::test]
+async fn a_huge_file_is_refused_with_its_name_and_the_limit() {
+    let server = Server::start().await;
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    file.as_file().set_len(3 << 30).expect("a sparse file");
+    let path = file.path().display();
+    let cause = format!("{path}: the content exceeds the limit of 64 MiB");
+    for flag in ["--env-file", "--cacert"] {
+        let output = server.ctl(&format!("{flag}={path} get k")).await;
+        assert!(output.err.contains(&cause), "{flag}: {output}");
+    }
+}
+
+#[tokio::test]
+async fn a_huge_value_or_line_is_refused_with_the_limit() {
+    let server = Server::start().await;
+    let input = "x".repeat(65 << 20);
+    for line in [
+        "put k",
+        "txn",
+        "watch -i",
+        "queue push q",
+        "queue push q --lines",
+        "user add u --interactive=false",
+    ] {
+        let output = Tool::batonctl().run(&server.address, line, &input).await;
+        assert!(output.err.contains("limit of 64 MiB"), "{line}: {output}");
+    }
+}
+
+#[tokio::test]
 async fn an_invalid_argument_is_rejected_with_its_cause() {
     let server = Server::start().await;
     for (line, cause) in [

@@ -1,10 +1,10 @@
 //! `batonctl queue push`: enqueues one job, or one for each line of the input.
 
 use std::ffi::OsString;
-use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
 use std::time::{Duration, SystemTime};
 
+use baton_cli_common::bounded;
 use baton_recipes::{Error, NewJob, OnDuplicate, Pushed, Queue as Jobs, QueueView};
 use clap::{Args, ValueEnum, value_parser};
 
@@ -12,7 +12,7 @@ use super::wait::print_output;
 use crate::commands::session::with_session;
 use crate::commands::timeout::{positive, seconds};
 use crate::context::Context;
-use crate::error::{Failure, INVALID_INPUT, Result};
+use crate::error::{Failure, INVALID_INPUT, Result, unreadable_stdin};
 use crate::lines::lines;
 use crate::{output, timestamp};
 
@@ -95,9 +95,12 @@ impl Push {
         let job = match &self.payload {
             Some(job) => job.as_bytes().to_vec(),
             None => {
-                let mut job = Vec::new();
-                std::io::stdin().read_to_end(&mut job)?;
-                job
+                let max = context.flags.limits().input();
+                let read = match self.lines {
+                    true => bounded::read_lines(std::io::stdin(), max),
+                    false => bounded::read(std::io::stdin(), max),
+                };
+                read.map_err(unreadable_stdin)?
             }
         };
         let jobs = match self.lines {
