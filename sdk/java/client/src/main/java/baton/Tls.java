@@ -120,7 +120,11 @@ final class Tls {
 
     private static <T> T read(String setting, Path file, Parser<T> parser) {
         try (InputStream in = new FileInputStream(file.toFile())) {
-            return parser.parse(in.readAllBytes());
+            byte[] pem = in.readNBytes(64 << 20);
+            if (in.read() != -1) {
+                throw new IOException("the content exceeds the limit of 64 MiB: check that this is the intended file");
+            }
+            return parser.parse(pem);
         } catch (GeneralSecurityException | IOException e) {
             throw new InvalidException("invalid " + setting + " \"" + file + "\": " + e.getMessage());
         }
