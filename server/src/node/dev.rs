@@ -90,7 +90,8 @@ async fn until_orphaned(parent: Option<Pid>) {
 pub(super) fn supervise(cluster: DevCluster) -> Result<(), Box<dyn Error>> {
     let orphaned = until_orphaned(getppid());
     let read = |path: &Path| {
-        std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+        baton_cli_common::bounded::read_file(path)
+            .map_err(|error| format!("cannot read {}: {error}", path.display()))
     };
     let identity = match &cluster.identity {
         Some(files) => Some(Identity {

@@ -148,7 +148,7 @@ async fn with_retries<T>(request: impl AsyncFn() -> Result<T, Error>) -> Result<
 
 fn client(registry: &Registry) -> Result<Client, Error> {
     let read = |path: &std::path::PathBuf| {
-        let content = std::fs::read(path);
+        let content = baton_cli_common::bounded::read_file(path);
         content.map_err(|error| Error::Invalid(format!("cannot read {}: {error}", path.display())))
     };
     let identity = registry.identity.as_ref().map(|pair| {
