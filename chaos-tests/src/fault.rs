@@ -111,11 +111,15 @@ pub enum Incident {
     BootRetired,
     /// A majority of the disks is lost, and the cluster is recovered from a survivor or a backup.
     Disaster,
+    /// The data directories are copied to staging hosts, first carelessly and then by the manual.
+    Stage,
+    /// All members move to new addresses at once.
+    Relocate,
 }
 
 impl Incident {
     /// All incidents.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::Wipe,
         Self::Restore,
         Self::Force,
@@ -124,6 +128,8 @@ impl Incident {
         Self::Resize,
         Self::BootRetired,
         Self::Disaster,
+        Self::Stage,
+        Self::Relocate,
     ];
 }
 

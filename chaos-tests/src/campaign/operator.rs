@@ -6,8 +6,8 @@ use crate::fault::{Fault, Incident};
 use crate::plan::{self, Gate, Plan, Server};
 use crate::seed;
 
-/// Three founders, two hosts to grow onto, and a spare one.
-const HOSTS: u64 = 6;
+/// Two sites, each with three founders, two hosts to grow onto, and a spare one.
+const HOSTS: u64 = 12;
 const INCIDENTS: usize = 3;
 
 /// Returns a plan with random incidents.

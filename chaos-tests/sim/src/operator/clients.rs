@@ -1,6 +1,6 @@
 //! One client per host, which writes whenever its host is ready, whichever cluster that host belongs to.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,6 +27,7 @@ struct Progress {
     acknowledged: Vec<String>,
     /// Invocation time of each host's last acknowledged write.
     served_at: BTreeMap<Member, Nanos>,
+    staging: BTreeSet<Member>,
 }
 
 impl Clients {
@@ -40,6 +41,11 @@ impl Clients {
         self.0.lock().acknowledged.clear();
     }
 
+    /// Pauses the clients of `hosts`, which are meant to be a second cluster.
+    pub fn set_staging(&self, hosts: BTreeSet<Member>) {
+        self.0.lock().staging = hosts;
+    }
+
     /// Runs the client of `host` forever.
     pub async fn run(self, host: Member, mut context: Context, control: Control) {
         context.pause = PAUSE_MAX;
@@ -47,6 +53,10 @@ impl Clients {
         let mut client = context.client("operator", host);
         loop {
             control.sees(host, |seen| seen.ready).await;
+            if self.0.lock().staging.contains(&host) {
+                context.rest(&mut rng).await;
+                continue;
+            }
             let (key, read) = self.next();
             let called = context.recorder.now();
             let write = batch([RequestRange(read), RequestPut(put(&key, "", 0))]);

@@ -31,6 +31,7 @@ const DIVERGED: &str = "found data inconsistency";
 
 pub struct Fleet {
     pub control: Control,
+    /// Two sites of equal size. A host's flags name only hosts of its own site.
     hosts: BTreeMap<Member, SimHost>,
     /// The hosts whose service is enabled, and when each was last seen running.
     enabled: BTreeMap<Member, Instant>,
@@ -60,7 +61,8 @@ impl Fleet {
 
     fn configure(&self, host: Member, extra: &[&str]) {
         // A host's configuration lists no host that was added later.
-        let join = Vec::from_iter((1..=host.max(FOUNDERS)).map(SimHost::peer_url));
+        let first = *self.site_of(host).start();
+        let join = Vec::from_iter((first..=host.max(first + FOUNDERS - 1)).map(SimHost::peer_url));
         let mut flags = self.flags.clone();
         flags.extend([
             format!("--name=m{host}"),
@@ -73,6 +75,18 @@ impl Fleet {
 
     pub fn all(&self) -> RangeInclusive<Member> {
         1..=self.hosts.len() as u64
+    }
+
+    pub fn site_of(&self, host: Member) -> RangeInclusive<Member> {
+        let size = self.hosts.len() as u64 / 2;
+        let before = (host - 1) / size * size;
+        before + 1..=before + size
+    }
+
+    /// Returns the host with the same position at the other site.
+    pub fn counterpart(&self, host: Member) -> Member {
+        let count = self.hosts.len() as u64;
+        (host - 1 + count / 2) % count + 1
     }
 
     pub fn core(&self, host: Member) -> Option<Core> {
@@ -158,11 +172,20 @@ impl Fleet {
     }
 
     pub async fn force(&self, host: Member) {
+        self.force_with(host, &FORCE_FLAGS).await;
+    }
+
+    /// Forces a member that has all writes, and so needs no safeguards.
+    pub async fn force_complete(&self, host: Member) {
+        self.force_with(host, &FORCE_FLAGS[..1]).await;
+    }
+
+    async fn force_with(&self, host: Member, flags: &[&str]) {
         self.kill(host).await;
         let data_dir = self.operate(host, "add --force-new-cluster").data_dir();
         // The manual's step for a member that has not restarted since it was last forced.
         let _ = std::fs::remove_file(data_dir.join("member/forced"));
-        self.configure(host, &FORCE_FLAGS);
+        self.configure(host, flags);
     }
 
     pub fn remove_force_flag(&self, host: Member) {
@@ -178,6 +201,12 @@ impl Fleet {
     pub async fn wipe(&self, host: Member) -> Result<()> {
         self.kill(host).await;
         Ok(Volumes::wipe(&self.operate(host, "wipe").data_dir())?)
+    }
+
+    /// Returns the term and index of the last Raft log entry of a stopped member.
+    pub fn last_entry(&self, host: Member) -> Result<Option<(u64, u64)>> {
+        let host = self.operate(host, "batond inspect");
+        host.last_entry().map_err(|it| anyhow!(it))
     }
 
     pub async fn save_backup(&self, host: Member) -> Result<()> {

@@ -17,7 +17,7 @@ use crate::cluster::ProcessCommand::{Kill, PowerCut, Stop};
 /// Probability of the more harmful of two choices.
 const BIAS: f64 = 0.75;
 /// Enough time for a member to start, win an election and serve, in milliseconds.
-const EXPOSURE_MS: Range<u64> = 3000..5000;
+pub(super) const EXPOSURE_MS: Range<u64> = 3000..5000;
 
 impl Operator {
     /// Causes an incident in a cluster that has converged.
@@ -45,6 +45,8 @@ impl Operator {
             Incident::Resize => self.resize(leader).await,
             Incident::BootRetired => self.boot_retired(victim).await,
             Incident::Disaster => self.recover_from_disaster(victim, backed_up).await,
+            Incident::Stage => self.stage(victim).await,
+            Incident::Relocate => self.relocate().await,
         }
     }
 
@@ -112,8 +114,11 @@ impl Operator {
     async fn resize(&mut self, leader: Member) -> Result<()> {
         self.size = if self.size == 3 { 5 } else { 3 };
         self.fleet.resize(leader, self.size);
-        self.require("the cluster is resized", Self::has_converged)
-            .await?;
+        self.require("the cluster is resized", |it| {
+            let size = |host: &Member| it.fleet.core(*host)?.expected_size();
+            it.members.iter().all(|host| size(host) == Some(it.size))
+        })
+        .await?;
         if self.members.len() > self.size {
             return self.retire_surplus().await;
         }
@@ -125,7 +130,8 @@ impl Operator {
         if self.retired.is_empty() {
             self.add_host().await?;
             self.converge().await?;
-            self.retire(victim).await?;
+            self.retire(victim).await;
+            self.converge().await?;
         }
         let retired = Vec::from_iter(self.retired.iter().copied());
         self.start_amid_faults(&retired).await?;
@@ -194,7 +200,7 @@ impl Operator {
     /// Starts `hosts`, and causes random partitions and crashes while they find their place.
     async fn start_amid_faults(&mut self, hosts: &[Member]) -> Result<()> {
         for _ in 0..3 {
-            let mut some = Vec::from_iter(self.fleet.all());
+            let mut some = Vec::from_iter(self.site());
             some.retain(|_| self.rng.random_bool(0.4));
             match self.rng.random_range(0..4) {
                 0 => self.fleet.partition(&[]),
@@ -218,7 +224,7 @@ impl Operator {
 
     /// Picks and empties a host for a new member.
     async fn add_host(&mut self) -> Result<Member> {
-        let host = self.fleet.all().find(|it| !self.members.contains(it));
+        let host = self.site().find(|it| !self.members.contains(it));
         let host = host.context("the plan has too few hosts")?;
         self.fleet.wipe(host).await?;
         self.retired.remove(&host);
@@ -228,24 +234,23 @@ impl Operator {
 
     async fn retire_surplus(&mut self) -> Result<()> {
         for host in self.members_except(&[]).split_off(self.size) {
-            self.retire(host).await?;
+            self.retire(host).await;
         }
-        Ok(())
-    }
-
-    async fn retire(&mut self, host: Member) -> Result<()> {
-        self.stop(host).await;
-        self.members.remove(&host);
-        self.retired.insert(host);
         self.converge().await
     }
 
-    async fn stop(&mut self, host: Member) {
+    async fn retire(&mut self, host: Member) {
+        self.stop(host).await;
+        self.members.remove(&host);
+        self.retired.insert(host);
+    }
+
+    pub(super) async fn stop(&mut self, host: Member) {
         let signal = [Stop, Stop, Kill, PowerCut][self.rng.random_range(0..4)].clone();
         self.fleet.stop(host, signal).await;
     }
 
-    async fn install_image(&mut self, host: Member) -> Result<CopyKind> {
+    pub(super) async fn install_image(&mut self, host: Member) -> Result<CopyKind> {
         let kind = if self.rng.random() {
             CopyKind::Files
         } else {
@@ -255,13 +260,13 @@ impl Operator {
         Ok(kind)
     }
 
-    async fn pause(&mut self, millis: Range<u64>) -> Result<()> {
+    pub(super) async fn pause(&mut self, millis: Range<u64>) -> Result<()> {
         let time = Duration::from_millis(self.rng.random_range(millis));
         self.attend(time, |_| false).await.map(drop)
     }
 
     /// Returns the other members in random order.
-    fn members_except(&mut self, hosts: &[Member]) -> Vec<Member> {
+    pub(super) fn members_except(&mut self, hosts: &[Member]) -> Vec<Member> {
         let mut others = Vec::from_iter(self.members.iter().copied());
         others.retain(|it| !hosts.contains(it));
         others.shuffle(&mut self.rng);

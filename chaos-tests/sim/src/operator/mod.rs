@@ -7,8 +7,10 @@ mod advice;
 mod clients;
 mod fleet;
 mod incidents;
+mod sites;
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -44,7 +46,8 @@ pub(crate) fn drive(
         context,
         judgement: Judgement::new(
             "operator",
-            "After each incident, the advice in the server logs brings all members back, and the expected size is unchanged.",
+            "After each incident, the advice in the server logs brings all members back, and the expected size is unchanged. \
+             A staging copy never affects its original.",
         ),
     };
     Ok(operator.run(plan.clone()))
@@ -53,7 +56,7 @@ pub(crate) fn drive(
 struct Operator {
     fleet: Fleet,
     clients: Clients,
-    /// The hosts that should be voters.
+    /// The hosts that should serve.
     members: BTreeSet<Member>,
     /// The expected size that the operator last asked for.
     size: usize,
@@ -85,11 +88,7 @@ impl Operator {
         let _clients: JoinSet<()> = self.fleet.all().map(client).collect();
         match self.play(&plan).await {
             Ok(()) => {}
-            Err(error) if error.is::<Stuck>() => {
-                let violation = Violation::new(error.to_string());
-                self.judgement
-                    .violated(violation.at(self.context.recorder.now()));
-            }
+            Err(error) if error.is::<Stuck>() => self.violated(error.to_string()),
             Err(error) => self.judgement.harness_errors.push(format!("{error:#}")),
         }
         self.judgement
@@ -135,7 +134,7 @@ impl Operator {
         }));
     }
 
-    /// Heals the network, starts all members, and waits until each of them serves as a voter.
+    /// Heals the network, starts all members, and waits until each of them serves.
     async fn converge(&mut self) -> Result<()> {
         self.fleet.partition(&[]);
         for host in &self.members {
@@ -143,25 +142,39 @@ impl Operator {
         }
         let since = self.context.recorder.now();
         let what = format!(
-            "the hosts {:?} serve as the only voters, with the expected size {}",
+            "the hosts {:?} serve, and supply exactly the {} expected voters",
             self.members, self.size
         );
         self.require(&what, |it| {
             let has_served = |host: &Member| it.clients.served_at(*host) > since;
-            it.members.iter().all(has_served) && it.leader().is_some() && it.has_converged()
+            it.members.iter().all(has_served)
+                && it.leader().is_some()
+                && it.has_converged(&it.members)
         })
         .await
     }
 
-    fn has_converged(&self) -> bool {
-        let cores = || self.members.iter().filter_map(|it| self.fleet.core(*it));
+    fn has_converged(&self, hosts: &BTreeSet<Member>) -> bool {
+        let cores = || hosts.iter().filter_map(|it| self.fleet.core(*it));
         let ids: BTreeSet<u64> = cores().map(|core| core.member_id()).collect();
-        ids.len() == self.members.len()
+        ids.len() == hosts.len()
             && cores().all(|core| {
                 core.is_ready()
-                    && BTreeSet::from_iter(core.voters()) == ids
+                    && core.voters().len() == self.size
+                    && core.voters().iter().all(|id| ids.contains(id))
                     && core.expected_size() == Some(self.size)
             })
+    }
+
+    /// Returns the hosts of the members' site.
+    fn site(&self) -> RangeInclusive<Member> {
+        self.fleet
+            .site_of(self.members.first().copied().unwrap_or(1))
+    }
+
+    fn violated(&mut self, what: String) {
+        let violation = Violation::new(what).at(self.context.recorder.now());
+        self.judgement.violated(violation);
     }
 
     fn leader(&self) -> Option<Member> {

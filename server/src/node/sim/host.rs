@@ -190,6 +190,12 @@ impl SimHost {
         }
     }
 
+    /// Returns the term and index of the stopped member's last entry, like `batond inspect`.
+    pub fn last_entry(&self) -> Result<Option<(u64, u64)>, Box<dyn Error + Send + Sync>> {
+        let log = self.open_log(&DataDir::open(self.data_dir())?, LogOptions::default())?;
+        Ok(log.state().last.map(|id| (id.term, id.index)))
+    }
+
     /// Saves a backup like `batonctl snapshot save`.
     pub async fn save_backup(&self, file: &Path) -> io::Result<()> {
         let core = self.core().ok_or(io::ErrorKind::ConnectionRefused)?;
