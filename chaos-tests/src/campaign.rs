@@ -582,6 +582,7 @@ pub fn with_gates(mut plan: Plan) -> Plan {
                 gate("store/large writes", 3);
                 gate("store/old values read", 1);
             }
+            Workload::Burst => gate("revisions/writes acknowledged", 20),
             Workload::Ballast => gate("store/large writes", 3),
             Workload::Timers => gate("pace/polls", 50),
             Workload::Quota => {

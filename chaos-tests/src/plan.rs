@@ -102,6 +102,10 @@ pub struct Server {
     /// autopilot only with an [operator](Plan::has_operator).
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub autopilot: bool,
+    /// In simulation, the longest time in milliseconds for which a restarted member loads its keys
+    /// while it runs Raft. `None` leaves that order to the size of the store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_ms: Option<u64>,
     /// File descriptor limit of each member. Defaults to the host's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub open_files: Option<u64>,
@@ -193,6 +197,8 @@ pub enum Workload {
     Shards,
     /// Transactions that add 1 MiB to the Raft log, but little to the state.
     Ballast,
+    /// Bursts of concurrent puts, which leave an isolated leader with many uncommitted entries.
+    Burst,
     /// Polls for rate limiter permits and delayed jobs that are not due.
     Timers,
 }
@@ -267,6 +273,7 @@ impl Default for Server {
             tls: false,
             observer: false,
             autopilot: false,
+            load_ms: None,
             open_files: None,
             mutant: None,
         }

@@ -30,7 +30,7 @@ use crate::machine::{Machine, Millis, World};
 /// Minimum and maximum latency of a peer frame in the absence of faults.
 pub const DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
 
-/// Entries kept below a snapshot.
+/// Entries kept below a snapshot, unless the plan's flags set another number.
 const CATCHUP_ENTRIES: u64 = 20;
 
 /// Interval between polls of a member's state.
@@ -241,6 +241,7 @@ impl Cluster {
         let world = World {
             seed: plan.seed,
             members: plan.voters(),
+            load_time: plan.server.load_ms.map(Duration::from_millis),
             config,
             net,
             wire: ClientNet::new(seed::stream(plan.seed, "wire")),

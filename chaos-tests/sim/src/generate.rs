@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use chaos_tests::fault::{Draw, Fault, SIMULATED};
+use chaos_tests::fault::{Draw, Fault, SIMULATED, Target};
 use chaos_tests::generate::{draw_members, draw_quotas, draw_sessions, draw_shards, draw_users};
 use chaos_tests::plan::{DiskKind, Gate, Load, Plan, PlannedFault, Server, Workload};
 use chaos_tests::seed;
@@ -38,11 +38,13 @@ pub fn plan(seed: u64) -> Plan {
     draw_quotas(&mut plan);
     draw_sessions(&mut plan);
     draw_shards(&mut plan);
+    draw_log_settings(&mut plan);
+    draw_log_repairs(&mut plan);
     draw_observer(&mut plan);
     let is_stale = |planned: &PlannedFault| matches!(planned.fault, Fault::StaleSnapshot { .. });
     if plan.faults.iter().any(is_stale) {
         // Lagging members then need snapshots.
-        plan.server.snapshot_count = 20;
+        plan.server.snapshot_count = plan.server.snapshot_count.min(20);
     }
     let waits = |load: &Load| {
         matches!(
@@ -54,6 +56,49 @@ pub fn plan(seed: u64) -> Plan {
         plan.duration_ms += CALM_MS;
     }
     plan
+}
+
+/// Draws the length of the retained log, and the speed at which a restarted member loads its keys.
+fn draw_log_settings(plan: &mut Plan) {
+    let mut rng = seed::stream(plan.seed, "log settings");
+    let retained = [1, 5, 20, 200].choose(&mut rng).unwrap_or(&20);
+    let server = &mut plan.server;
+    server
+        .flags
+        .push(format!("--snapshot-catchup-entries={retained}"));
+    let load_ms = [None, Some(0), Some(200), Some(server.election_ms)];
+    server.load_ms = *load_ms.choose(&mut rng).unwrap_or(&None);
+}
+
+/// In one of three runs with peers, replaces the faults with crashes of isolated leaders amid
+/// bursts. Depending on the settings, an append, a truncation or a snapshot repairs their logs.
+fn draw_log_repairs(plan: &mut Plan) {
+    let mut rng = seed::stream(plan.seed, "log repairs");
+    if plan.members < 3 || !rng.random_ratio(1, 3) {
+        return;
+    }
+    let (election_ms, target) = (plan.server.election_ms, Target::Leader);
+    // A successor with much other work would always outgrow the uncommitted entries.
+    for load in &mut plan.workloads {
+        load.pause_ms = load.pause_ms.max(200);
+    }
+    plan.workloads
+        .push(Load::new(Workload::Burst, 1, election_ms));
+    plan.faults.clear();
+    let mut at_ms = 2 * WARM_UP_MS;
+    while at_ms + 4 * election_ms <= plan.duration_ms {
+        let isolated_ms = rng.random_range(election_ms / 2..election_ms);
+        let down_ms = rng.random_range(50..3 * election_ms);
+        let crash = match rng.random_ratio(1, 4) {
+            true => Fault::Kill { target },
+            false => Fault::PowerCut { target },
+        };
+        plan.faults.extend([
+            PlannedFault::new(at_ms, isolated_ms + 50, Fault::Isolate { target }),
+            PlannedFault::new(at_ms + isolated_ms, down_ms, crash),
+        ]);
+        at_ms += isolated_ms + down_ms + 2 * election_ms;
+    }
 }
 
 /// Adds an observer to one in three runs that have at most three voters and no membership changes.
@@ -87,7 +132,7 @@ fn server(rng: &mut SmallRng) -> Server {
     Server {
         heartbeat_ms,
         election_ms,
-        snapshot_count: *[20, 100, 1000].choose(rng).unwrap_or(&100),
+        snapshot_count: *[5, 20, 100, 1000].choose(rng).unwrap_or(&100),
         disk: DiskKind::Directory,
         flags: vec![format!(
             "--experimental-compaction-batch-limit={}",
@@ -213,6 +258,6 @@ mod tests {
         assert_eq!(faults, kinds());
         let loads = plans.iter().flat_map(|plan| &plan.workloads);
         let loads: BTreeSet<Workload> = loads.map(|load| load.workload).collect();
-        assert_eq!(loads.len(), 16);
+        assert_eq!(loads.len(), 17);
     }
 }

@@ -39,6 +39,8 @@ pub struct World {
     pub seed: u64,
     /// Number of founding members.
     pub members: u64,
+    /// See [`Disks::load_slowly`].
+    pub load_time: Option<Duration>,
     /// The server configuration.
     pub config: Arc<Config>,
     /// The peer network.
@@ -130,6 +132,9 @@ impl Machine {
     /// Creates a machine with empty disks, which ignore fsync if `lies`.
     pub fn new(world: &World, member: Member, lies: bool) -> Self {
         let disks = Disks::new(seed::stream_seed(world.seed, &format!("disk {member}")));
+        if let Some(time) = world.load_time {
+            disks.load_slowly(time);
+        }
         if lies {
             disks.log.lie();
         }

@@ -7,6 +7,7 @@ pub mod append;
 pub mod auth;
 pub mod await_event;
 pub mod bulk;
+pub mod burst;
 pub mod contender;
 pub mod election;
 pub mod final_reads;
@@ -95,6 +96,7 @@ async fn make(load: Load, mut context: Context) {
         Workload::Sessions => recipes::sessions::run(context, clients).await,
         Workload::Shards => recipes::shards::run(context, clients).await,
         Workload::Bulk => bulk::run(context, clients, bulk::BATCH_KEYS).await,
+        Workload::Burst => burst::run(context, clients).await,
         Workload::Ballast => bulk::run(context, clients, 1).await,
         Workload::Timers => recipes::run_timers(context, clients).await,
         Workload::Neighbour => neighbour::run(context, clients).await,

@@ -22,7 +22,7 @@ use crate::storage::{self, LOST_STATE_HELP, StateStore};
 const READ_AHEAD_ROWS: usize = 4096;
 
 /// A store below this size loads so fast that its member gains nothing from voting earlier.
-const SMALL_STORE_BYTES: u64 = 1 << 20;
+pub(super) const SMALL_STORE_BYTES: u64 = 1 << 20;
 
 /// The applied state and its log position.
 pub(super) struct Recovered {

@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::SimNet;
 use crate::config::Config;
 use crate::node::boot;
+use crate::node::recovery::SMALL_STORE_BYTES;
 use crate::node::{Node, NodeOptions, Parts};
 use crate::raft::seeded;
 use crate::storage::wal::{Driver, Log, LogOptions};
@@ -61,6 +62,7 @@ pub struct Disks {
 #[derive(Clone, Copy, Default)]
 struct DiskFaults {
     slower_by: Duration,
+    load_time: Duration,
     hangs: bool,
     flusher_hangs: bool,
 }
@@ -80,6 +82,12 @@ impl Disks {
     /// Adds `by` to the latency of every WAL sync.
     pub fn slow_down(&self, by: Duration) {
         self.faults.send_modify(|faults| faults.slower_by = by);
+    }
+
+    /// Makes a restarted member start Raft first, and then load its keys for up to `time`.
+    pub fn load_slowly(&self, time: Duration) {
+        self.state.set_overhead(SMALL_STORE_BYTES);
+        self.faults.send_modify(|faults| faults.load_time = time);
     }
 
     /// Stops or resumes all syncs and state store writes.
@@ -201,13 +209,28 @@ pub async fn start(
     };
     let log = Log::open(log_disk, log_options, driver).map_err(io::Error::other)?;
     let storing = disks.clone();
+    let load_time = match log.state().last {
+        Some(_) => disks
+            .faults
+            .borrow()
+            .load_time
+            .mul_f64(SmallRng::seed_from_u64(!seed).random()),
+        None => Duration::ZERO,
+    };
     let parts = Parts {
         log: log.clone(),
         store: Arc::new(store),
         loaded: None,
         net: Arc::new(net.clone()),
-        drive: Box::new(|work| {
-            tokio::spawn(storing.drive(work.run(), |t| t.hangs || t.flusher_hangs));
+        drive: Box::new(move |work| {
+            // The flusher loads the keys as its first job.
+            let run = async move {
+                if !load_time.is_zero() {
+                    tokio::time::sleep(load_time).await;
+                }
+                work.run().await;
+            };
+            tokio::spawn(storing.drive(run, |t| t.hangs || t.flusher_hangs));
         }),
         background: Handle::current(),
         apply_thread: None,

@@ -32,6 +32,8 @@ struct State {
     /// Undo records for the batches since the last sync, oldest first.
     undo: Vec<Vec<RowChange>>,
     fails: bool,
+    /// See [`MemStore::set_overhead`].
+    overhead: u64,
     /// Number of simulated processes that have exited.
     epoch: u64,
 }
@@ -50,6 +52,11 @@ impl MemStore {
             state: Arc::clone(&self.state),
             process: Some(self.state.lock().epoch),
         }
+    }
+
+    /// Adds `bytes` to the disk usage of a store that has rows.
+    pub fn set_overhead(&self, bytes: u64) {
+        self.state.lock().overhead = bytes;
     }
 
     /// Simulates a process exit. All writes are kept, including unsynced ones.
@@ -191,7 +198,10 @@ impl StateStore for MemStore {
     fn disk_bytes(&self) -> u64 {
         let rows = self.state.lock().rows.clone();
         let bytes = |((_, key), value): (&(Table, Bytes), &Bytes)| key.len() + value.len();
-        rows.iter().map(bytes).sum::<usize>() as u64
+        match rows.iter().map(bytes).sum::<usize>() {
+            0 => 0,
+            bytes => bytes as u64 + self.state.lock().overhead,
+        }
     }
 
     fn free_disk_bytes(&self) -> io::Result<u64> {
