@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::{Cluster, Program};
 use baton_test_cluster::programs::etcd;
-use batond::config::{self, Action};
+use batond::config::{self, Action, Config};
 use serde_json::Value;
 
 use crate::baton;
@@ -151,14 +151,84 @@ async fn alerts_and_the_dashboard_use_only_exported_metrics() {
     }
 }
 
-#[test]
-fn the_container_has_valid_flags() {
-    let command = CONTAINER.lines().find_map(|line| line.strip_prefix("CMD "));
-    let flags: Vec<String> = serde_json::from_str(command.expect("a command")).expect("a list");
-    let Ok(Action::Serve(config)) = config::load(&flags, &[]) else {
-        panic!("the flags are not accepted");
+/// Loads the configuration as `docker run` would pass it, where `args` replace the image's `CMD`.
+fn in_container(args: &[&str], env: &[(&str, &str)]) -> Result<Box<Config>, String> {
+    let (_, stage) = CONTAINER.rsplit_once("\nFROM ").expect("a final stage");
+    assert!(!stage.contains("\nENV "), "this test does not read ENV");
+    let list = |instruction: &str| -> Vec<String> {
+        let json = stage
+            .lines()
+            .find_map(|line| line.strip_prefix(instruction));
+        serde_json::from_str(json.expect(instruction)).expect("a list")
     };
-    assert_eq!(config.warnings, Vec::<String>::new());
+    let mut command = list("ENTRYPOINT ");
+    match args {
+        [] => command.extend(list("CMD ")),
+        _ => command.extend(args.iter().map(|&arg| arg.to_owned())),
+    }
+    let env = env
+        .iter()
+        .map(|&(name, value)| (name.to_owned(), value.to_owned()));
+    match config::load(&command[1..], &env.collect::<Vec<_>>()) {
+        Ok(Action::Serve(config)) => Ok(config),
+        Ok(other) => panic!("no member starts: {other:?}"),
+        Err(error) => Err(error.message),
+    }
+}
+
+#[test]
+fn a_variable_overrides_one_default_of_the_container() {
+    let defaults = in_container(&[], &[])
+        .expect("valid defaults")
+        .reported_settings;
+    for (flag, default, value) in [
+        ("data-dir", "/var/lib/baton", "/etcd-data"),
+        (
+            "listen-client-urls",
+            "http://0.0.0.0:2379",
+            "http://0.0.0.0:4001",
+        ),
+        (
+            "advertise-client-urls",
+            "http://localhost:2379",
+            "http://etcd:2379",
+        ),
+    ] {
+        assert_eq!(defaults[flag], default);
+        let mut expected = defaults.clone();
+        expected.insert(flag, value.to_owned());
+        for prefix in ["ETCD", "BATON"] {
+            let name = format!("{prefix}_{}", flag.to_uppercase().replace('-', "_"));
+            let config = in_container(&[], &[(name.as_str(), value)]).expect(&name);
+            assert_eq!(config.reported_settings, expected, "{name}");
+            assert_eq!(config.warnings, Vec::<String>::new());
+        }
+    }
+}
+
+#[test]
+fn arguments_or_a_config_file_replace_all_defaults_of_the_container() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let file = directory.path().join("batond.yaml");
+    std::fs::write(&file, "name: n1").expect("written");
+    let file = file.to_str().expect("UTF-8");
+    for config in [
+        in_container(&["--name=n1"], &[]),
+        in_container(&["--config-file", file], &[]),
+        in_container(&[], &[("ETCD_CONFIG_FILE", file)]),
+    ] {
+        // Existing volumes have their data here.
+        assert_eq!(config.expect("valid").data_dir.to_str(), Some("n1.etcd"));
+    }
+}
+
+#[test]
+fn the_container_refuses_conflicts_between_explicit_settings() {
+    let env = [("ETCD_DATA_DIR", "a"), ("BATON_DATA_DIR", "b")];
+    let error = in_container(&["--data-dir=c"], &env[..1]).expect_err("a conflict");
+    assert!(error.contains("is shadowed by"), "{error}");
+    let error = in_container(&[], &env).expect_err("a conflict");
+    assert!(error.contains("unset one of them"), "{error}");
 }
 
 #[test]

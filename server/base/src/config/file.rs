@@ -126,7 +126,7 @@ fn collect(
         // etcd's file has no such key, so `Version: 3.6` is only a note.
         [] if name == "version" => None,
         // Only the command line can select `--dev` and its options.
-        [] if matches!(&*name, "dev" | "members" | "peer-proxies") => None,
+        [] if matches!(&*name, "dev" | "members" | "peer-proxies" | "prefer-env") => None,
         [] => flags::find(&name),
         [section] if section.eq_ignore_ascii_case(CLIENT_SECTION) => {
             flags::find(&client_flag(&name))

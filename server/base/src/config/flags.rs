@@ -106,6 +106,13 @@ pub(super) const COMMANDS: &[Flag] = &[
         "TCP proxies through which to reach peers, as PEER_URL=PROXY_URL pairs. Set by --members, to inject partitions.",
     ),
     flag(
+        "prefer-env",
+        "false",
+        Bool,
+        Honored,
+        "Let an environment variable override its flag instead of conflicting with it. Set by the container image's default command.",
+    ),
+    flag(
         "config-file",
         "",
         Text,

@@ -362,7 +362,8 @@ fn config_file_of(env: &[(String, String)]) -> Option<&str> {
     })
 }
 
-/// Reads flags from the environment. Setting a flag both there and on the command line is an error.
+/// Reads flags from the environment. Setting a flag both there and on the command line is an error,
+/// unless `--prefer-env` is on.
 fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), ConfigError> {
     let mut known = vec![
         "ETCD_CONFIG_FILE".to_owned(),
@@ -392,7 +393,7 @@ fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), Con
                     "both {other} and {variable} are set: unset one of them"
                 )));
             }
-            if on_command_line.contains(&flag.name) {
+            if on_command_line.contains(&flag.name) && !settings.is_on("prefer-env") {
                 return Err(ConfigError::fatal(format!(
                     "conflicting environment variable {variable:?} is shadowed by corresponding \
                      command-line flag (either unset environment variable or disable flag)"
