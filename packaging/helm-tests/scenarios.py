@@ -190,6 +190,38 @@ def upload(release: Release) -> None:
     release.expect_no_cluster(0)
 
 
+def override(release: Release) -> None:
+    """A restored member of an old release keeps its quota, and `ignore-peers` ends its wait."""
+    values = "backup.enabled=true,backup.every=1s,backup.keep=200"
+    release.helm("install --wait", values, chart=release.old_chart)
+    release.write()
+    release.expect_cluster(3)
+
+    def quota() -> object:
+        [endpoint] = json.loads(release.exec("batonctl endpoint status -w json"))
+        return endpoint["Status"]["dbSizeQuota"]
+
+    old_quota = quota()
+    backup = next_backup(release.pods("baton-backup")[-1].volumes["backups"])
+    release.helm("uninstall")
+    release.kubectl("delete pvc -l app=baton")
+    values = "members=1,extraArgs={--quota-backend-bytes=2147483648}"
+    release.helm("install --wait --wait-for-jobs", values, f"restore.file={backup}")
+    # The upgrade's hook blocks until the member serves.
+    upgrading = ThreadPoolExecutor().submit(release.helm, "upgrade --reset-values --wait", values)
+    release.expect_no_cluster(0)
+
+    manual = (PACKAGING.parent / "docs/kubernetes.md").read_text()
+    [commands] = re.findall(r"```sh\n([^`]*ignore-peers)\n```", manual)
+    run("sh", "-ec", commands.replace("kubectl", f"kubectl --namespace {release.namespace}"))
+    pod = release.pods("baton-0")[-1]
+    [container] = api(pod.path)["spec"]["ephemeralContainers"]
+    run(*pod.command(container, *container["command"]))
+    upgrading.result()
+    release.expect_cluster(1)
+    assert quota() == old_quota
+
+
 def volumes(release: Release) -> None:
     """One lost volume heals. Two lost volumes form no second cluster, and the survivor recovers the data."""
     release.helm("install --wait")
@@ -336,7 +368,21 @@ def manifest(release: Release) -> None:
 def main(binaries: str, logs: str, *names: str) -> bool:
     scenarios = {
         it.__name__: it
-        for it in (secure, upload, volumes, scaling, rollback, degraded, argo, storage, upgrade, static, plaintext, manifest)
+        for it in (
+            secure,
+            upload,
+            override,
+            volumes,
+            scaling,
+            rollback,
+            degraded,
+            argo,
+            storage,
+            upgrade,
+            static,
+            plaintext,
+            manifest,
+        )
     }
     chosen = [scenarios[name] for name in names or scenarios]
     # The end of this process ends its PID namespace, and with it all pods.
