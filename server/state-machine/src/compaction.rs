@@ -2,8 +2,6 @@
 
 use bytes::Bytes;
 
-use crate::index::visit;
-use crate::key_range::KeyRange;
 use crate::{RowChange, State, rows};
 
 /// The progress of a pass over all keys. Start a new pass after every compaction and after a restart.
@@ -51,28 +49,6 @@ impl State {
             .iter()
             .map(|change| rows::removed_rev(change.rev(), change.is_tombstone()));
         rows.collect()
-    }
-
-    /// Visits up to `max` more keys (at least one) and appends to `left`, unordered, the keys of the rows below `revision`
-    /// that survive a compaction at `revision`. Returns the size of those rows in bytes.
-    pub fn left_step(
-        &self,
-        cursor: &mut CompactCursor,
-        max: usize,
-        revision: i64,
-        left: &mut Vec<Bytes>,
-    ) -> u64 {
-        self.assert_history(0);
-        let mut bytes = 0;
-        let keys = self.index.all_after(&KeyRange::all(), cursor.from.as_ref());
-        cursor.from = visit(keys, max, |entry| {
-            if let Some(change) = entry.left_below(revision) {
-                bytes += u64::from(change.row_bytes);
-                left.push(rows::rev_key(change.rev(), false));
-            }
-        });
-        cursor.done = cursor.from.is_none();
-        bytes
     }
 }
 

@@ -230,12 +230,6 @@ impl KeyEntry {
         }
     }
 
-    /// The change below `revision` that [`compact`](Self::compact) leaves, if there is one.
-    pub fn left_below(&self, revision: i64) -> Option<Change> {
-        let (visible, _) = self.at(revision)?;
-        (visible.main < revision).then_some(visible)
-    }
-
     /// Removes up to `max` superseded changes, oldest first, that are not visible at or above `revision`. Keeps every change
     /// *at* `revision`. Returns true if the entry has no changes left.
     pub fn compact(&mut self, revision: i64, max: usize, removed: &mut Vec<Change>) -> bool {

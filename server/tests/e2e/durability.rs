@@ -708,42 +708,6 @@ async fn disk_space_is_reclaimed_automatically_after_a_compaction() -> Result {
     assert_restart_keeps_keys(&mut cluster, |_| Ok(())).await
 }
 
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_compaction_that_keeps_most_rows_of_large_revisions_does_not_rewrite_the_store() -> Result
-{
-    let cluster = Cluster::on_disk(&baton(), 1)?.started().await?;
-    let client = cluster.members[0].client();
-    let mut random = StdRng::seed_from_u64(1);
-    let puts = (0..128).map(|key| {
-        let mut value = vec![0; 8 << 10];
-        random.fill_bytes(&mut value);
-        let put = pb::PutRequest {
-            key: key.to_string().into(),
-            value: value.into(),
-            ..Default::default()
-        };
-        pb::RequestOp {
-            request: Some(pb::request_op::Request::RequestPut(put)),
-        }
-    });
-    let txn = pb::TxnRequest {
-        success: puts.collect(),
-        ..Default::default()
-    };
-    for _ in 0..120 {
-        client.kv().txn(txn.clone()).await?;
-    }
-    let stores = in_member_dir(&cluster.members[0], "state-");
-    let (revision, physical) = (10, true);
-    client
-        .kv()
-        .compact(pb::CompactionRequest { revision, physical })
-        .await?;
-    assert_eq!(in_member_dir(&cluster.members[0], "state-"), stores);
-    Ok(())
-}
-
 #[cfg(target_os = "linux")]
 #[tokio::test]
 async fn only_the_thread_that_merges_files_runs_at_a_lower_priority() -> Result {
@@ -752,11 +716,13 @@ async fn only_the_thread_that_merges_files_runs_at_a_lower_priority() -> Result 
     for _ in 0..20 {
         put(&member.client(), "key", vec![0; 1 << 20]).await?;
     }
-    // Defragmentation waits until the store has all rows.
-    member
-        .client()
-        .maintenance()
-        .defragment(pb::DefragmentRequest {})
+    // A backup waits until the store has all rows.
+    let mut maintenance = member.client().maintenance();
+    maintenance
+        .snapshot(pb::SnapshotRequest {})
+        .await?
+        .into_inner()
+        .message()
         .await?;
     let own = rustix::process::getpriority_process(None)?;
     let pid = member.pid().expect("the member is running");

@@ -8,9 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use baton_state_machine::{RowChange, Table};
-use batond::storage::{
-    AllRows, FjallStore, LiveRows, MemStore, SCAN_BYTES, Snapshot, StateStore, one_page,
-};
+use batond::storage::{AllRows, FjallStore, MemStore, SCAN_BYTES, Snapshot, StateStore, one_page};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
@@ -44,7 +42,7 @@ for_both_stores! {
     a_failed_or_dropped_replacement_changes_nothing,
     received_rows_are_readable_while_staged_and_live_once_installed,
     a_replacement_removes_all_old_rows,
-    a_rewrite_keeps_the_needed_rows_and_later_writes,
+    a_rewrite_keeps_all_rows_and_later_writes,
     a_snapshot_never_changes,
     concurrent_snapshots_show_whole_batches_across_flushes,
     concurrent_snapshots_show_whole_batches_across_defragmentation,
@@ -60,16 +58,12 @@ fn row(table: Table, number: u32) -> io::Result<(Table, Bytes, Bytes)> {
 }
 
 fn defragment(store: &Store) {
-    block_on(|| Arc::clone(store).reclaim()).expect("reclaim");
+    while !block_on(|| Arc::clone(store).reclaim_step()).expect("reclaim") {}
 }
 
-/// Rewrites the store as a compaction does: keeps the revision rows `needed` and those after `behind`, then adds `since`.
-fn rewrite(store: &Store, needed: &[u32], behind: u32, since: Vec<RowChange>) {
-    let needed = LiveRows {
-        keys: needed.iter().copied().map(key).collect(),
-        behind: key(behind),
-    };
-    let copy = block_on(|| Arc::clone(store).copy(store.snapshot(), needed));
+/// Replaces the store with a copy of itself, to which it adds `since`.
+fn rewrite(store: &Store, since: Vec<RowChange>) {
+    let copy = block_on(|| Arc::clone(store).copy(store.snapshot()));
     let mut copy = copy.expect("copy");
     copy.write(since).expect("write to the copy");
     copy.install().expect("put in place");
@@ -146,11 +140,11 @@ fn a_replacement_removes_all_old_rows(store: &Store) {
     assert_eq!(keys(&**store, Table::Meta), [1]);
 }
 
-fn a_rewrite_keeps_the_needed_rows_and_later_writes(store: &Store) {
+fn a_rewrite_keeps_all_rows_and_later_writes(store: &Store) {
     write(store, (1..=5).map(|number| put(Table::Rev, number)));
     write(store, [put(Table::Meta, 9)]);
-    rewrite(store, &[2], 4, vec![put(Table::Rev, 6)]);
-    assert_eq!(keys(&**store, Table::Rev), [2, 5, 6]);
+    rewrite(store, vec![put(Table::Rev, 6)]);
+    assert_eq!(keys(&**store, Table::Rev), [1, 2, 3, 4, 5, 6]);
     assert_eq!(keys(&**store, Table::Meta), [9]);
 }
 
@@ -162,7 +156,7 @@ fn a_snapshot_never_changes(store: &Store) {
     assert_eq!(batch_shown_by(&*view), 1, "after writes");
     defragment(store);
     assert_eq!(batch_shown_by(&*view), 1, "after defragmentation");
-    rewrite(store, &[], ROWS, Vec::new());
+    rewrite(store, Vec::new());
     assert_eq!(batch_shown_by(&*view), 1, "after a rewrite");
     store.replace(&mut [].into_iter()).expect("replace");
     assert_eq!(batch_shown_by(&*view), 1, "after a replacement");
@@ -179,7 +173,7 @@ fn concurrent_snapshots_show_whole_batches_across_defragmentation(store: &Store)
 
 fn concurrent_snapshots_show_whole_batches_across_rewrite_and_replacement(store: &Store) {
     let step = |number| match number % 4 {
-        1 => rewrite(store, &[0], 0, batch(number)),
+        1 => rewrite(store, batch(number)),
         3 => {
             let rows = batch(number).into_iter();
             let mut rows = rows.map(|row| Ok((row.table, row.key, row.value.expect("a put"))));

@@ -236,7 +236,7 @@ fn defragmentation_reclaims_overwritten_and_deleted_rows() {
     store
         .write(vec![remove(Table::Rev, 1), put(Table::Rev, 2)])
         .expect("write");
-    block_on(|| Arc::clone(&store).reclaim()).expect("reclaim");
+    while !block_on(|| Arc::clone(&store).reclaim_step()).expect("reclaim") {}
     let bytes = store.disk_bytes();
     assert!(bytes < 1 << 20, "{bytes} bytes");
 }
@@ -284,10 +284,12 @@ fn a_hole_in_unsynced_data_loses_no_synced_batch() {
 #[test]
 fn corruption_before_a_flush_is_not_treated_as_a_torn_write() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let store = Arc::new(with_batches(dir.path()));
-    block_on(|| Arc::clone(&store).reclaim()).expect("reclaim");
+    let store = with_batches(dir.path());
+    let journal = fs::read(dir.path().join("state-1/0.jnl")).expect("read");
+    store.settle().expect("flush");
     drop(store);
     damage(&dir.path().join("state-1/0.jnl"), |bytes| {
+        *bytes = journal;
         let value = bytes.windows(100).position(|bytes| bytes == [50; 100]);
         bytes[value.expect("a value")] ^= 0xff;
     });

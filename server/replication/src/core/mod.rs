@@ -112,7 +112,7 @@ pub struct Shared {
     pub peers: Peers,
     /// Queues work on the flusher, the only writer of the state store.
     pub flusher: Flusher,
-    /// See [`Core::rewriting`].
+    /// Held during [`Core::reclaim`].
     pub rewriting: Arc<tokio::sync::Mutex<()>>,
     /// The state store, which can lag behind the applied state.
     pub store: Arc<dyn StateStore>,

@@ -2,8 +2,8 @@
 //! large entries allows a log many times the size of the quota.
 //!
 //! The applied entries are divided into spans. At the end of each span the member takes a snapshot and purges the span before it,
-//! so the log holds between one and two spans. A span is at least as large as the state: a member that lags by more is cheaper to
-//! serve with a snapshot.
+//! so the log holds between one and two spans. A span is at least half as large as the state: a member that lags by the whole
+//! state is cheaper to serve with a snapshot.
 //!
 //! openraft postpones a purge while a replication stream needs the entries, so the stream to such a member is ended.
 //!
@@ -103,7 +103,7 @@ impl Spans {
     /// Records that `bytes` of commands were applied, up to the entry `index`.
     pub(super) fn record(&mut self, bytes: u64, index: u64, state_bytes: impl FnOnce() -> u64) {
         self.bytes += bytes;
-        if self.bytes >= self.bytes_min && self.bytes >= state_bytes() {
+        if self.bytes >= self.bytes_min && self.bytes >= state_bytes() / 2 {
             self.bytes = 0;
             self.end.send_replace(index);
         }
@@ -135,14 +135,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_span_is_at_least_as_large_as_the_minimum_and_the_state() {
+    fn a_span_is_at_least_as_large_as_the_minimum_and_half_the_state() {
         let (mut spans, ends) = Spans::new(None);
         let mut end_after = |index, state_bytes| {
             spans.record(SPAN_BYTES_MIN / 2, index, || state_bytes);
             *ends.borrow()
         };
         assert_eq!([1, 2].map(|index| end_after(index, 0)), [0, 2]);
-        let large = 2 * SPAN_BYTES_MIN;
+        let large = 4 * SPAN_BYTES_MIN;
         assert_eq!(
             [3, 4, 5, 6].map(|index| end_after(index, large)),
             [2, 2, 2, 6]

@@ -19,7 +19,7 @@ use crate::apply::apply_loop::{ApplyLoop, Entry, Payload};
 use crate::base::chaos::{Point, reach};
 use crate::base::feature_level;
 use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use crate::storage::{self, LiveRows, read_position};
+use crate::storage::{self, read_position};
 
 /// Maximum number of entries that are decoded ahead of applying them.
 const BATCH_ENTRIES_MAX: usize = 256;
@@ -182,7 +182,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             // openraft reinstalls a local snapshot only if the state machine lost its state, and this one is persistent.
             SnapshotData::View(view) => {
                 let store = Arc::clone(&self.apply_loop.store);
-                let staged = store.copy(view, LiveRows::all()).await?;
+                let staged = store.copy(view).await?;
                 Some(self.apply_loop.prepare(last, staged).await?)
             }
         };

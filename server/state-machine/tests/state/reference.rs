@@ -771,10 +771,7 @@ fn compare_with_the_model(letters: &'static [u8], seed: u64, entries: usize) {
         }
     }
     assert_eq!(world.state.key_count(), model.now().len());
-    let compacted = world.state.compact_revision();
-    let left = world.left_below(compacted);
     world.compact_physically();
-    assert_eq!(left, world.rows.below(compacted));
     assert_eq!(world.rows.len_of(Table::Rev), model.kept());
     assert_eq!(State::load(&mut other.rows.all()), Ok(other.state));
 }

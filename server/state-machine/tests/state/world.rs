@@ -18,7 +18,7 @@ use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::{Dir, split_key};
 use baton_state_machine::{
     Applied, ApplyError, Archive, CompactCursor, Event, EventKind, HashKv, KeyRange, Loading,
-    PastEvent, Rev, RowChange, State, Table, ValueCacheLimits, cost, rows_before,
+    PastEvent, Rev, RowChange, State, Table, ValueCacheLimits, cost,
 };
 use bytes::Bytes;
 use prost::Message;
@@ -49,14 +49,6 @@ impl Rows {
             (table, Bytes::copy_from_slice(key)),
             Bytes::copy_from_slice(value),
         );
-    }
-
-    /// Returns the keys and the total size of the revision rows below `revision`.
-    pub fn below(&self, revision: i64) -> (Vec<Bytes>, u64) {
-        let rows = self.0.range(..(Table::Rev, rows_before(revision)));
-        let bytes = |((_, key), value): (&(_, Bytes), &Bytes)| (key.len() + value.len()) as u64;
-        let keys = rows.clone().map(|((_, key), _)| key.clone());
-        (keys.collect(), rows.map(bytes).sum())
     }
 
     pub fn len_of(&self, table: Table) -> usize {
@@ -263,16 +255,6 @@ impl World {
             self.rows.write(&removed);
         }
         self.state.check_invariants().unwrap();
-    }
-
-    /// Returns the keys and the total size of the rows below `revision` that a compaction there would keep.
-    pub fn left_below(&self, revision: i64) -> (Vec<Bytes>, u64) {
-        let (mut cursor, mut left, mut bytes) = (CompactCursor::new(), Vec::new(), 0);
-        while !cursor.is_done() {
-            bytes += self.state.left_step(&mut cursor, 2, revision, &mut left);
-        }
-        left.sort();
-        (left, bytes)
     }
 
     /// Loads the state from the rows, as a restart does.

@@ -181,8 +181,6 @@ pub struct Compactor {
     removal: Arc<Removal>,
     pace: Pace,
     removed: watch::Sender<i64>,
-    /// The highest compaction revision that a caller has waited for.
-    awaited: watch::Sender<i64>,
 }
 
 impl Compactor {
@@ -193,7 +191,6 @@ impl Compactor {
             removal,
             pace,
             removed: watch::Sender::new(0),
-            awaited: watch::Sender::new(0),
         }
     }
 
@@ -204,8 +201,6 @@ impl Compactor {
 
     /// Waits until everything a compaction at `revision` made unreadable is removed.
     pub async fn removed(&self, revision: i64) {
-        self.awaited
-            .send_if_modified(|last| std::mem::replace(last, revision.max(*last)) < revision);
         let mut removed = self.subscribe();
         // The sender lives in `self`, so waiting cannot fail.
         let _ = removed.wait_for(|done| *done >= revision).await;
@@ -220,20 +215,12 @@ impl Compactor {
         let _ = tokio::time::timeout(BEST_EFFORT_TIMEOUT, self.removed(revision)).await;
     }
 
-    /// Sleeps for `time`, or until a caller waits for an unfinished compaction. Returns whether a caller is waiting.
-    pub async fn rest(&self, time: Duration) -> bool {
-        let done = *self.removed.borrow();
-        let mut awaited = self.awaited.subscribe();
-        let is_awaited = awaited.wait_for(|revision| *revision > done);
-        tokio::time::timeout(time, is_awaited).await.is_ok()
-    }
-
     /// Removes the history that compactions up to the revision in `wanted` made unreadable, for as long as it is polled. The
     /// first pass finishes any removal that a crash or restart interrupted. Every update of `wanted` starts another pass, even
     /// with the same revision, because a snapshot may have brought removed rows back. `room` is awaited before each batch, for
     /// backpressure, with the duration of the previous batch.
     ///
-    /// Before each pass, `prepare` may rewrite the store with only the surviving rows. It returns the way to delete rows.
+    /// Before each pass, `prepare` may read the history once more. It returns the way to delete rows.
     pub async fn run<R: Future<Output = ()>, P: Future<Output = RemoveRows>>(
         &self,
         state: &StateLock,

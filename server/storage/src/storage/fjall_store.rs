@@ -1,5 +1,7 @@
 //! The on-disk [`StateStore`]: a fjall database in a directory that can be replaced atomically.
 
+mod rewrite;
+
 use std::fs::{self, File};
 use std::io;
 use std::ops::Bound;
@@ -24,11 +26,12 @@ use super::fjall_view::FjallView;
 use super::fs_util::{self, sync_dir};
 use super::state_store::resume_after;
 use super::{
-    AllRows, Checkpoint, EachRow, LiveRows, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot,
-    StagedStore, StateStore, out_of_space,
+    AllRows, Checkpoint, EachRow, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore,
+    StateStore, out_of_space,
 };
 use crate::base::chaos::{Point, point};
 use crate::base::{memory, platform};
+use rewrite::{Rewrite, STEP_BYTES};
 
 /// File that names the live state directory.
 const CURRENT: &str = "CURRENT";
@@ -102,6 +105,24 @@ pub struct FjallStore {
     open: RwLock<Arc<OpenDatabase>>,
     /// Serializes replacements.
     replacing: Mutex<()>,
+    /// Held during each write and replacement, which must not overlap a step of the rewrite.
+    rewriting: Mutex<Rewriting>,
+}
+
+/// The progress of [`StateStore::reclaim_step`].
+#[derive(Default)]
+enum Rewriting {
+    #[default]
+    Idle,
+    Running(Rewrite),
+    /// A write or a replacement has ended the rewrite. The next step returns the result.
+    Ended(io::Result<()>),
+    /// The store is settled, or `CURRENT` may name another database than the live one.
+    Closed,
+}
+
+fn closed() -> io::Error {
+    io::Error::other("the state store was shut down, or could not be switched to its copy")
 }
 
 /// An error from opening the state store. The state can always be rebuilt: from the WAL if that reaches back far enough,
@@ -253,18 +274,17 @@ impl OpenDatabase {
         [&self.rev, &self.meta]
     }
 
-    fn write(&self, rows: impl IntoIterator<Item = RowChange>) -> fjall::Result<()> {
-        let mut bytes = 0;
-        self.commit(rows.into_iter().inspect(|row| bytes += row.bytes()))?;
-        self.mark_journal(bytes)?;
+    fn write(&self, rows: &[RowChange]) -> fjall::Result<()> {
+        self.commit(rows)?;
+        self.mark_journal(rows.iter().map(RowChange::bytes).sum())?;
         self.flush_large_memtables()
     }
 
-    fn commit(&self, rows: impl IntoIterator<Item = RowChange>) -> fjall::Result<()> {
+    fn commit(&self, rows: &[RowChange]) -> fjall::Result<()> {
         let mut batch = self.database().batch();
         for row in rows {
             let table = self.table(row.table);
-            match row.value {
+            match &row.value {
                 Some(value) => batch.insert(table, &row.key[..], &value[..]),
                 None => batch.remove(table, &row.key[..]),
             }
@@ -306,7 +326,7 @@ impl OpenDatabase {
         // The search for the mark stops at each occurrence of its first byte, and an unused journal is all zeros.
         mark[0] = 0xf7;
         let key = Bytes::copy_from_slice(&mark);
-        self.commit([RowChange { key, ..no_op() }])?;
+        self.commit(&[RowChange { key, ..no_op() }])?;
         for table in self.tables() {
             table.rotate_memtable()?;
         }
@@ -315,7 +335,7 @@ impl OpenDatabase {
             flushing: Some(mark),
         };
         // `open_without_torn_batches` needs an intact batch that is newer than all tables.
-        self.commit([no_op()])?;
+        self.commit(&[no_op()])?;
         self.database().persist(PersistMode::SyncAll)
     }
 
@@ -338,7 +358,7 @@ impl OpenDatabase {
         })
     }
 
-    fn write_durably(&self, rows: impl IntoIterator<Item = RowChange>) -> io::Result<()> {
+    fn write_durably(&self, rows: &[RowChange]) -> io::Result<()> {
         self.write(rows).map_err(to_io)?;
         let database = self.database();
         database.persist(PersistMode::SyncAll).map_err(to_io)
@@ -441,6 +461,7 @@ impl FjallStore {
             dir,
             open: RwLock::new(Arc::new(open)),
             replacing: Mutex::new(()),
+            rewriting: Mutex::default(),
         };
         let begun = match was_emptied {
             true => store.begin_journal(),
@@ -541,23 +562,27 @@ impl std::fmt::Debug for FjallStore {
 }
 
 impl FjallStore {
-    /// Writes `rows` to a new database, which is deleted on drop unless it is installed.
+    /// Creates an empty database, which is deleted on drop unless it is installed.
+    fn create_staged(&self) -> io::Result<OpenDatabase> {
+        let _one = self.replacing.lock();
+        let path = next_state(&self.dir)?;
+        // A snapshot is retried, so on a full disk the leftovers would add up.
+        let open = OpenDatabase::at(path.clone())
+            .inspect_err(|_| drop(fs::remove_dir_all(&path)))
+            .map_err(to_io)?;
+        open.replaced.store(true, Ordering::Relaxed);
+        Ok(open)
+    }
+
+    /// Writes `rows` to a [new database](Self::create_staged).
     fn stage(
         &self,
         rows: &mut dyn Iterator<Item = io::Result<(Table, Bytes, Bytes)>>,
     ) -> io::Result<OpenDatabase> {
-        let open = {
-            let _one = self.replacing.lock();
-            let path = next_state(&self.dir)?;
-            // A snapshot is retried, so on a full disk the leftovers would add up.
-            OpenDatabase::at(path.clone())
-                .inspect_err(|_| drop(fs::remove_dir_all(&path)))
-                .map_err(to_io)?
-        };
-        open.replaced.store(true, Ordering::Relaxed);
+        let open = self.create_staged()?;
         ingest(&open, rows)?;
         // See `begin_journal`.
-        open.write_durably([no_op()])?;
+        open.write_durably(&[no_op()])?;
         fs_util::sync(&open.path)?;
         Ok(open)
     }
@@ -567,24 +592,24 @@ impl FjallStore {
         self: Arc<Self>,
         rows: impl Iterator<Item = io::Result<Row>>,
     ) -> io::Result<Replacement> {
-        self.check_copy_reserve()?;
-        let mut unchecked = 0;
-        let open = self.stage(&mut rows.map(|row| {
-            let (table, key, value) = row?;
-            unchecked += key.len() + value.len();
-            if unchecked >= COPY_CHECK_BYTES {
-                unchecked = 0;
-                self.check_copy_reserve()?;
-            }
-            Ok((table, key, value))
-        }))?;
+        check_copy_reserve(&self.dir)?;
+        let open = self.stage(&mut within_reserve(&self.dir, rows))?;
         open.remove_async.store(true, Ordering::Relaxed);
         let open = Arc::new(open);
         Ok(Box::new(StagedDatabase { store: self, open }))
     }
 
-    /// Makes `open` the live database. Returns the previous one, which is deleted when its last reader drops it.
+    /// Like [`switch_to`](Self::switch_to), for other content, which needs no rewrite.
     fn install(&self, open: Arc<OpenDatabase>) -> io::Result<Arc<OpenDatabase>> {
+        let mut rewriting = self.rewriting.lock();
+        if let Rewriting::Running(_) = *rewriting {
+            *rewriting = Rewriting::Ended(Ok(()));
+        }
+        self.switch_to(open)
+    }
+
+    /// Makes `open` the live database. Returns the previous one, which is deleted when its last reader drops it.
+    fn switch_to(&self, open: Arc<OpenDatabase>) -> io::Result<Arc<OpenDatabase>> {
         let _one = self.replacing.lock();
         let name = open.path.file_name().unwrap_or_default().to_string_lossy();
         point(Point::ReplaceBeforeCurrent);
@@ -598,44 +623,101 @@ impl FjallStore {
         Ok(old)
     }
 
-    fn check_copy_reserve(&self) -> io::Result<()> {
-        if self.free_disk_bytes()? >= COPY_RESERVE_BYTES {
-            return Ok(());
+    /// See [`StateStore::reclaim_step`].
+    fn rewrite_step(&self, step_bytes: u64) -> io::Result<bool> {
+        let mut state = self.rewriting.lock();
+        let mut rewrite = match std::mem::take(&mut *state) {
+            Rewriting::Idle => {
+                check_copy_reserve(&self.dir)?;
+                Rewrite::new(self.create_staged()?, step_bytes)
+            }
+            Rewriting::Running(rewrite) => rewrite,
+            Rewriting::Ended(result) => return result.map(|()| true),
+            Rewriting::Closed => {
+                *state = Rewriting::Closed;
+                return Err(closed());
+            }
+        };
+        let live = self.current();
+        rewrite.step(&live)?;
+        if !rewrite.is_complete() {
+            *state = Rewriting::Running(rewrite);
+            return Ok(false);
         }
-        let text = format!(
-            "not enough free disk space in {}: a copy of the live data must fit with {} MiB to spare",
-            self.dir.display(),
-            COPY_RESERVE_BYTES >> 20
+        // See `begin_journal`. fjall has synced the tables of each step.
+        rewrite.copy.write_durably(&[no_op()])?;
+        // Without the checkpoint, the next start is only slower.
+        let _ = fs::hard_link(
+            live.path.join(CHECKPOINT),
+            rewrite.copy.path.join(CHECKPOINT),
         );
-        Err(io::Error::new(io::ErrorKind::StorageFull, text))
-    }
-
-    fn compact(&self) -> io::Result<()> {
-        let open = self.current();
-        for table in open.tables() {
-            let compacted = open.flush(table).and_then(|()| table.major_compact());
-            compacted
-                .map_err(to_io)
-                .inspect_err(|_| mark_sync_failed(&open.path))?;
+        let switched = self.switch_to(rewrite.copy);
+        drop(switched.inspect_err(|_| *state = Rewriting::Closed)?);
+        drop(state);
+        // Unless a reader still has the old files, they are gone before the next rewrite begins.
+        live.remove_async.store(true, Ordering::Relaxed);
+        if let Some(unread) = Arc::into_inner(live) {
+            unread.remove_async.store(false, Ordering::Relaxed);
         }
-        // fjall deletes compacted files only when it flushes a memtable with later writes. An idle member might have none for a
-        // long time, so force one.
-        self.write(vec![no_op()])?;
-        open.flush(&open.meta)
-            .map_err(to_io)
-            .inspect_err(|_| mark_sync_failed(&open.path))
+        Ok(true)
     }
+}
+
+fn free_disk_bytes(dir: &Path) -> io::Result<u64> {
+    let system = rustix::fs::statvfs(dir)?;
+    Ok(system.f_bavail.saturating_mul(system.f_frsize))
+}
+
+fn check_copy_reserve(dir: &Path) -> io::Result<()> {
+    if free_disk_bytes(dir)? >= COPY_RESERVE_BYTES {
+        return Ok(());
+    }
+    let text = format!(
+        "not enough free disk space in {}: a copy of the live data must fit with {} MiB to spare",
+        dir.display(),
+        COPY_RESERVE_BYTES >> 20
+    );
+    Err(io::Error::new(io::ErrorKind::StorageFull, text))
+}
+
+/// Fails `rows` before they fill the disk of `dir`.
+fn within_reserve(
+    dir: &Path,
+    rows: impl Iterator<Item = io::Result<Row>>,
+) -> impl Iterator<Item = io::Result<Row>> {
+    let mut unchecked = 0;
+    rows.map(move |row| {
+        let (table, key, value) = row?;
+        unchecked += key.len() + value.len();
+        if unchecked >= COPY_CHECK_BYTES {
+            unchecked = 0;
+            check_copy_reserve(dir)?;
+        }
+        Ok((table, key, value))
+    })
 }
 
 impl StateStore for FjallStore {
     fn write(&self, rows: Vec<RowChange>) -> io::Result<()> {
+        let mut rewriting = self.rewriting.lock();
+        if let Rewriting::Closed = *rewriting {
+            return Err(closed());
+        }
         let open = self.current();
-        open.write(rows).map_err(to_io).inspect_err(|error| {
+        open.write(&rows).map_err(to_io).inspect_err(|error| {
+            // The batch may be in the live database, and is not in the copy.
+            *rewriting = Rewriting::Idle;
             // A write that fails on a full disk loses nothing, unlike an fsync that does.
             if !out_of_space(error) {
                 mark_sync_failed(&open.path);
             }
-        })
+        })?;
+        if let Rewriting::Running(rewrite) = &mut *rewriting
+            && let Err(error) = rewrite.follow(&open, rows)
+        {
+            *rewriting = Rewriting::Ended(Err(error));
+        }
+        Ok(())
     }
 
     #[allow(clippy::disallowed_methods)] // Real time is only recorded in a metric.
@@ -686,14 +768,14 @@ impl StateStore for FjallStore {
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
-        mut needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>> {
-        blocking(move || self.stage_within_reserve(needed.rows(&*view)))
+        blocking(move || self.stage_within_reserve(AllRows::of(&*view)))
     }
 
     /// Flushes all rows to table files, which are synced when written, and truncates the journal. Otherwise the next start would
     /// replay up to 64 MB of journal, row by row.
     fn settle(&self) -> io::Result<()> {
+        *self.rewriting.lock() = Rewriting::Closed;
         let open = self.current();
         for table in open.tables() {
             open.flush(table).map_err(to_io)?;
@@ -706,22 +788,16 @@ impl StateStore for FjallStore {
         disk_usage(&self.current().path)
     }
 
-    fn free_disk_bytes(&self) -> io::Result<u64> {
-        let system = rustix::fs::statvfs(&self.dir)?;
-        Ok(system.f_bavail.saturating_mul(system.f_frsize))
+    fn revision_disk_bytes(&self) -> u64 {
+        self.current().rev.disk_space()
     }
 
-    fn reclaim(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>> {
-        blocking(move || {
-            let started = tokio::time::Instant::now();
-            let inflight = metrics::gauge!("etcd_disk_defrag_inflight");
-            inflight.increment(1.0);
-            let compacted = self.compact();
-            inflight.decrement(1.0);
-            metrics::histogram!("etcd_disk_backend_defrag_duration_seconds")
-                .record(started.elapsed());
-            compacted
-        })
+    fn free_disk_bytes(&self) -> io::Result<u64> {
+        free_disk_bytes(&self.dir)
+    }
+
+    fn reclaim_step(self: Arc<Self>) -> BoxFuture<'static, io::Result<bool>> {
+        blocking(move || self.rewrite_step(STEP_BYTES))
     }
 }
 
@@ -830,12 +906,10 @@ struct StagedDatabase {
 
 impl StagedStore for StagedDatabase {
     fn write(&mut self, rows: Vec<RowChange>) -> io::Result<()> {
-        let mut rows = rows.into_iter().peekable();
-        while rows.peek().is_some() {
-            let batch = rows.by_ref().take(BATCH_ROWS);
+        for batch in rows.chunks(BATCH_ROWS) {
             self.open.write(batch).map_err(to_io)?;
         }
-        self.open.write_durably([])
+        self.open.write_durably(&[])
     }
 
     fn snapshot(&self) -> Arc<dyn Snapshot> {
@@ -1140,12 +1214,11 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_flush_ends_a_defragmentation_and_a_shutdown() {
+    fn a_failed_flush_ends_a_shutdown() {
         let dir = tempfile::tempdir().unwrap();
         let store = FjallStore::open(dir.path()).unwrap();
         store.write(vec![put(0)]).unwrap();
         fs::remove_dir_all(store.current().rev.path().join("tables")).unwrap();
-        assert!(store.compact().is_err());
         assert!(store.settle().is_err());
     }
 

@@ -53,14 +53,6 @@ enum Job {
         content: Replacement,
         done: oneshot::Sender<io::Result<()>>,
     },
-    BeginCopy {
-        generation: u64,
-        view: oneshot::Sender<Option<Arc<dyn Snapshot>>>,
-    },
-    EndCopy {
-        copy: io::Result<Replacement>,
-        done: oneshot::Sender<io::Result<()>>,
-    },
     Run(Box<dyn FnOnce() + Send>),
     Settle(oneshot::Sender<io::Result<()>>),
 }
@@ -127,7 +119,6 @@ impl Flusher {
             unsynced: 0,
             generation: 0,
             is_settled: false,
-            since_copy: None,
         };
         (Self { jobs, queued }, work)
     }
@@ -215,27 +206,6 @@ impl Flusher {
         rx.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Returns a view to copy the store from, and buffers later writes until [`end_copy`](Self::end_copy) installs the copy.
-    /// Returns `None` if the state was replaced since `generation`.
-    ///
-    /// # Errors
-    /// If the flusher stopped.
-    pub async fn begin_copy(&self, generation: u64) -> io::Result<Option<Arc<dyn Snapshot>>> {
-        let (view, rx) = oneshot::channel();
-        self.send(Job::BeginCopy { generation, view });
-        rx.await.map_err(|_| stopped())
-    }
-
-    /// Adds the writes since [`begin_copy`](Self::begin_copy) to `copy` and installs it, unless the state was replaced meanwhile.
-    ///
-    /// # Errors
-    /// `copy` is an error, or too much was written meanwhile. The store is then unchanged.
-    pub async fn end_copy(&self, copy: io::Result<Replacement>) -> io::Result<()> {
-        let (done, rx) = oneshot::channel();
-        self.send(Job::EndCopy { copy, done });
-        rx.await.unwrap_or_else(|_| Err(stopped()))
-    }
-
     /// Runs `work` on the flusher's thread, so that it does not block the caller's.
     ///
     /// # Errors
@@ -280,8 +250,6 @@ pub struct Work {
     generation: u64,
     /// The store is prepared for shutdown, and no writes may follow.
     is_settled: bool,
-    /// The rows written while the store is being copied, and their size in bytes.
-    since_copy: Option<(Vec<RowChange>, u64)>,
 }
 
 impl Work {
@@ -364,38 +332,10 @@ impl Work {
                 }
                 Job::Replace { content, done } => {
                     self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
-                    self.since_copy = None;
                     content.install()?;
                     self.unsynced = 0;
                     self.generation += 1;
                     let _ = done.send(Ok(()));
-                }
-                Job::BeginCopy { generation, view } => {
-                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
-                    let copied = (generation == self.generation).then(|| self.store.snapshot());
-                    self.since_copy = copied.is_some().then(Default::default);
-                    let _ = view.send(copied);
-                }
-                Job::EndCopy { copy, done } => {
-                    self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
-                    let since = self.since_copy.take().filter(|_| !self.is_settled);
-                    let ended = match (copy, since) {
-                        (Ok(_), Some((_, size))) if size > memory::scaled(QUEUE_BYTES_MAX) => {
-                            Err(io::Error::other(
-                                "too many writes accumulated while the state store was being copied",
-                            ))
-                        }
-                        (Ok(mut copy), Some((rows, _))) => match copy.write(rows) {
-                            Ok(()) => {
-                                copy.install()?;
-                                self.unsynced = 0;
-                                Ok(())
-                            }
-                            error => error,
-                        },
-                        (copy, _) => copy.map(drop),
-                    };
-                    let _ = done.send(ended);
                 }
                 Job::Run(work) => work(),
                 Job::Settle(done) => {
@@ -416,13 +356,6 @@ impl Work {
     ) -> io::Result<()> {
         if *bytes == 0 {
             return Ok(());
-        }
-        if let Some((since, size)) = &mut self.since_copy {
-            *size += *bytes;
-            match *size <= memory::scaled(QUEUE_BYTES_MAX) {
-                true => since.extend_from_slice(batch),
-                false => *since = Vec::new(),
-            }
         }
         point(Point::FlushBeforeWrite);
         self.store.write(std::mem::take(batch))?;
@@ -452,14 +385,13 @@ impl Work {
 
 #[cfg(test)]
 mod tests {
-    use std::ops::Bound;
     use std::pin::pin;
 
     use baton_state_machine::Table;
     use futures_util::future::FutureExt;
 
     use super::*;
-    use crate::storage::{LiveRows, MemStore, one_page};
+    use crate::storage::{MemStore, one_page};
 
     #[tokio::test(start_paused = true)]
     async fn a_writer_that_waits_below_the_queue_limit_is_woken() {
@@ -503,46 +435,6 @@ mod tests {
             key: key.into(),
             value: Some(Bytes::new()),
         }
-    }
-
-    /// Copies a store with the rows `a` and `b`, of which only `b` is live, runs `during_copy`, and returns the
-    /// final keys.
-    async fn copied(during_copy: impl AsyncFnOnce(&Flusher, &Arc<MemStore>)) -> Vec<Bytes> {
-        let store = Arc::new(MemStore::new());
-        let (flusher, work) = Flusher::new(store.clone(), Hooks::none());
-        flusher.write(vec![put("a"), put("b")], None, 0);
-        let copied = async {
-            let view = flusher.begin_copy(0).await.unwrap().unwrap();
-            during_copy(&flusher, &store).await;
-            let needed = LiveRows {
-                keys: vec!["b".into()],
-                behind: "b".into(),
-            };
-            let copy = store.clone().copy(view, needed).await;
-            flusher.end_copy(copy).await.unwrap();
-        };
-        tokio::select! {
-            () = copied => {}
-            () = work.run() => panic!("the flusher exited early"),
-        }
-        let rows = store.scan(Table::Rev, Bound::Unbounded, 9).unwrap();
-        rows.into_iter().map(|(key, _)| key).collect()
-    }
-
-    #[tokio::test]
-    async fn a_copy_holds_the_live_rows_and_concurrent_writes() {
-        let rows = copied(async |flusher, _| flusher.write(vec![put("c")], None, 0)).await;
-        assert_eq!(rows, ["b", "c"]);
-    }
-
-    #[tokio::test]
-    async fn a_copy_does_not_replace_a_newer_state() {
-        let rows = copied(async |flusher, store| {
-            let rows = vec![(Table::Rev, "new".into(), Bytes::new())];
-            let newer = store.clone().receive(one_page(rows)).await;
-            flusher.replace(newer.unwrap()).await.unwrap();
-        });
-        assert_eq!(rows.await, ["new"]);
     }
 
     #[tokio::test]

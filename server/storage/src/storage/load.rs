@@ -6,7 +6,8 @@ use baton_state_machine::{Loading, OlderHistory, State, Table, ValueCacheLimits,
 use bytes::Bytes;
 
 use super::state_digest::compact_revision;
-use super::{AllRows, Checkpoint, LiveRows, Row, Snapshot};
+use super::state_store::LiveRows;
+use super::{AllRows, Checkpoint, Row, Snapshot};
 
 /// Number of rows that take a few milliseconds to load.
 const HISTORY_BATCH: i64 = 4096;

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::state_store::resume_after;
 use super::{
-    EachRow, LiveRows, Pages, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
+    AllRows, EachRow, Pages, Replacement, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
 };
 
 /// Ordered tables in memory. Clones share the same store.
@@ -185,9 +185,8 @@ impl StateStore for MemStore {
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
-        mut needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>> {
-        let staged = self.stage(&mut needed.rows(&*view));
+        let staged = self.stage(&mut AllRows::of(&*view));
         std::future::ready(staged).boxed()
     }
 
@@ -208,8 +207,12 @@ impl StateStore for MemStore {
         Ok(u64::MAX)
     }
 
-    fn reclaim(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>> {
-        std::future::ready(Ok(())).boxed()
+    fn revision_disk_bytes(&self) -> u64 {
+        0
+    }
+
+    fn reclaim_step(self: Arc<Self>) -> BoxFuture<'static, io::Result<bool>> {
+        std::future::ready(Ok(true)).boxed()
     }
 }
 

@@ -48,8 +48,8 @@ pub use real_disk::{RealDisk, RealFile};
 #[cfg(feature = "sim")]
 pub use sim_disk::{SimDisk, SimFile};
 pub use state_store::{
-    AllRows, EachRow, LiveRows, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore,
-    StateStore, one_page,
+    AllRows, EachRow, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore, StateStore,
+    one_page,
 };
 
 /// Recovery advice for a member that must not continue under its ID, and is known to have peers.

@@ -67,20 +67,22 @@ pub trait StateStore: Send + Sync + 'static {
     ) -> io::Result<()>;
     /// Stages `pages` as they arrive, without touching the live content. Gives up before they fill the disk.
     fn receive(self: Arc<Self>, pages: Pages) -> BoxFuture<'static, io::Result<Replacement>>;
-    /// Stages a copy of the `needed` rows of `view`. Gives up before the copy fills the disk.
+    /// Stages a copy of `view`. Gives up before the copy fills the disk.
     fn copy(
         self: Arc<Self>,
         view: Arc<dyn Snapshot>,
-        needed: LiveRows,
     ) -> BoxFuture<'static, io::Result<Replacement>>;
     /// Prepares for shutdown by minimizing what the next start has to replay. No writes may follow.
     fn settle(&self) -> io::Result<()>;
     /// Returns the disk usage of the rows in bytes, excluding journals.
     fn disk_bytes(&self) -> u64;
+    /// Returns the size of the current files of [`Table::Rev`], which include deleted rows.
+    fn revision_disk_bytes(&self) -> u64;
     /// Returns the free disk space in bytes.
     fn free_disk_bytes(&self) -> io::Result<u64>;
-    /// Defragments the store, freeing the space of deleted rows. Slow, but does not block reads or writes.
-    fn reclaim(self: Arc<Self>) -> BoxFuture<'static, io::Result<()>>;
+    /// Takes one bounded step towards freeing the space of all deleted rows, which needs room for a
+    /// copy of the others. One caller at a time repeats the call until it returns true or fails.
+    fn reclaim_step(self: Arc<Self>) -> BoxFuture<'static, io::Result<bool>>;
 }
 
 /// A point-in-time view of a [`StateStore`].
@@ -149,25 +151,17 @@ impl<'a> AllRows<'a> {
     }
 }
 
-/// The rows that survive a compaction.
+/// The rows that a start from a [`Checkpoint`] reads.
 #[derive(Debug)]
-pub struct LiveRows {
+pub(super) struct LiveRows {
     /// Keys in [`Table::Rev`].
     pub keys: Vec<Bytes>,
-    /// All rows after this key survive as well.
+    /// All rows after this key are read as well.
     pub behind: Bytes,
 }
 
 impl LiveRows {
-    /// Selects every row.
-    pub fn all() -> Self {
-        Self {
-            keys: Vec::new(),
-            behind: Bytes::new(),
-        }
-    }
-
-    /// Returns the surviving rows of [`Table::Rev`] in `view`, followed by all of [`Table::Meta`].
+    /// Returns the selected rows of [`Table::Rev`] in `view`, followed by all of [`Table::Meta`].
     pub(super) fn rows<'a>(
         &'a mut self,
         view: &'a dyn Snapshot,
