@@ -26,12 +26,13 @@ const READ_BYTES: usize = 1 << 20;
 
 /// Returns the lineage at startup.
 pub(super) fn recover(
-    identity: &Identity,
+    options: &NodeOptions,
     recovered: &Recovered,
     log: &Log,
 ) -> io::Result<Lineage> {
     let last = log.state().last.map_or(0, |id| id.index);
     let mut next = recovered.applied.map_or(0, |id| id.index) + 1;
+    let lost = options.ancestors.iter().filter(|it| it.is_lost);
     // No leader wrote the entries of term 0: each member derives them from its flags or its restored backup.
     let mut lineage = Lineage {
         is_new: next == 1
@@ -39,9 +40,10 @@ pub(super) fn recover(
                 .state()
                 .last
                 .is_none_or(|id| id.index == 0 || id.term == 0),
+        lost_clusters: lost.map(|it| it.cluster_id).collect(),
         ..Lineage::default()
     };
-    update(&mut lineage, identity, &recovered.state);
+    update(&mut lineage, &options.identity, &recovered.state);
     // Without a leader, this member may never apply its last entries.
     while next <= last {
         let entries = log.entries(next, last + 1, READ_BYTES)?;

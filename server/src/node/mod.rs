@@ -55,7 +55,7 @@ use crate::storage::flusher::{self, Flusher};
 use crate::storage::inheritance::Inheritance;
 use crate::storage::state_hash::{self, StateHashes};
 use crate::storage::wal::Log;
-use crate::storage::{FAILED_DISK_HELP, STATE_HASH_KEY, StateStore};
+use crate::storage::{Ancestor, FAILED_DISK_HELP, STATE_HASH_KEY, StateStore};
 use crate::telemetry::metrics::RequestTimes;
 use crate::watch::ring::RingLimits;
 use crate::watch::{History, Ring, WatchHub};
@@ -121,6 +121,8 @@ pub struct NodeOptions {
     pub data_dir: Option<PathBuf>,
     /// Tells this process from a clone of its member.
     pub process_id: u64,
+    /// The clusters that this member's data belonged to before, oldest first.
+    pub ancestors: Vec<Ancestor>,
     /// The expected size and the observers of the cluster that this member was recovered from.
     pub inheritance: Option<Inheritance>,
 }
@@ -196,12 +198,8 @@ impl Node {
             // The process then restarts under a new identity.
             peers.forget(me);
         }
-        *peers.lineage().lock() = lineage::recover(&identity, &recovered, &log)?;
-        // Addresses of members that were added since are in the membership.
-        let membership = recovered.membership.membership.iter();
-        for (id, node) in membership.flat_map(|m| &m.nodes) {
-            peers.set_urls(*id, node.peer_urls.clone());
-        }
+        *peers.lineage().lock() = lineage::recover(&options, &recovered, &log)?;
+        learn_addresses(&peers, me, &recovered.membership);
 
         let has_keys = recovered.has_keys;
         let lessor = Arc::new(Lessor::new(identity.election_timeout));
@@ -600,6 +598,18 @@ fn core(
     (Core { shared }, leadership_sender, run_rounds)
 }
 
+/// Takes the peer URLs from an applied membership, unless it predates the member `me`. Such
+/// history can list the hosts of the cluster that this one was forced from.
+fn learn_addresses(peers: &Peers, me: u64, stored: &StoredMembership) {
+    let own = stored
+        .membership
+        .iter()
+        .filter(|it| it.nodes.contains_key(&me));
+    for (id, node) in own.flat_map(|it| &it.nodes) {
+        peers.set_urls(*id, node.peer_urls.clone());
+    }
+}
+
 /// Returns the callback that dispatches the effects of applied entries to the components.
 fn effects(
     identity: Identity,
@@ -622,10 +632,8 @@ fn effects(
                 Effect::MembersChanged => {
                     let state = state.read_in_apply_loop();
                     lineage::update(&mut peers.lineage().lock(), &identity, &state);
-                    for (id, member) in state.members() {
-                        peers.set_urls(*id, member.peer_ur_ls.clone());
-                    }
                     drop(state);
+                    learn_addresses(&peers, identity.member_id, &members.lock());
                     for id in &members.lock().removed {
                         peers.forget(*id);
                     }

@@ -129,7 +129,16 @@ impl Acceptor {
             return Ok(());
         }
         let refused = |why: String| Err(io::Error::other(why));
+        let removed = || {
+            Err(io::Error::new(
+                REMOVED,
+                "the member was removed from the cluster",
+            ))
+        };
         if hello.cluster_id != self.core.identity().cluster_id {
+            if self.is_presumed_lost(&hello) {
+                return removed();
+            }
             return refused(format!(
                 "cluster ID mismatch: this member belongs to cluster {:x}, the caller to {:x}. All members must be bootstrapped \
                  with the same --initial-cluster and --initial-cluster-token, or restored from the same snapshot with the same \
@@ -139,9 +148,6 @@ impl Acceptor {
             ));
         }
         if self.is_unknown_to_single_member(hello.from) {
-            if self.core.shared.peers.lineage().lock().is_forced {
-                return refused("the caller belongs to the cluster that --force-new-cluster has replaced: see docs/recovery.md#two-clusters".to_owned());
-            }
             let why = format!(
                 "member {:x} belongs to this cluster, but the local member list contains only this member: this member has lost \
                  its data and bootstrapped again, or was started from an older copy of its data. Writes to this member since \
@@ -153,10 +159,7 @@ impl Acceptor {
         }
         // Before the addressee is checked, because all the members that the caller knows may have been replaced.
         if self.core.was_removed(hello.from) {
-            return Err(io::Error::new(
-                REMOVED,
-                "the member was removed from the cluster",
-            ));
+            return removed();
         }
         let is_passed_on = hello.through == self.core.member_id() && !hello.passed_on;
         if hello.to != self.core.member_id() && !is_passed_on {
@@ -206,6 +209,14 @@ impl Acceptor {
             }
         }
         Ok(())
+    }
+
+    /// Whether the caller was declared lost when this member was forced in place. Its clients reach
+    /// this member too, so it must stop. A forced copy elsewhere is never dialed by its original.
+    fn is_presumed_lost(&self, hello: &Hello) -> bool {
+        let lineage = self.core.shared.peers.lineage();
+        let is_lost = lineage.lock().lost_clusters.contains(&hello.cluster_id);
+        is_lost && hello.to == self.core.member_id() && self.core.was_removed(hello.from)
     }
 
     /// Whether this is a single-member cluster that has never known `from`. A joining member is always added before it

@@ -78,7 +78,13 @@ pub(super) async fn publish(core: &Core, options: &NodeOptions) {
 
 fn next_step(core: &Core, options: &NodeOptions, leader: u64) -> Step {
     let (state, me) = (core.state().read(), core.member_id());
-    let incarnation = Incarnation::of(&state);
+    // Clients of an unmarked cluster keep seeing its ID after a fork, as in etcd.
+    let first = options
+        .ancestors
+        .first()
+        .filter(|_| new_cluster::versions(&state).next().is_some());
+    let incarnation =
+        Incarnation::of(&state).or(first.map(|it| Incarnation::unmarked(it.cluster_id)));
     let mut version = new_cluster::version_to_publish(&state, &options.version);
     if let Some(incarnation) = incarnation {
         version = incarnation.mark(&version);

@@ -167,6 +167,8 @@ pub struct Config {
     pub values: ValueCacheLimits,
     /// Whether the size of the value cache was set explicitly. Otherwise it shrinks under a small memory limit.
     pub is_value_cache_given: bool,
+    /// Whether the advertised peer URLs were set explicitly.
+    pub are_peer_urls_given: bool,
     /// Memory limit, or `None` to detect it.
     pub memory_limit_bytes: Option<u64>,
     /// Configuration warnings, such as ignored settings, to be logged at startup.
@@ -440,6 +442,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         log: Log::resolve(&settings)?,
         rpc_threads: rpc_threads(settings.within("rpc-threads")?),
         values: value_cache_limits(settings.within("value-cache-bytes")?),
+        are_peer_urls_given: settings.is_given("initial-advertise-peer-urls"),
         is_value_cache_given: settings.is_given("value-cache-bytes"),
         memory_limit_bytes: Some(settings.within("memory-limit-bytes")?).filter(|bytes| *bytes > 0),
         warnings,

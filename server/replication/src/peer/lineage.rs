@@ -16,8 +16,8 @@ pub struct Lineage {
     pub served: BTreeSet<u64>,
     /// This member started without data, and has not tried to publish its attributes since.
     pub is_new: bool,
-    /// This process has applied `--force-new-cluster`, so its data may not know all members of the lost cluster.
-    pub is_forced: bool,
+    /// The clusters whose other members `--force-new-cluster` has declared lost.
+    pub lost_clusters: BTreeSet<u64>,
     /// The member names in the entries that were not applied at startup. Applying them needs a quorum.
     pub unapplied_names: BTreeMap<u64, String>,
 }

@@ -7,6 +7,8 @@ pub(super) struct Evidence {
     pub disk: Disk,
     /// The data lists no other member.
     pub is_alone: bool,
+    /// `--join` or `--initial-cluster` lists another member that is in the data.
+    pub names_members: bool,
     pub mode: Mode,
     /// `--force-new-cluster` is set, and no earlier start has applied it.
     pub forces: bool,
@@ -41,6 +43,13 @@ pub(super) enum Disk {
     Twin,
 }
 
+impl Disk {
+    /// Whether the data was last used with other peer URLs.
+    pub fn has_moved(self) -> bool {
+        matches!(self, Self::Readdressed | Self::Relocated)
+    }
+}
+
 /// `--autopilot`, or else `--initial-cluster-state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -53,6 +62,8 @@ pub(super) enum Mode {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Peers {
     pub cluster: Cluster,
+    /// The operator has [named](super::naming) a live cluster. Any other one is only evidence.
+    pub is_named: bool,
     pub listing: Listing,
     pub address: Address,
     pub rival: Rival,
@@ -145,6 +156,7 @@ pub(super) enum Reason {
     NoFounders,
     NoResponse,
     NoQuorum,
+    NotNamed,
     NotAdmitted,
     NotAdded,
     Migrating,
@@ -212,6 +224,8 @@ fn without_peers(evidence: &Evidence) -> Option<Action> {
         Disk::Own => Action::Serve,
         // IDs derive from the flags, so an unrelated server at the old address can have the same ones.
         Disk::Readdressed if is_static && evidence.is_alone => Action::Serve,
+        // Not even the override lets a copy on another host dial members that only its data lists.
+        disk if disk.has_moved() && !evidence.is_alone && !evidence.names_members => return None,
         _ if evidence.ignores_peers => Action::Serve,
         _ => return None,
     })
@@ -235,6 +249,7 @@ fn join_or_create(disk: Disk, peers: Peers) -> Action {
 
 fn join(peers: Peers) -> Action {
     match peers.listing {
+        _ if !peers.is_named => Action::Wait(Reason::NotNamed),
         Listing::Reserved => Action::Join,
         Listing::Absent | Listing::Served | Listing::NonVoter => Action::RequestId,
     }
@@ -286,10 +301,13 @@ fn move_or_clone(evidence: &Evidence, peers: Peers) -> Action {
     let can_join = evidence.mode == Mode::Autopilot
         && evidence.disk != Disk::Copied
         && peers.listing != Listing::NonVoter
-        && peers.cluster == Cluster::Live;
+        && peers.cluster == Cluster::Live
+        && peers.is_named;
     match peers.address {
         _ if can_join && peers.listing == Listing::Reserved => Action::Join,
-        Address::ThisProcess if evidence.disk == Disk::Readdressed => Action::Serve,
+        Address::ThisProcess if evidence.disk == Disk::Readdressed || evidence.ignores_peers => {
+            Action::Serve
+        }
         Address::ThisProcess if !evidence.is_alone && peers.is_vote_safe => Action::Serve,
         // The copy may be an old one.
         Address::ThisProcess if !evidence.is_alone => Action::Wait(Reason::UnverifiedCopy),

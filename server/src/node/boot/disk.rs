@@ -64,8 +64,8 @@ pub(super) fn classify(config: &Config, host: &dyn Host, registered: &[String]) 
     let now = Placement::current(config, host);
     match Placement::last(config) {
         // An earlier release wrote the directory.
-        None if registered.is_empty() || registered == now.peer_urls => Disk::Own,
-        None => Disk::Readdressed,
+        None if has_moved(config, registered) => Disk::Readdressed,
+        None => Disk::Own,
         Some(last) => match (last.peer_urls == now.peer_urls, last.file_id == now.file_id) {
             (true, true) => Disk::Own,
             (true, false) => Disk::Copied,
@@ -73,6 +73,12 @@ pub(super) fn classify(config: &Config, host: &dyn Host, registered: &[String]) 
             (false, _) => Disk::Relocated,
         },
     }
+}
+
+/// Whether the data was last used with other peer URLs, whatever its markers say.
+pub(super) fn has_moved(config: &Config, registered: &[String]) -> bool {
+    let last = Placement::last(config).map_or_else(|| registered.to_vec(), |it| it.peer_urls);
+    !last.is_empty() && last != config.advertised_peer_urls()
 }
 
 /// Makes the next start an ordinary restart, and uses up the operator's one-time permissions.

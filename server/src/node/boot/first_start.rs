@@ -134,6 +134,7 @@ async fn find_membership(
         let evidence = Evidence {
             disk: Disk::Empty,
             is_alone,
+            names_members: false,
             mode: mode(config),
             forces: config.force_new_cluster,
             was_refused: false,

@@ -9,6 +9,7 @@ use baton_snapshot::Safeguards;
 use baton_state_machine::Table;
 use prost::Message;
 
+use super::{disk, inquiry};
 use crate::base::clock::unix_time;
 use crate::config::Config;
 use crate::storage::autopilot_files::Marker;
@@ -21,6 +22,8 @@ pub(super) struct StartingMember<'a> {
     pub id: u64,
     /// The ID to take if the member was removed, because a removed ID never returns.
     pub spare_id: u64,
+    /// The ID that the forced cluster has between peers.
+    pub new_cluster_id: u64,
     /// Peer URLs by member ID, as far as they are known before the log is applied.
     pub members: &'a BTreeMap<u64, Vec<String>>,
     /// Whether the member was added to a running cluster.
@@ -86,8 +89,15 @@ pub(super) async fn apply_once(
             data_dir.change_member_id(id)?;
         }
         inheritance::save_from_log(&config.data_dir, store, log)?;
-        let peer_urls = member.members.get(&id).cloned();
-        let peer_urls = peer_urls.unwrap_or_else(|| config.advertised_peer_urls());
+        // With the override, the other members may be meant to keep running.
+        data_dir.fork_cluster(member.new_cluster_id, !inquiry::ignores_peers(config))?;
+        // etcd's runbooks may force a member without its usual flags.
+        let is_outdated =
+            |urls: &[String]| config.are_peer_urls_given && disk::has_moved(config, urls);
+        let registered = member.members.get(&id).filter(|it| !is_outdated(it));
+        let peer_urls = registered
+            .cloned()
+            .unwrap_or_else(|| config.advertised_peer_urls());
         append(log, entries(id, peer_urls, safeguards)).await?;
         removed.clear()?;
         Marker::stale(&config.data_dir).clear()?;

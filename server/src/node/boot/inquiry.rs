@@ -15,6 +15,7 @@ use super::decision::{
     Action, Address, Cluster, Disk, Evidence, Listing, Mode, Peers, Reason, Rival, decide,
 };
 use super::first_start::{Membership, mode, of_joined_cluster};
+use super::naming::Naming;
 use super::patrol::INTRODUCTION_INTERVAL;
 use super::responder::Responder;
 use super::survey::{INTERVAL, Survey};
@@ -36,9 +37,22 @@ pub(super) async fn resolve(
     let registered = identity.and_then(|it| members.remove(&it.member_id));
     let registered = registered.unwrap_or_default();
     let refused_by = Marker::refused(&config.data_dir).read();
+    let own = config.advertised_peer_urls();
+    let mut listed: BTreeSet<_> = match &config.autopilot {
+        Some(settings) => settings.join.iter().map(Url::to_string).collect(),
+        None => config
+            .first_start
+            .cluster
+            .values()
+            .flatten()
+            .map(Url::to_string)
+            .collect(),
+    };
+    listed.retain(|it| !own.contains(it));
     let evidence = Evidence {
         disk: identity.map_or(Disk::Empty, |_| disk::classify(config, host, &registered)),
         is_alone: members.is_empty(),
+        names_members: members.values().flatten().any(|it| listed.contains(it)),
         mode: mode(config),
         forces,
         was_refused: refused_by.is_some(),
@@ -59,7 +73,7 @@ pub(super) async fn resolve(
         },
         identity,
         process_id: host.random(),
-        peer_urls: config.advertised_peer_urls(),
+        peer_urls: own.clone(),
         token: config.first_start.token.clone(),
         authorization: Marker::create_cluster(&config.data_dir),
         heard: Default::default(),
@@ -72,21 +86,17 @@ pub(super) async fn resolve(
         evidence,
         me,
         others: members.clone(),
-        urls: BTreeSet::new(),
+        urls: listed.clone(),
+        naming: Naming {
+            listed,
+            own,
+            introduced: BTreeSet::new(),
+        },
+        named: BTreeSet::new(),
+        has_moved: disk::has_moved(config, &registered),
         registered: BTreeSet::new(),
     };
     inquiry.learn(members.into_values().flatten());
-    match &config.autopilot {
-        Some(settings) => inquiry.learn(settings.join.iter().map(Url::to_string)),
-        None => inquiry.learn(
-            config
-                .first_start
-                .cluster
-                .values()
-                .flatten()
-                .map(Url::to_string),
-        ),
-    }
     inquiry.learn(refused_by.unwrap_or_default().lines().map(str::to_owned));
     if evidence.disk == Disk::Restored
         && let Some(lost) = inheritance::load(&config.data_dir, &inquiry.me.peer_urls)
@@ -99,7 +109,7 @@ pub(super) async fn resolve(
     resolved
 }
 
-fn ignores_peers(config: &Config) -> bool {
+pub(super) fn ignores_peers(config: &Config) -> bool {
     config.dev.is_some() || Marker::ignore_peers(&config.data_dir).exists()
 }
 
@@ -122,6 +132,11 @@ struct Inquiry<'a> {
     others: BTreeMap<u64, Vec<String>>,
     /// The peer URLs to ask. None is ever dropped, because a peer that falls silent still has its data.
     urls: BTreeSet<String>,
+    naming: Naming,
+    /// The members of the named cluster in the last round.
+    named: BTreeSet<String>,
+    /// The data was last used with other peer URLs, so it may be a copy of a running cluster's.
+    has_moved: bool,
     /// The peer URLs of the ID in the data, according to the data or any peer.
     registered: BTreeSet<String>,
 }
@@ -154,7 +169,7 @@ impl Inquiry<'_> {
             let joins = self.evidence.needs_id() || action == Action::RequestId;
             let request = self.request(joins.then_some(id), wants_claim && !backs_another);
             let asked = self.urls.len();
-            let mut survey = Survey::take(&*net, &self.urls, &request).await;
+            let mut survey = Survey::take(&*net, &self.urls, |url| self.limit(&request, url)).await;
             let mut peers = self.summarize(&mut survey, backs_another);
             if self.urls.len() > asked && survey.admission().is_none() {
                 continue;
@@ -243,6 +258,19 @@ impl Inquiry<'_> {
         }
     }
 
+    /// Returns the part of `request` that the peer at `url` may see. A peer that is only asked for
+    /// evidence cannot admit this member, and never hears of a copy.
+    fn limit(&self, request: &JoinRequest, url: &String) -> JoinRequest {
+        let mut request = request.clone();
+        if !self.naming.listed.contains(url) && !self.named.contains(url) {
+            request.member = None;
+            if self.has_moved {
+                (request.from_urls, request.claims) = (Vec::new(), false);
+            }
+        }
+        request
+    }
+
     fn learn(&mut self, urls: impl IntoIterator<Item = String>) {
         let others = urls
             .into_iter()
@@ -310,6 +338,10 @@ impl Inquiry<'_> {
         survey.clusters().for_each(|it| self.learn_members(it));
         let callers = std::mem::take(&mut self.me.heard.lock().urls);
         self.learn(callers);
+        self.naming
+            .introduced
+            .append(&mut self.me.heard.lock().introduced);
+        self.named = self.naming.live_cluster(survey);
         let address = self.address(survey);
         survey
             .responses
@@ -332,6 +364,8 @@ impl Inquiry<'_> {
             } else {
                 survey.cluster()
             },
+            // An admission cuts the survey short, and only a named cluster was asked for one.
+            is_named: !self.named.is_empty() || survey.admission().is_some(),
             is_vote_safe: survey.is_vote_safe(&self.others),
             listing: match survey.admission() {
                 Some(_) => Listing::Reserved,

@@ -11,6 +11,7 @@ mod force_new_cluster;
 mod host;
 mod inquiry;
 mod join_listener;
+mod naming;
 mod patrol;
 mod peer_query;
 mod peer_server;
@@ -385,6 +386,7 @@ pub(super) async fn start_on(
     let starting = force_new_cluster::StartingMember {
         id: identity.member_id,
         spare_id: host.random().max(1),
+        new_cluster_id: host.random().max(1),
         members: &members,
         has_joined,
     };
@@ -398,7 +400,14 @@ pub(super) async fn start_on(
     } else if Marker::stale(&config.data_dir).exists() {
         // The log is empty, so there was nothing to force.
         return Err(inquiry::refusal(config, decision::Reason::Stale));
+    } else if members.len() <= 1 && disk::classify(config, &*host, &[]) == decision::Disk::Relocated
+    {
+        // The copy of a sole member is a second cluster too, unless its original is gone.
+        data_dir
+            .fork_cluster(host.random().max(1), false)
+            .map_err(BootError::Start)?;
     }
+    let identity = data_dir.identity().unwrap_or(identity);
     if found.is_none() && !config.force_new_cluster {
         check_stored_membership(&*store, identity.member_id).map_err(BootError::Start)?;
     }
@@ -417,6 +426,7 @@ pub(super) async fn start_on(
         salvage_dir: Some(config.data_dir.join(SALVAGE_DIR)),
         data_dir: Some(config.data_dir.clone()),
         process_id: host.random(),
+        ancestors: data_dir.origin().ancestors,
         inheritance: inheritance::load(&config.data_dir, &config.advertised_peer_urls()),
         ..self::options(config, identity, members, host.random())
     };
@@ -441,7 +451,6 @@ pub(super) async fn start_on(
     let node = Node::start(options.clone(), parts)
         .await
         .map_err(BootError::Start)?;
-    node.core().shared.peers.lineage().lock().is_forced = forced.is_some();
     // Safe to remove: the member started, so its state is complete or the WAL completes it.
     if let Err(error) = data_dir.remove_quarantined_state() {
         tracing::warn!(%error, "cannot remove the damaged state store");
@@ -549,6 +558,7 @@ pub fn options(
         salvage_dir: None,
         data_dir: None,
         process_id: 0,
+        ancestors: Vec::new(),
         inheritance: None,
     }
 }

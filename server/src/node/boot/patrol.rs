@@ -31,9 +31,7 @@ pub(super) async fn run(config: Config, net: Arc<dyn PeerNet>, core: Core, proce
             .map(|url| introduce(&*net, &core, url.to_string(), &request)),
     );
     let check = async {
-        // A forced copy no longer votes in its original's cluster.
-        let has_left = || config.force_new_cluster && core.shared.raft.is_alone();
-        if finds_original(&*net, &core, &request, process_id).await && !has_left() {
+        if finds_original(&*net, &core, &request, process_id).await {
             disk::mark_copied(&config);
             core.shared.raft.fail(Reason::Clone.advice().to_owned());
         }

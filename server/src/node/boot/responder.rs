@@ -34,6 +34,8 @@ pub(super) struct Responder {
 pub(super) struct Heard {
     /// Peer URLs of the callers that have data.
     pub urls: BTreeSet<String>,
+    /// The URLs among them of running members, which call only the hosts in their `--join`.
+    pub introduced: BTreeSet<String>,
     /// A peer has dialed the ID in this member's data, and has reached this process.
     pub was_dialed: bool,
     pub has_live_cluster: bool,
@@ -109,6 +111,10 @@ impl Responder {
         let mut heard = self.heard.lock();
         response.backs_another =
             heard.update_claim(&request.from_urls, request.claims) || heard.has_live_cluster;
+        // In every release, only a member that is starting sends a size.
+        if request.expected_size == 0 {
+            heard.introduced.extend(request.from_urls.clone());
+        }
         heard.urls.extend(request.from_urls);
         response
     }

@@ -26,10 +26,15 @@ pub(super) struct Survey {
 }
 
 impl Survey {
-    /// Sends `request` to all `urls`. Ends early if the caller is admitted.
-    pub async fn take(net: &dyn PeerNet, urls: &BTreeSet<String>, request: &JoinRequest) -> Self {
+    /// Sends each of `urls` its `request`. Ends early if the caller is admitted.
+    pub async fn take(
+        net: &dyn PeerNet,
+        urls: &BTreeSet<String>,
+        request: impl Fn(&String) -> JoinRequest,
+    ) -> Self {
+        let request = &request;
         let call = |url: String| async move {
-            let mut response = send(net, &url, request).await;
+            let mut response = send(net, &url, &request(&url)).await;
             // Only a membership query shows whether the peer has quorum, and it needs no token.
             if let Ok(it) = &mut response
                 && (it.phase(), it.member_id) == (Phase::Member, 0)

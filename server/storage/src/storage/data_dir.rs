@@ -69,6 +69,18 @@ pub struct Origin {
     /// `etcdutl snapshot restore` wrote that database.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_etcd_restore: bool,
+    /// The clusters that the data belonged to before, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ancestors: Vec<Ancestor>,
+}
+
+/// A cluster from which a member has [forked](DataDir::fork_cluster) its own.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Ancestor {
+    /// The ID that the cluster has between peers.
+    pub cluster_id: u64,
+    /// The operator has declared the cluster's other members lost.
+    pub is_lost: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -116,7 +128,7 @@ pub enum DataDirError {
     },
     /// The identity file, `meta.json`, is corrupt.
     #[error(
-        "{path} cannot be read: {what}. The file holds the member's identity and never changes: restore it from any copy of \
+        "{path} cannot be read: {what}. The file holds the member's identity: restore it from a recent copy of \
          this data directory. If there is no copy, remove the file. Then, in a single-member cluster, start the member once \
          with --force-new-cluster and without --initial-cluster; in a larger cluster, run `batonctl member replace NAME` and \
          start the member with an empty data directory"
@@ -359,6 +371,19 @@ impl DataDir {
     pub fn change_member_id(&mut self, member_id: u64) -> io::Result<()> {
         self.meta.clone().map_or(Ok(()), |mut meta| {
             meta.identity.member_id = member_id;
+            self.save_meta(meta)
+        })
+    }
+
+    /// Durably gives a claimed directory a new cluster ID, so that the members of its current
+    /// cluster refuse all streams from this member and from those that join it.
+    pub fn fork_cluster(&mut self, new_id: u64, is_lost: bool) -> io::Result<()> {
+        self.meta.clone().map_or(Ok(()), |mut meta| {
+            let cluster_id = std::mem::replace(&mut meta.identity.cluster_id, new_id);
+            meta.origin.ancestors.push(Ancestor {
+                cluster_id,
+                is_lost,
+            });
             self.save_meta(meta)
         })
     }

@@ -36,7 +36,7 @@ pub mod wal;
 use std::io;
 
 pub use checkpoint::Checkpoint;
-pub use data_dir::{DataDir, DataDirError, Origin, open_state, read_identity};
+pub use data_dir::{Ancestor, DataDir, DataDirError, Origin, open_state, read_identity};
 pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
 pub use identity::Identity;

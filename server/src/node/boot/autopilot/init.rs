@@ -23,7 +23,7 @@ pub(in crate::node) async fn init_on(config: &Config, settings: &Autopilot, host
     };
     let (mut log, mut outcome) = (WaitLog::default(), "the cluster already exists");
     loop {
-        let mut survey = Survey::take(&*net, &urls, &request(false)).await;
+        let mut survey = Survey::take(&*net, &urls, |_| request(false)).await;
         if let Some(cluster) = survey
             .clusters()
             .find(|it| it.configured_token == config.first_start.token)
@@ -32,7 +32,7 @@ pub(in crate::node) async fn init_on(config: &Config, settings: &Autopilot, host
             return;
         }
         if survey.is_all_empty() && survey.in_phase(Phase::Creating).next().is_none() {
-            survey = Survey::take(&*net, &first, &request(true)).await;
+            survey = Survey::take(&*net, &first, |_| request(true)).await;
             outcome = "the cluster now exists";
         }
         let reason = match survey.cluster() {

@@ -1,5 +1,7 @@
 //! Invariants of the decision, over every combination of evidence.
 
+use std::sync::LazyLock;
+
 use super::Action::{Create, Force, Join, Refuse, RequestId, Serve, Wait};
 use super::Disk::{
     Authorized, Copied, Empty, Own, Readdressed, Relocated, Removed, Restored, Stale, Twin,
@@ -42,6 +44,7 @@ fn combination(mut number: usize) -> Option<Evidence> {
         ),
         rival: pick(n, &[Rival::None, Rival::Behind, Rival::Ahead]),
         consent: pick(n, &[Consent::Minority, Consent::Majority, Consent::All]),
+        is_named: pick(n, flag),
         is_vote_safe: pick(n, flag),
         is_complete: pick(n, flag),
     };
@@ -62,18 +65,24 @@ fn combination(mut number: usize) -> Option<Evidence> {
             ],
         ),
         is_alone: pick(n, flag),
+        names_members: pick(n, flag),
         mode: pick(n, &[Mode::Autopilot, Mode::New, Mode::Existing]),
         forces: pick(n, flag),
         was_refused: pick(n, flag),
         ignores_peers: pick(n, flag),
-        peers: pick(n, &[None, Some(peers)]),
+        peers: Some(peers),
     };
     (number == 0).then_some(evidence)
 }
 
 /// Asserts that `premise` holds for some combination, and `claim` for each of those.
 fn check(premise: impl Fn(Evidence, Action) -> bool, claim: impl Fn(Evidence, Action) -> bool) {
-    let all = (0..).map_while(combination).map(|it| (it, decide(&it)));
+    static ALL: LazyLock<Vec<(Evidence, Action)>> = LazyLock::new(|| {
+        let all = (0..).map_while(combination);
+        let all = all.flat_map(|it| [it, Evidence { peers: None, ..it }]);
+        all.map(|it| (it, decide(&it))).collect()
+    });
+    let all = ALL.iter().copied();
     let mut cases = all.filter(|(it, action)| premise(*it, *action)).peekable();
     assert!(cases.peek().is_some());
     for (evidence, action) in cases {
@@ -232,5 +241,21 @@ fn force_new_cluster_is_neither_ignored_nor_assumed() {
                 && matches!(action, Serve | Force | Join | RequestId)
         },
         |it, action| it.forces == (action == Force),
+    );
+}
+
+#[test]
+fn autopilot_joins_only_a_named_cluster() {
+    check(
+        |it, action| it.mode == Mode::Autopilot && matches!(action, Join | RequestId),
+        |it, _| saw(it, |p| p.is_named),
+    );
+}
+
+#[test]
+fn moved_data_dials_its_members_only_if_the_flags_name_them_or_they_have_registered_this_host() {
+    check(
+        |it, action| it.disk.has_moved() && !it.is_alone && action == Serve,
+        |it, _| it.names_members || saw(it, |p| p.address == Address::ThisProcess),
     );
 }

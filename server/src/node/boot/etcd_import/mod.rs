@@ -177,6 +177,7 @@ pub(super) async fn run(config: &Config, host: &dyn Host) -> Result<(), BootErro
         token: config.first_start.proven_token(&members),
         etcd: Some(source.fingerprint),
         is_etcd_restore: source.is_restored,
+        ancestors: Vec::new(),
     };
     Ok(data_dir.claim_with(identity, origin)?)
 }
