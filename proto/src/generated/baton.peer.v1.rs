@@ -609,6 +609,9 @@ pub struct HealthReport {
     /// Present on request, since level 16.
     #[prost(message, optional, tag = "12")]
     pub details: ::core::option::Option<HealthDetails>,
+    /// The member was told to stop, and votes only until it exits.
+    #[prost(bool, tag = "13")]
+    pub is_stopping: bool,
 }
 /// A member's contribution to the overview.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -377,7 +377,7 @@ impl Node {
         core.shared.raft.recovered().await;
         core.wait_until_voter(|node| node.joins).await;
         publish::publish(core, options).await;
-        core.wait_until_voter(|node| node.is_auto_promoted).await;
+        core.until_voter_or_standby().await;
         if let Some(founding) = &options.founding {
             Box::pin(founding.complete(core)).await;
         }
@@ -413,6 +413,18 @@ impl Node {
     /// Transfers leadership if this member is the leader and has a successor.
     pub async fn hand_over(&self) {
         self.core.hand_over(TRANSFER_TIMEOUT).await;
+    }
+
+    /// [Prepares the membership](Core::depart) for this member's exit. Returns whether it has left.
+    pub async fn depart(&self) -> bool {
+        let term = || self.core.leadership().borrow().term;
+        let before = term();
+        let has_left = pausable(Box::pin(self.core.depart())).await;
+        // A member that left may have transferred leadership to this one.
+        if term() != before {
+            self.hand_over().await;
+        }
+        has_left
     }
 
     /// Stops all components. A leader should [hand over](Self::hand_over) first, or the cluster has no leader until the
@@ -590,6 +602,7 @@ fn core(
         compaction_hashes,
         request_times: RequestTimes::default(),
         has_raised_nospace: false.into(),
+        is_stop_requested: false.into(),
         is_leaving: false.into(),
         health: Default::default(),
         incarnation: Default::default(),

@@ -494,7 +494,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     let exit = end(config, &core, &mut stop_requested, &mut differs).await;
     gate.enter(Phase::Stopping);
     if *stop_requested.borrow() {
-        core.prepare_to_leave();
+        pausable(async { core.announce_stop() }).await;
     }
     match exit {
         Exit::Stop => notify_supervisor("STOPPING=1"),
@@ -521,7 +521,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     }
     clients.begin_shutdown();
     services.begin_shutdown();
-    if core.is_leaving() && pausable(core.leave()).await {
+    if member.node.depart().await {
         mark_removed(config);
     }
     member.stop().await;

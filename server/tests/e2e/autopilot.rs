@@ -198,13 +198,44 @@ async fn a_surplus_majority_can_stop_at_once() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_member_that_restarts_while_the_surplus_stops_remains() {
+    let mut cluster = create(3, &[]).await;
+    let id = id_of(&cluster.members[0].client()).await;
+    resize(&cluster, 1).await;
+    let [first, second, third] = &mut cluster.members[..] else {
+        unreachable!()
+    };
+    tokio::try_join!(first.terminate(), second.terminate(), third.terminate()).unwrap();
+    start(&mut cluster, 0, 1, &[]);
+    until_size(&cluster, 1).await;
+    assert_eq!(id_of(&cluster.members[0].client()).await, id);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_member_beyond_the_expected_size_serves_and_votes_only_in_place_of_another() {
+    let mut cluster = create(1, &[]).await;
+    cluster.another();
+    start(&mut cluster, 1, 1, &[]);
+    until_logged(&cluster.members[1], "serving as a standby").await;
+    until_all_serve(&mut cluster).await;
+    let client = cluster.members[1].client();
+    let revision = client.put("k", "v").await.unwrap();
+    cluster.members[0].terminate().await.unwrap();
+    assert_eq!(client.put("k", "v").await.unwrap(), revision + 1);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_member_that_left_rejoins_with_its_old_wal_directory() {
     let mut cluster = create(1, &[]).await;
     cluster.another();
     let wal = format!("--wal-dir={}", cluster.directory().join("wal").display());
     for _ in 0..3 {
+        resize(&cluster, 2).await;
         start(&mut cluster, 1, 1, &[&wal]);
         until_all_serve(&mut cluster).await;
+        resize(&cluster, 1).await;
         cluster.members[1].terminate().await.unwrap();
         until_size(&cluster, 1).await;
     }

@@ -126,7 +126,9 @@ pub struct Shared {
     pub committed: AtomicU64,
     /// Set when this member raises the `NOSPACE` alarm because of its quota.
     pub has_raised_nospace: AtomicBool,
-    /// See [`Core::prepare_to_leave`].
+    /// See [`Core::announce_stop`].
+    pub is_stop_requested: AtomicBool,
+    /// See [`Core::is_leaving`].
     pub is_leaving: AtomicBool,
     /// Requests ReadIndex rounds for linearizable reads.
     pub rounds: ReadRounds,

@@ -37,7 +37,8 @@ impl Core {
             },
             committed: self.committed_index(view.committed.max(applied)),
             applied,
-            is_learner: view.is_learner,
+            // A standby serves clients like an observer.
+            is_learner: view.is_learner && !(view.is_auto_promoted && self.is_ready()),
         }
     }
 

@@ -93,6 +93,8 @@ pub struct View {
     pub campaigns: bool,
     /// Whether this member is a learner that awaits promotion. An observer is not.
     pub is_learner: bool,
+    /// Whether autopilot admitted this member.
+    pub is_auto_promoted: bool,
     /// The commit index known to this member.
     pub committed: u64,
     /// Time since a quorum last acknowledged this leader, or `None` on a non-leader.
@@ -479,16 +481,14 @@ impl Raft {
         let leader = m.current_leader.unwrap_or(0);
         let voters = m.membership_config.membership().get_joint_config();
         let alone = matches!(&voters[..], [all] if all.len() == 1);
+        let node = m.membership_config.membership().get_node(&m.id);
         View {
             term: m.current_term.0,
             leads,
             leader,
             campaigns: m.state == ServerState::Candidate,
-            is_learner: m.state == ServerState::Learner
-                && m.membership_config
-                    .membership()
-                    .get_node(&m.id)
-                    .is_some_and(|node| !node.is_observer),
+            is_learner: m.state == ServerState::Learner && node.is_some_and(|it| !it.is_observer),
+            is_auto_promoted: node.is_some_and(|it| it.is_auto_promoted),
             committed: m
                 .cluster_committed
                 .or(m.local_committed)

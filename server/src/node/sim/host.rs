@@ -21,6 +21,7 @@ use super::member::{SEGMENT_BYTES, SYNC_US};
 use super::server_log::ServerLog;
 use super::{SimNet, Volumes};
 use crate::api::transport::Listener;
+use crate::base::core_thread::pausable;
 use crate::config::{self, Action, Config};
 use crate::core::Core;
 use crate::node::boot::{self, BootError, Host};
@@ -156,10 +157,10 @@ impl SimHost {
             () = serving => {}
         }
         if core.is_ready() && *stop_requested.borrow() {
-            core.prepare_to_leave();
+            pausable(async { core.announce_stop() }).await;
         }
         member.node.hand_over().await;
-        if core.is_leaving() && core.leave().await {
+        if member.node.depart().await {
             process::mark_removed(&config);
         }
         member.stop().await;

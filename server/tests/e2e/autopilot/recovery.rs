@@ -194,6 +194,7 @@ async fn a_clone_with_the_same_name_and_peer_url_exits() {
 #[ignore = "slow"]
 async fn a_clone_on_an_added_host_joins_under_a_new_id() {
     let mut cluster = create(1, &[]).await;
+    resize(&cluster, 2).await;
     cluster.members[0].terminate().await.unwrap();
     copy(
         &cluster.members[0].data_directory(),
@@ -236,9 +237,11 @@ async fn a_rolled_back_member_rejoins_under_a_new_id() {
 #[ignore = "slow"]
 async fn an_emptied_founder_joins_a_forced_host_that_was_added_later_and_has_left() {
     let mut cluster = create(1, &[]).await;
+    resize(&cluster, 2).await;
     cluster.another();
     start(&mut cluster, 1, 1, &[]);
     assert_one_cluster(&mut cluster, 1).await;
+    resize(&cluster, 1).await;
     cluster.members[1].terminate().await.unwrap();
     until_size(&cluster, 1).await;
     wipe(&mut cluster, 0);
@@ -270,6 +273,7 @@ async fn a_member_does_not_outvote_an_absent_one_by_force_or_from_a_copy() {
 #[ignore = "slow"]
 async fn a_copy_from_before_the_cluster_grew_waits_for_the_added_members() {
     let mut cluster = create(3, &[]).await;
+    resize(&cluster, 4).await;
     let data = cluster.members[2].data_directory();
     let old = cluster.directory().join("old");
     cluster.members[2].terminate().await.unwrap();

@@ -183,7 +183,7 @@ impl Core {
     }
 
     /// Returns the applied membership and the ID of its entry.
-    fn roster(&self) -> (Option<LogId>, Roster) {
+    pub(super) fn roster(&self) -> (Option<LogId>, Roster) {
         // These voters include an unapplied change, in which case no step that is based on the applied entry can commit.
         let voters = self.voters();
         let state = self.state().read();

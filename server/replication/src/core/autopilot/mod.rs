@@ -1,14 +1,13 @@
-//! Autopilot on a running member. The leader admits every peer that asks, promotes it once it is stable, and removes stopped voters
-//! while there are more than expected.
+//! Autopilot on a running member. The leader admits every peer that asks, promotes stable ones up to the
+//! expected size, and removes a stopped voter if the cluster reaches that size without it.
 //!
 //! Each change is a Raft entry that is conditional on the membership that it was planned for, so nothing happens without quorum,
 //! and concurrent removals cannot pass a lower bound together.
 
+mod departure;
 mod leader;
 mod plan;
 mod recovery;
-
-use std::sync::atomic::Ordering;
 
 use baton_proto::log::StoredMembership;
 use baton_proto::peer::member_change::Kind;
@@ -35,27 +34,30 @@ impl Core {
         Kind::Resize(size.max(self.voters().len() as u32))
     }
 
-    /// Decides whether this stopping member leaves the cluster. From then on, a member that leaves refuses leadership.
-    pub fn prepare_to_leave(&self) {
-        let voters = self.voters();
-        let is_surplus = voters.contains(&self.member_id())
-            && self.expected_size().is_some_and(|size| voters.len() > size);
-        self.shared.is_leaving.store(is_surplus, Ordering::Relaxed);
-    }
-
-    /// See [`prepare_to_leave`](Self::prepare_to_leave).
-    pub fn is_leaving(&self) -> bool {
-        self.shared.is_leaving.load(Ordering::Relaxed)
-    }
-
-    /// Removes this member if the cluster still has more voters than expected, and returns whether that is confirmed.
-    pub async fn leave(&self) -> bool {
-        let left = self.change_members(Kind::Leave(self.member_id())).await;
-        match &left {
-            Ok(_) => tracing::info!("left the cluster, which had more voters than expected"),
-            Err(error) => tracing::info!(%error, "stopping without leaving the cluster"),
+    /// Waits until this member is promoted, if autopilot admitted it, or until it is a *standby*: a
+    /// learner that serves clients while all expected voters run.
+    pub async fn until_voter_or_standby(&self) {
+        let interval = self.identity().election_timeout / 5;
+        while timeout(interval, self.wait_until_voter(|it| it.is_auto_promoted))
+            .await
+            .is_err()
+        {
+            let voters = self.voters();
+            // An operator stops the next voter once this member is ready, so none may be down.
+            if self
+                .expected_size()
+                .is_some_and(|size| voters.len() >= size)
+                && voters
+                    .iter()
+                    .all(|id| self.shared.peers.connected_for(*id).is_some())
+            {
+                tracing::info!(
+                    "serving as a standby, because the cluster has its expected number of voters. To make this member \
+                     a voter, stop another one or run `batonctl cluster resize`"
+                );
+                return;
+            }
         }
-        left.is_ok()
     }
 
     /// Waits until this member learns of its removal, and returns whether it should join again. Autopilot removes only members

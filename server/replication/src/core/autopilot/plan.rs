@@ -62,7 +62,7 @@ pub(super) enum JoinStep {
 }
 
 impl Roster {
-    fn with_role(&self, role: Role) -> impl Iterator<Item = &Member> {
+    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &Member> {
         let members = self.members.iter().filter(move |(_, it)| *it == role);
         members.map(|(member, _)| member)
     }
@@ -117,10 +117,7 @@ impl Roster {
         let voters = self.with_role(Role::Voter).count();
         let is_oversized = voters + usize::from(stable.is_some()) > self.expected_size as usize;
         let surplus = down_for(Role::Voter, Duration::ZERO).filter(|_| is_oversized);
-        // A member is ready once it is promoted, and the operator then stops the next one. By then, the voter that it replaces
-        // must no longer count towards quorum.
-        let is_down = |it: &Member| matches!(seen.get(&it.id), Some((Liveness::Unreachable, _)));
-        let stable = stable.filter(|_| !(is_oversized && self.with_role(Role::Voter).any(is_down)));
+        let stable = stable.filter(|_| !is_oversized);
         let dead_after = policy
             .remove_dead_after
             .filter(|_| voters > policy.min_size);
@@ -245,11 +242,12 @@ mod tests {
     }
 
     #[test]
-    fn only_a_stable_staged_learner_is_promoted() {
+    fn only_a_stable_staged_learner_is_promoted_and_only_up_to_the_expected_size() {
         for (roles, liveness, seconds, step) in [
             ("vvs", IN_SYNC, 3, Some(Kind::Promote(3))),
             ("vvs", IN_SYNC, 2, None),
             ("vvs", Liveness::Unstable, 99, None),
+            ("vvvs", IN_SYNC, 99, None),
             ("vvo", IN_SYNC, 99, None),
         ] {
             assert_eq!(upkeep(&roster(roles, 3), liveness, seconds, POLICY), step);

@@ -118,6 +118,7 @@ impl Core {
             leader_priority: self.identity().leader_priority,
             shortage: recent_shortage().map_or_else(String::new, |it| it.to_string()),
             details: None,
+            is_stopping: self.shared.is_stop_requested.load(Ordering::Relaxed),
         }
     }
 
