@@ -8,6 +8,7 @@ mod compatibility;
 mod config;
 mod counting;
 mod cron;
+mod disk_stress;
 mod double_barrier;
 mod double_barrier_cost;
 mod election;
