@@ -234,6 +234,8 @@ struct Process {
 impl Process {
     fn clean_up(&self) {
         if let Some(dev) = &self.dev {
+            // A merge that is still running fails without its files, which no longer matters.
+            crate::telemetry::store_log::stop();
             dev.remove_data();
         }
     }

@@ -3,4 +3,4 @@
 pub mod audit;
 pub mod logging;
 pub mod metrics;
-mod store_log;
+pub mod store_log;

@@ -10,6 +10,11 @@ pub(super) fn start() {
     }
 }
 
+/// Stops forwarding.
+pub fn stop() {
+    log::set_max_level(log::LevelFilter::Off);
+}
+
 impl log::Log for StoreLog {
     /// Other libraries are left out: a client can provoke their errors at will.
     fn enabled(&self, metadata: &log::Metadata<'_>) -> bool {
