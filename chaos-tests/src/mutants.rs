@@ -237,6 +237,8 @@ trials! {
         caught by ["durability"] in 20 runs starting with 1;
     "founders-stranded": Simulation, as in |seed| operator::with(seed, [Incident::Resize, Incident::Disaster]),
         caught by ["one cluster"] in 20 runs starting with 1;
+    "copy-joins-original": Simulation, as in |seed| operator::with(seed, [Incident::Stage]),
+        caught by ["operator"] in 5 runs starting with 1;
 }
 
 /// Returns an unnamed plan with a heavy load.

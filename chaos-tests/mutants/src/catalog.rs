@@ -191,4 +191,6 @@ mutants! {
     RollbackForgotten = "rollback-forgotten",
     /// Emptied founders do not learn of a cluster that was recovered on another host. `batond init` creates a second one.
     FoundersStranded = "founders-stranded",
+    /// A copy joins the cluster that its data lists, although its flags name only other hosts.
+    CopyJoinsOriginal = "copy-joins-original",
 }
