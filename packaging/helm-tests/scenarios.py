@@ -260,8 +260,11 @@ def rollback(release: Release) -> None:
     until("the pod is scheduled", lambda: release.kubectl("get pod baton-0 -o jsonpath={.spec.nodeName}"))
     release.helm("upgrade --reuse-values --wait --wait-for-jobs")
     release.write()
-    release.helm("upgrade --reuse-values --wait", "members=3")
+    release.helm("upgrade --reuse-values --wait", "members=3,extraArgs={--log-level=info}")
     release.expect_cluster(3)
+    with refused("Upgrade twice"):
+        release.helm("upgrade --reset-values", "members=1")
+    # A rollback skips that check, and stops all three pods together.
     release.helm("rollback --wait")
     release.expect_cluster(1)
 

@@ -53,6 +53,10 @@ unready members is therefore safe, such as the repair of a failed rollout.
 {{- $restarts := ne $state.installedTemplateHash (include "baton.templateHash" .) }}
 {{- $shrinks := lt (int .Values.members) (int $state.installedReplicas) }}
 {{- if and (or $restarts $shrinks) (not .Values.upgradeWhileDegraded) }}
+  {{- /* The installed release handles the signals, and in 0.1.3 the remaining member can leave. */}}
+  {{- if and $restarts $shrinks (lt (int .Values.members) 3) }}
+    {{- fail "this upgrade would restart a remaining member while it removes the others, and the cluster would lose quorum. Upgrade twice: change members, and then the other values. To accept the outage, set upgradeWhileDegraded=true, but only if the members run a release after 0.1.3" }}
+  {{- end }}
   {{- $down := "" }}
   {{- range until (int $state.installedReplicas) }}
     {{- $name := printf "%s-%d" $.Release.Name . }}
