@@ -288,3 +288,41 @@ async fn a_copy_from_before_the_cluster_grew_waits_for_the_added_members() {
     start(&mut cluster, 2, 3, &[]);
     until_logged(&cluster.members[2], "may lack acknowledged writes").await;
 }
+
+#[tokio::test]
+async fn a_forced_static_copy_registers_its_own_address_and_survives_a_restart() {
+    let mut cluster = start_cluster(&baton(), 3).await;
+    cluster.members[2].terminate().await.unwrap();
+    let staging = cluster.another().data_directory();
+    copy(&cluster.members[2].data_directory(), &staging);
+    start_member(&mut cluster, 2).await;
+    std::fs::write(staging.join("ignore-peers"), "").unwrap();
+    let forced = &mut cluster.members[3];
+    for flags in [vec![FORCE.to_owned()], Vec::new()] {
+        forced.start_with(&flags).unwrap();
+        forced.serves().await.unwrap();
+        let listed = post(forced, "/v3/cluster/member/list", "", "{}").await;
+        assert!(listed.body.contains(&forced.peer_url()), "{listed:?}");
+        forced.terminate().await.unwrap();
+    }
+    assert_one_cluster(&mut cluster, 1).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_member_that_is_forced_in_place_stops_a_returning_peer_unless_it_overrode_the_peers() {
+    for (overrides, message) in [
+        (false, "permanently removed"),
+        (true, "cluster ID mismatch"),
+    ] {
+        let mut cluster = start_cluster(&baton(), 3).await;
+        cluster.members.iter_mut().for_each(|it| it.kill());
+        if overrides {
+            std::fs::write(cluster.members[0].data_directory().join("ignore-peers"), "").unwrap();
+        }
+        cluster.members[0].start_with(&[FORCE.to_owned()]).unwrap();
+        until_all_serve(&mut cluster).await;
+        cluster.members[1].start().unwrap();
+        until_logged(&cluster.members[1], message).await;
+    }
+}
