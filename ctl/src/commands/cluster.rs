@@ -195,7 +195,7 @@ impl Resize {
                 "Start {count} more: each joins and is promoted automatically. `batonctl cluster add-host` writes their files."
             ),
             Ordering::Less => format!(
-                "Stop {count} of them with SIGTERM: each leaves the cluster before it exits.\n\
+                "Stop {count} of them with SIGTERM, preferably the last ones by name, which leave the cluster before they exit.\n\
                  Check `batonctl status` first: a voter that is down counts as one of them, so wait until it is removed."
             ),
         };
