@@ -30,6 +30,8 @@ reads! {
     list_locks(ListLocksRequest) -> ListLocksResponse;
     /// Describes a lock, election or semaphore, with one page of its holders and waiters.
     describe_lock(DescribeLockRequest) -> DescribeLockResponse;
+    /// Explains what the waiters of a resource wait for, and finds a deadlock among them.
+    why(WhyRequest) -> WhyResponse;
     /// Returns the wait-for graph and its deadlocks.
     get_wait_graph(GetWaitGraphRequest) -> WaitGraph;
     /// Lists one page of the job queues.

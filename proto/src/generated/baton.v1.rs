@@ -2594,6 +2594,9 @@ pub struct Wait {
     /// A session that is ahead of the waiter in that wait queue.
     #[prost(int64, tag = "4")]
     pub behind: i64,
+    /// The waiter's fencing token, or 0 if the edge stands for its whole session.
+    #[prost(int64, tag = "5")]
+    pub fencing_token: i64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseRequest {

@@ -30881,6 +30881,9 @@ impl serde::Serialize for Wait {
         if self.behind != 0 {
             len += 1;
         }
+        if self.fencing_token != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.Wait", len)?;
         if self.session != 0 {
             #[allow(clippy::needless_borrow)]
@@ -30898,6 +30901,11 @@ impl serde::Serialize for Wait {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("behind", ToString::to_string(&self.behind).as_str())?;
         }
+        if self.fencing_token != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("fencingToken", ToString::to_string(&self.fencing_token).as_str())?;
+        }
         struct_ser.end()
     }
 }
@@ -30912,6 +30920,8 @@ impl<'de> serde::Deserialize<'de> for Wait {
             "value",
             "name",
             "behind",
+            "fencing_token",
+            "fencingToken",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -30920,6 +30930,7 @@ impl<'de> serde::Deserialize<'de> for Wait {
             Value,
             Name,
             Behind,
+            FencingToken,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -30945,6 +30956,7 @@ impl<'de> serde::Deserialize<'de> for Wait {
                             "value" => Ok(GeneratedField::Value),
                             "name" => Ok(GeneratedField::Name),
                             "behind" => Ok(GeneratedField::Behind),
+                            "fencingToken" | "fencing_token" => Ok(GeneratedField::FencingToken),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -30968,6 +30980,7 @@ impl<'de> serde::Deserialize<'de> for Wait {
                 let mut value__ = None;
                 let mut name__ = None;
                 let mut behind__ = None;
+                let mut fencing_token__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Session => {
@@ -30998,6 +31011,14 @@ impl<'de> serde::Deserialize<'de> for Wait {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::FencingToken => {
+                            if fencing_token__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("fencingToken"));
+                            }
+                            fencing_token__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(Wait {
@@ -31005,6 +31026,7 @@ impl<'de> serde::Deserialize<'de> for Wait {
                     value: value__.unwrap_or_default(),
                     name: name__.unwrap_or_default(),
                     behind: behind__.unwrap_or_default(),
+                    fencing_token: fencing_token__.unwrap_or_default(),
                 })
             }
         }

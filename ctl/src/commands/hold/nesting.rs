@@ -6,7 +6,6 @@
 
 use std::fmt::Write as _;
 use std::sync::LazyLock;
-use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::{Client, Delete, Get, Put, Refusal};
@@ -14,8 +13,9 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::why_request::Of;
 use baton_recipes::{Error, Grant, Semaphore, SessionId};
+use baton_recipes_core::wait_queue::deadlock::Checks;
 use baton_recipes_core::wait_queue::{keys, lock, semaphore};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::commands::why::describe_cycle;
 use crate::context::Context;
@@ -26,11 +26,6 @@ use crate::output::queue_stderr;
 const VARIABLE: &str = "BATON_ANCESTORS";
 /// Maximum length of [`VARIABLE`], well below the kernel's limit for starting a program.
 const VARIABLE_BYTES_MAX: usize = 32 * 1024;
-
-/// First and longest interval between deadlock checks. A shorter wait than the first costs no write.
-const CHECK_INTERVAL: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(4));
-/// Time that the newest waiter of a deadlock gets to give up. It may be a client that does not check, so the others follow.
-const NEWEST_WAITER_GRACE: Duration = Duration::from_secs(5);
 
 static ANCESTORS: LazyLock<Vec<Ancestor>> = LazyLock::new(|| {
     let value = std::env::var_os(VARIABLE).unwrap_or_default();
@@ -120,24 +115,26 @@ impl Wait<'_> {
             exist: false,
             to_delete: Vec::new(),
         };
-        let mut interval = CHECK_INTERVAL.0;
-        let mut deadlocked_since = None;
+        let mut checks = Checks::default();
         loop {
             if let Some(failure) = self.blocked_by_ancestor().await {
                 return failure;
             }
-            sleep(interval).await;
-            interval = (interval * 2).min(CHECK_INTERVAL.1);
+            sleep(checks.pause()).await;
             let _ = timeout(limit, records.write(self.session)).await;
             if !records.exist {
                 continue;
             }
-            let Ok(Some(cycle)) = timeout(limit, self.cycle()).await else {
-                deadlocked_since = None;
-                continue;
-            };
-            let since = *deadlocked_since.get_or_insert_with(Instant::now);
-            if cycle[0].session == self.session.lease() || since.elapsed() >= NEWEST_WAITER_GRACE {
+            let cycle = timeout(limit, self.cycle())
+                .await
+                .ok()
+                .flatten()
+                .unwrap_or_default();
+            if checks.record(
+                cycle
+                    .iter()
+                    .position(|it| it.session == self.session.lease()),
+            ) {
                 let cycle = describe_cycle(self.context, &cycle).await;
                 return self.failure(&format!(
                     "waiting would deadlock. Acquire locks in the same order in every script, or together with --and{cycle}"

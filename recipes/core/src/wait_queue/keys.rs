@@ -8,6 +8,7 @@
 //! baton.recipes/sessions/<lease>                   a session's label
 //! baton.recipes/lanes/<lease>/<lane>               deduplicates a session's transactions
 //! baton.recipes/lanes/<lease>/nested/<other>       the session waits for its nested command, which has the session <other>
+//! baton.recipes/lanes/<lease>/waits/<outer>-<own>  the hold with the token <outer> encloses the waiter with the token <own>
 //! ```
 //!
 //! Readers, permits and candidates are in [`lock`](super::lock), [`semaphore`](super::semaphore) and
@@ -126,6 +127,24 @@ pub fn nested(ancestor: i64, descendant: i64) -> String {
 pub fn descendant(key: &[u8]) -> Option<i64> {
     let (_, digits) = split_last(key)?;
     i64::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
+}
+
+/// Returns the directory of a session's [`nested_wait`] keys.
+pub fn nested_waits(lease: i64) -> String {
+    format!("{}/waits", lanes(lease))
+}
+
+/// Returns the key that records that a session keeps its hold with the token `outer` for as long as
+/// it waits with the token `waiter`.
+pub fn nested_wait(lease: i64, outer: i64, waiter: i64) -> String {
+    format!("{}/{outer}-{waiter}", nested_waits(lease))
+}
+
+/// Returns the tokens of the hold and the waiter in a [`nested_wait`] key. The hold is older, so
+/// these keys alone never form a cycle.
+pub fn parse_nested_wait(key: &[u8]) -> Option<(i64, i64)> {
+    let (outer, waiter) = str::from_utf8(split_last(key)?.1).ok()?.split_once('-')?;
+    Some((outer.parse().ok()?, waiter.parse().ok()?)).filter(|(outer, waiter)| outer < waiter)
 }
 
 /// Returns the lease of a [`session`] or [`lane`] key, if the key spells it canonically.

@@ -8,6 +8,7 @@
 //!
 //! As in etcd, every key in the directory is part of the queue, including keys that no recipe wrote.
 
+pub mod deadlock;
 pub mod election;
 mod entry;
 pub mod foreign;

@@ -58,6 +58,7 @@ impl Coordinator {
         let mut message = pb::Wait {
             session: wait.actor.session,
             behind: wait.behind.session,
+            fencing_token: wait.actor.token.unwrap_or_default(),
             ..pb::Wait::default()
         };
         if is_readable {

@@ -1,12 +1,13 @@
 //! The nodes of the wait-for graph.
 //!
-//! An ordinary lease belongs to one thread of control, which releases nothing while it waits. A client-renewed session is shared by
-//! all threads of a process, so each of its holds is a node of its own, which waits only for its own keys and for its children.
+//! A session can be shared by all threads of a process, so each of its holds is a node of its own,
+//! which waits only for its own keys and for the holds that its client has reported as nested.
+//! An ordinary lease is [one node](Leases) only where that is known or promised.
 
 use baton_recipes_core::session_holds::{
     StoredHold, leading_id, links, links_from, record_key, records, term_token, terms,
 };
-use baton_recipes_core::wait_queue::keys::prefix;
+use baton_recipes_core::wait_queue::keys::{nested_directory, prefix};
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 
@@ -16,7 +17,17 @@ use crate::coordination::locks::wait_queue::session_candidates::with_stage;
 use crate::coordination::locks::wait_queue::waiter::WaitError;
 use crate::core::{Core, scan};
 
-/// A lease, or one hold of a client-renewed session.
+/// The nodes of a lease that is not a client-renewed session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Leases {
+    /// One node, which releases nothing while it waits. `Lock` and `Hold` define a session so.
+    Whole,
+    /// One node per acquisition, so that every cycle is certain. The lease of a `batonctl` with a
+    /// nested command stays one node.
+    Split,
+}
+
+/// A lease, or one of its holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Actor {
     /// The session's lease.
@@ -39,6 +50,19 @@ impl Actor {
         Self {
             session,
             token: state.is_sdk_session(session).then_some(created),
+        }
+    }
+
+    /// Returns the node of this actor's keys that were created at the revision `created`.
+    pub(super) fn part(self, state: &State, created: i64, leases: Leases) -> Self {
+        let has_commands = || {
+            let records = KeyRange::directory(nested_directory(self.session).as_bytes());
+            state.by_directory(&records).next().is_some()
+        };
+        let is_split = self.token.is_none() && leases == Leases::Split && !has_commands();
+        Self {
+            token: self.token.or(is_split.then_some(created)),
+            ..self
         }
     }
 

@@ -2,7 +2,7 @@
 
 use tokio::task::consume_budget;
 
-use super::actor::Actor;
+use super::actor::Leases;
 use super::wait_graph::{Graph, Wait};
 use crate::coordination::locks::wait_queue::WaitQueues;
 use crate::coordination::locks::wait_queue::waiter::WaitError;
@@ -31,7 +31,7 @@ impl WaitQueues {
     pub async fn all_waits(&self, waiters: &[(i64, i64)]) -> Result<Option<AllWaits>, WaitError> {
         let mut actors = Vec::with_capacity(waiters.len());
         for &(session, token) in waiters {
-            actors.push(Actor::of(&self.core.state().read(), session, token));
+            actors.push(self.node(session, token, Leases::Split));
             consume_budget().await;
         }
         let inspect = |mut graph: Graph| {
@@ -52,6 +52,7 @@ impl WaitQueues {
                 is_truncated,
             }
         };
-        self.search(&actors, &[], i64::MAX, inspect).await
+        self.search(&actors, &[], i64::MAX, Leases::Split, inspect)
+            .await
     }
 }

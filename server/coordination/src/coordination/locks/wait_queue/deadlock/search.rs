@@ -9,20 +9,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use baton_recipes_core::RESERVED;
-use baton_recipes_core::wait_queue::keys::{candidates, descendant, nested_directory, split_last};
+use baton_recipes_core::wait_queue::keys::{
+    candidates, descendant, nested_directory, nested_waits, parse_nested_wait, prefix, split_last,
+};
 use baton_recipes_core::wait_queue::semaphore::permits_of;
 use baton_recipes_core::wait_queue::{Position, Rule, lock};
 use baton_state_machine::{KeyRange, State};
 use bytes::Bytes;
 use tokio::sync::{Mutex, MutexGuard};
 
-use super::actor::Actor;
+use super::actor::{Actor, Leases};
 use super::wait_graph::{EXCLUSIVE, Entry, Graph, Queue, Wait};
 use crate::base::core_thread;
 use crate::base::log_throttle::LogThrottle;
 use crate::coordination::locks::wait_queue::WaitQueues;
 use crate::coordination::locks::wait_queue::position::{
-    blocker, keys_of, queue_of, readers_of, successors,
+    blocker, keys_of, keys_under, queue_of, readers_of, successors,
 };
 use crate::coordination::locks::wait_queue::waiter::{WaitError, Waiter};
 use crate::core::Core;
@@ -47,9 +49,10 @@ struct Search<'a> {
     wait_queues: &'a WaitQueues,
     /// Keys created after this revision are ignored.
     until: i64,
+    leases: Leases,
     /// By key prefix.
     queues: BTreeMap<Bytes, Queue>,
-    /// Actors whose keys have been or will be visited.
+    /// Actors whose keys have been or will be visited. A lease is visited once for all its nodes.
     seen: BTreeSet<Actor>,
     next: Vec<Actor>,
     /// Pairs of a session and the session of one of its nested commands, or of a hold and one of its children.
@@ -69,7 +72,11 @@ impl Search<'_> {
     async fn run(&mut self, actors: &[Actor], tried: &[Position]) -> Result<(), Interrupt> {
         let core = &self.wait_queues.core;
         let state = core.state();
-        self.seen.extend(actors);
+        let owner = |it: &Actor| {
+            it.token
+                .map_or(*it, |at| Actor::of(&state.read(), it.session, at))
+        };
+        self.seen.extend(actors.iter().map(owner));
         self.next.extend(&self.seen);
         for position in tried {
             self.wait_outside(position, actors[0]).await?;
@@ -88,12 +95,32 @@ impl Search<'_> {
                     continue;
                 }
                 match position.rule {
-                    Rule::Candidate => self.wait_outside(&position, actor).await?,
+                    Rule::Candidate => {
+                        let node = self.node(&state.read(), actor, &key);
+                        self.wait_outside(&position, node).await?;
+                    }
                     _ => self.read_queue(&position).await?,
                 }
             }
         }
         Ok(())
+    }
+
+    /// Returns the node of one of the keys of `actor`.
+    fn node(&self, state: &State, actor: Actor, key: &[u8]) -> Actor {
+        actor.part(state, state.create_revision(key).unwrap_or(0), self.leases)
+    }
+
+    /// Adds the edges that the Rust library has recorded between the nodes of a lease.
+    fn read_nested_waits(&mut self, state: &State, lease: Actor) {
+        let directory = prefix(&nested_waits(lease.session)).into();
+        let records = keys_under(state, lease.session, directory).take(VISITED_MAX);
+        let node = |token| lease.part(state, token, self.leases);
+        let edges = records
+            .filter_map(|key| parse_nested_wait(key))
+            .map(|(outer, waiter)| (node(outer), node(waiter)));
+        self.nested
+            .extend(edges.filter(|(outer, waiter)| outer != waiter));
     }
 
     /// Adds the nested commands or the children that `actor` waits for.
@@ -103,6 +130,7 @@ impl Search<'_> {
             match actor.token {
                 Some(_) => actor.children(&state).take(VISITED_MAX).collect(),
                 None => {
+                    self.read_nested_waits(&state, actor);
                     let records = KeyRange::directory(nested_directory(actor.session).as_bytes());
                     let records = state.by_directory(&records).take(VISITED_MAX);
                     records.filter_map(descendant).map(Actor::lease).collect()
@@ -111,7 +139,17 @@ impl Search<'_> {
         };
         for descendant in descendants {
             self.step().await?;
-            self.nested.push((actor, descendant));
+            let state = self.wait_queues.core.state().read();
+            let nodes: BTreeSet<_> = match descendant.token {
+                Some(_) => [descendant].into(),
+                // A command has only a few keys.
+                None => keys_of(&state, descendant.session)
+                    .take(STEP)
+                    .map(|key| self.node(&state, descendant, key))
+                    .collect(),
+            };
+            self.nested
+                .extend(nodes.into_iter().map(|node| (actor, node)));
             if self.seen.insert(descendant) {
                 self.next.push(descendant);
             }
@@ -197,7 +235,7 @@ impl Search<'_> {
             }
             entries.push(Entry {
                 created: Some(created),
-                actor,
+                actor: actor.part(&state, created, self.leases),
                 weight: match limit {
                     Some(_) => permits_of(&key),
                     None if readers.contains(&key) => 1,
@@ -341,8 +379,15 @@ impl WaitQueues {
             graph.cycle(actor)
         };
         let (actors, until) = ([actor], waiter.create_revision);
-        let found = Box::pin(self.search(&actors, tried, until, cycle));
+        let leases = actor.token.map_or(Leases::Whole, |_| Leases::Split);
+        let found = Box::pin(self.search(&actors, tried, until, leases, cycle));
         Ok(found.await?.flatten())
+    }
+
+    /// Returns the node of a holder or waiter.
+    pub(super) fn node(&self, session: i64, token: i64, leases: Leases) -> Actor {
+        let state = self.core.state().read();
+        Actor::of(&state, session, token).part(&state, token, leases)
     }
 
     /// Calls `inspect` with the graph around `actors`, ignoring keys created after `until`. The first actor also waits at the
@@ -352,6 +397,7 @@ impl WaitQueues {
         actors: &[Actor],
         tried: &[Position],
         until: i64,
+        leases: Leases,
         inspect: impl FnOnce(Graph) -> T,
     ) -> Result<Option<T>, WaitError> {
         core_thread::leave().await;
@@ -359,6 +405,7 @@ impl WaitQueues {
         let mut search = Search {
             wait_queues: self,
             until,
+            leases,
             queues: BTreeMap::new(),
             seen: BTreeSet::new(),
             next: Vec::new(),

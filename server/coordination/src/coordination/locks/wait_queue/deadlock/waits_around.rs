@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use baton_recipes_core::wait_queue::semaphore::permits_of;
 use baton_recipes_core::wait_queue::{Position, Rule};
 
-use super::actor::Actor;
+use super::actor::{Actor, Leases};
 use super::wait_graph::{Graph, Wait};
 use crate::coordination::locks::wait_queue::WaitQueues;
 use crate::coordination::locks::wait_queue::position::{queue_of, readers_of, successors};
@@ -36,17 +36,31 @@ impl WaitQueues {
         waiters: &[(i64, i64)],
         name: &str,
     ) -> Result<Option<Around>, WaitError> {
-        let actor = |&(session, token)| Actor::of(&self.core.state().read(), session, token);
-        let actors = &waiters.iter().map(actor).collect::<Vec<_>>();
-        let inspect = |mut graph: Graph| {
-            let (waits, seen) = graph.waits(actors, name, WAITS_MAX);
+        let nodes = |leases| Vec::from_iter(waiters.iter().map(|it| self.node(it.0, it.1, leases)));
+        let cycle = |mut graph: Graph, actors: &[Actor]| {
             graph.retain_deadlocked();
-            let deadlock = graph.any_cycle(actors).unwrap_or_default();
+            graph.any_cycle(actors).unwrap_or_default()
+        };
+        // Everything else that a session waits for can explain a delay, but proves no deadlock.
+        let actors = &nodes(Leases::Whole);
+        let inspect = |graph: Graph| {
+            let (waits, seen) = graph.waits(actors, name, WAITS_MAX);
+            let deadlock = cycle(graph, actors);
             (Around { waits, deadlock }, seen)
         };
-        let Some((mut around, seen)) = self.search(actors, &[], i64::MAX, inspect).await? else {
+        let Some((mut around, seen)) = self
+            .search(actors, &[], i64::MAX, Leases::Whole, inspect)
+            .await?
+        else {
             return Ok(None);
         };
+        if !around.deadlock.is_empty() {
+            let holds = &nodes(Leases::Split);
+            let certain = self.search(holds, &[], i64::MAX, Leases::Split, |graph| {
+                cycle(graph, holds)
+            });
+            around.deadlock = certain.await?.unwrap_or_default();
+        }
         self.add_waits_for(actors, name, seen, &mut around.waits)
             .await?;
         Ok(Some(around))
