@@ -114,10 +114,10 @@ pub enum Error {
         /// Maximum number of keys.
         limit: usize,
     },
-    /// The body of [`Mutex::run`](crate::Mutex::run) requested its own lock without a timeout. No request was sent.
+    /// The resource is held by an enclosing block, or by a client that waits for such a block.
     #[error(
-        "waiting for {name:?} would deadlock, because the enclosing block holds it: locks are not reentrant, so pass the \
-         block's grant to the inner code"
+        "waiting for {name:?} would deadlock, because an enclosing block holds it or blocks its holder. Locks are not \
+         reentrant: pass the block's grant to the inner code, and nest locks in the same order everywhere"
     )]
     Deadlock {
         /// Name of the lock.

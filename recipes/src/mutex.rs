@@ -15,7 +15,7 @@ use crate::{Acquire, Error, Grant, LockStatus, LossReason, Name, Session, Sessio
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
-/// Sessions acquire the lock in FIFO order. The server alone decides who holds it, and a hold ends with its session at the
+/// Callers acquire the lock in FIFO order. The server alone decides who holds it, and a hold ends with its session at the
 /// latest. A holder that was suspended past its session does not know that when it resumes, so [fence](Grant::put) every write
 /// that matters.
 #[derive(Clone, Debug)]
@@ -56,14 +56,13 @@ impl Mutex {
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`];
-    /// [`Error::Deadlock`] inside [`run`](Self::run) of the same lock and session; [`Error::Invalid`] for an invalid name;
+    /// [`Error::Deadlock`] if the wait closes a cycle of [`run`](Self::run) blocks; [`Error::Invalid`] for an invalid name;
     /// [`Error::Client`] if the server rejects the request. No key is left behind in any of these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
         Acquire::new(&self.session, &self.name, Kind::Mutex).max_hold(self.max_hold)
     }
 
-    /// Acquires the lock if it has no holder and no waiter, with a single request that never waits in the queue. Also returns
-    /// `None` while another caller of this session holds, waits for or is releasing the lock.
+    /// Acquires the lock if it has no holder and no waiter, with a single request that never waits in the queue.
     ///
     /// Cancel safe: dropping the future leaves no key behind.
     ///

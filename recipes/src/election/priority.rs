@@ -112,7 +112,8 @@ impl Election {
         let from = revision(response.header.as_ref()) + 1;
         let mut found = reads(response);
         if found.next().is_some_and(|own| !own.is_empty()) {
-            return Ok(true);
+            // A handover, or another task of this session leads.
+            return Ok(false);
         }
         let Some(blocker) = found.flatten().next() else {
             return Ok(false);

@@ -18,9 +18,8 @@ use crate::{Error, LossReason, Name, Session};
 
 /// A request for a lock, permits or a leadership. Await it to get the guard.
 ///
-/// Callers that share a session and a name first queue within the process, and only one of them at a time joins the server's
-/// queue. Sessions therefore alternate fairly, however many callers each has. A hold is never passed on within a process: each
-/// has its own fencing token.
+/// Each request is a waiter of its own in the server's FIFO queue, however many tasks share the
+/// session, and has its own fencing token.
 ///
 /// Cancel safe: dropping it, for example on a timeout, leaves no key behind. The cleanup runs in the background.
 #[must_use = "does nothing unless awaited"]
@@ -110,44 +109,7 @@ impl<G> Acquire<G> {
     }
 
     async fn hold(self) -> Result<Hold, Error> {
-        self.check()?;
-        self.session.shared().check_alive()?;
-        let timeout = self.timeout;
-        if timeout.is_none() {
-            Enclosing::current().check_deadlock(self.session.id(), &self.names)?;
-        }
-        let (session, is_candidate) = (self.session.clone(), self.is_candidate());
-        let hold = session.shared().acquire(is_candidate, self.wait_for_hold());
-        match timeout {
-            None => hold.await,
-            Some(timeout) => match tokio::time::timeout(timeout, hold).await {
-                Ok(result) => result,
-                Err(_) => Err(Error::TimedOut(timeout)),
-            },
-        }
-    }
-
-    async fn wait_for_hold(self) -> Result<Hold, Error> {
-        let shared = self.session.shared();
-        let began = BootInstant::now();
-        let mut lost = self.session.lost();
-        let reservation = tokio::select! {
-            biased;
-            reason = &mut lost => return Err(Error::Lost(reason)),
-            reservation = Reservation::take(shared, self.kind, &self.names) => reservation,
-        };
-        let attempt = Attempt {
-            names: self.names,
-            kind: self.kind,
-            value: self.value,
-            entry: Entry::Wait,
-            on_enqueued: self.on_enqueued,
-            over: self.over,
-            max_hold: self.max_hold,
-            began,
-            enclosing: Enclosing::current(),
-        };
-        let hold = Hold::start(&self.session, attempt, reservation).await?;
+        let hold = self.hold_if(Entry::Wait).await?;
         hold.ok_or(Error::Lost(LossReason::Removed))
     }
 
@@ -156,32 +118,48 @@ impl<G> Acquire<G> {
         self.hold_if(Entry::IfFree).await
     }
 
-    /// Acquires at once if the conditions of `entry` hold, and otherwise returns `None`.
+    /// Acquires if the conditions of `entry` hold, and otherwise returns `None`.
     pub(crate) async fn hold_if(self, entry: Entry) -> Result<Option<Hold>, Error> {
         self.check()?;
-        let session = self.session.clone();
-        session.shared().check_alive()?;
-        let is_candidate = self.is_candidate();
-        session
-            .shared()
-            .acquire(is_candidate, self.try_hold(entry))
-            .await
+        self.session.shared().check_alive()?;
+        let timeout = self.timeout.filter(|_| entry == Entry::Wait);
+        if entry == Entry::Wait && timeout.is_none() {
+            Enclosing::current().check_deadlock(self.session.id(), &self.names)?;
+        }
+        let (session, is_candidate) = (self.session.clone(), self.is_candidate());
+        let hold = session.shared().acquire(is_candidate, self.attempt(entry));
+        match timeout {
+            None => hold.await,
+            Some(time) => tokio::time::timeout(time, hold)
+                .await
+                .unwrap_or(Err(Error::TimedOut(time))),
+        }
     }
 
-    async fn try_hold(self, entry: Entry) -> Result<Option<Hold>, Error> {
-        let shared = self.session.shared();
-        let Some(reservation) = Reservation::try_take(shared, self.kind, &self.names) else {
-            return Ok(None);
+    async fn attempt(self, entry: Entry) -> Result<Option<Hold>, Error> {
+        let began = BootInstant::now();
+        let reservation = tokio::select! {
+            biased;
+            reason = self.session.lost() => return Err(Error::Lost(reason)),
+            reservation = Reservation::take(self.session.shared(), self.kind, &self.names) => reservation,
         };
+        // A candidate with a priority leads with the key that a handover would create.
+        if self.kind == Kind::Election
+            && matches!(entry, Entry::If(_))
+            && reservation.is_behind_own_session()
+        {
+            return Ok(None);
+        }
         let attempt = Attempt {
             names: self.names,
             kind: self.kind,
             value: self.value,
             entry,
-            on_enqueued: None,
+            on_enqueued: self.on_enqueued,
             over: self.over,
             max_hold: self.max_hold,
-            began: BootInstant::now(),
+            has_timeout: self.timeout.is_some(),
+            began,
             enclosing: Enclosing::current(),
         };
         Hold::start(&self.session, attempt, reservation).await

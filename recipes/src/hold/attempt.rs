@@ -8,10 +8,11 @@ use bytes::Bytes;
 use futures_util::future::select_all;
 use tokio::sync::{mpsc, oneshot, watch};
 
+use super::deadlock::NestedWait;
 use super::foreign_keys;
 use super::kind::Kind;
 use super::limit::Limit;
-use super::reservation::{Reservation, Turn};
+use super::reservation::Reservation;
 use super::step::Step;
 use super::waiter::{EnterError, Entry, Progress, Waiter};
 use crate::response::{reads, revision};
@@ -33,6 +34,7 @@ pub(super) struct Attempt {
     /// Dropped when the task ends.
     pub(super) over: Option<oneshot::Sender<()>>,
     pub(super) max_hold: Option<Duration>,
+    pub(super) has_timeout: bool,
     pub(super) began: BootInstant,
     pub(super) enclosing: Enclosing,
 }
@@ -40,6 +42,7 @@ pub(super) struct Attempt {
 /// The task's message to the caller when it has acquired.
 pub(super) struct Granted {
     pub(super) token: Token,
+    pub(super) blocked_at: i64,
     pub(super) limit: Limit,
     /// In the order of the names.
     pub(super) keys: Vec<String>,
@@ -61,10 +64,15 @@ pub(super) enum Command {
 }
 
 impl Attempt {
-    pub(super) async fn run(self, shared: Arc<Shared>, reservation: Reservation, mut reply: Reply) {
+    pub(super) async fn run(
+        self,
+        shared: Arc<Shared>,
+        mut reservation: Reservation,
+        mut reply: Reply,
+    ) {
         let kind = self.kind.label();
         let _over = self.over;
-        let Reservation { positions, turns } = reservation;
+        let positions = std::mem::take(&mut reservation.positions);
         let mut waiter = Waiter::new(shared.clone(), positions);
         let entered = waiter
             .enter(&self.value, &self.entry, || !reply.is_closed())
@@ -84,7 +92,7 @@ impl Attempt {
         if self.entry != Entry::Wait && progress.step != Step::Hold {
             // Leave first, or the key could block the caller's next try.
             let _ = waiter.leave(Some(progress.token)).await;
-            drop(turns);
+            drop(reservation);
             let _ = reply.send(Ok(None));
             return;
         }
@@ -108,12 +116,20 @@ impl Attempt {
                     }
                 }
             };
+            let key = waiter.keys().next().cloned().unwrap_or_default();
+            let mut nested = NestedWait::new(shared.clone(), key, progress.token);
+            // A wait with a timeout ends by itself, and an idle worker blocks no holder.
+            let can_deadlock =
+                !self.has_timeout && self.kind != Kind::Queue && self.enclosing.includes(shared.id);
+            let deadlock =
+                async { Box::pin(nested.until_deadlock(&self.enclosing, &self.names)).await };
             let waited = tokio::select! {
                 biased;
                 () = reply.closed() => None,
                 reason = &mut lost => Some(Err(Error::Lost(reason))),
                 waited = waiter.wait(&mut progress) => Some(waited),
                 error = collision => Some(Err(error)),
+                error = deadlock, if can_deadlock => Some(Err(error)),
             };
             if !matches!(waited, Some(Ok(()))) {
                 if let Some(Err(error)) = waited {
@@ -133,7 +149,7 @@ impl Attempt {
             enclosing: &self.enclosing,
             limit: Limit::new(now, self.max_hold),
         };
-        serve_hold(&shared, &mut waiter, progress, turns, reply, terms).await;
+        serve_hold(&shared, &mut waiter, progress, reservation, reply, terms).await;
         if shared.shutdown.must_release(token) && !self.enclosing.includes(shared.id) {
             waiter.try_remove(token).await;
         }
@@ -150,12 +166,12 @@ struct Terms<'a> {
     limit: Limit,
 }
 
-/// Serves the holder's commands until the hold ends. `turns` has one turn per key.
+/// Serves the holder's commands until the hold ends.
 async fn serve_hold(
     shared: &Shared,
     waiter: &mut Waiter,
     mut progress: Progress,
-    mut turns: Vec<Turn>,
+    mut reservation: Reservation,
     mut reply: Reply,
     terms: Terms<'_>,
 ) {
@@ -171,6 +187,7 @@ async fn serve_hold(
         let (commands, mut received) = mpsc::unbounded_channel();
         let granted = Granted {
             token: progress.token,
+            blocked_at: progress.blocked_at,
             limit,
             keys: waiter
                 .keys()
@@ -232,13 +249,15 @@ async fn serve_hold(
                     metrics::counter!("baton_recipes_dropped_releases_total", "recipe" => kind)
                         .increment(1);
                     let _ = leave(waiter).await;
+                    // Before `lost`, which the session's next attempt waits for.
+                    drop(reservation);
                     return;
                 }
                 Some(Command::Release(released)) => {
                     signal(LossReason::Released);
                     let left = waiter.release(progress.token).await;
                     // Before the reply, so that the caller can reacquire at once.
-                    drop(turns);
+                    drop(reservation);
                     let _ = released.send(left);
                     return;
                 }
@@ -249,7 +268,7 @@ async fn serve_hold(
                         continue;
                     }
                     let _ = leave(waiter).await;
-                    drop(turns);
+                    drop(reservation);
                     let _ = ended.send(end);
                     return;
                 }
@@ -260,7 +279,7 @@ async fn serve_hold(
                         let _ = waiter.leave(Some(progress.token)).await;
                         return;
                     }
-                    drop(turns.remove(0));
+                    reservation.release_first();
                     reply = next;
                     break;
                 }

@@ -29,6 +29,8 @@ struct GrantInner {
     fences: Vec<Fence>,
     lost: watch::Receiver<Option<LossReason>>,
     limit: Limit,
+    /// Release requests up to this revision were meant for an earlier hold of the session.
+    blocked_at: i64,
     /// The work in which it was acquired.
     enclosing: Enclosing,
 }
@@ -73,6 +75,7 @@ impl Grant {
         names: Vec<Name>,
         fences: Vec<Fence>,
         lost: watch::Receiver<Option<LossReason>>,
+        blocked_at: i64,
         enclosing: Enclosing,
     ) -> Self {
         let inner = Arc::new(GrantInner {
@@ -81,6 +84,7 @@ impl Grant {
             fences,
             lost,
             limit,
+            blocked_at,
             enclosing,
         });
         Self { inner }
@@ -88,6 +92,16 @@ impl Grant {
 
     pub(super) fn names(&self) -> &[Name] {
         &self.inner.names
+    }
+
+    /// Makes the session's next request for the same names wait for the release in the background.
+    pub(super) fn note_drop(&self) {
+        if self.inner.lost.borrow().is_none() {
+            self.session()
+                .shared()
+                .dropped_guards
+                .add(self.names(), &self.inner.lost);
+        }
     }
 
     pub(super) fn enclosing(&self) -> &Enclosing {
@@ -311,7 +325,7 @@ impl Grant {
     ///
     /// Cancel safe, and can be called again.
     pub async fn on_revocation(&self) -> String {
-        self.next_release_request(self.token().revision()).await.0
+        self.next_release_request(self.inner.blocked_at).await.0
     }
 
     /// Returns a stream of the reasons of all release requests for this hold. Requests in quick succession may be coalesced.
@@ -319,7 +333,7 @@ impl Grant {
     /// The stream stays open after the hold has ended. It can be dropped at any time.
     pub fn revocations(&self) -> BoxStream<'static, String> {
         let requests = unfold(
-            (self.clone(), self.token().revision()),
+            (self.clone(), self.inner.blocked_at),
             |(grant, since)| async move {
                 let (reason, at) = grant.next_release_request(since).await;
                 Some((reason, (grant, at)))
@@ -341,7 +355,6 @@ impl Grant {
         let mut backoff = Backoff::new();
         loop {
             if let Ok(response) = self.client().get(&key).await {
-                // Older requests were meant for an earlier hold of this session.
                 if let Some(request) = response.kvs.first()
                     && request.mod_revision > since
                 {

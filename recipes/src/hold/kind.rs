@@ -1,7 +1,7 @@
 //! The kinds of holds, and the validation of a request for each.
 
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
-use baton_recipes_core::wait_queue::{Mode, keys, semaphore};
+use baton_recipes_core::wait_queue::{Mode, semaphore};
 
 use crate::{Error, Name};
 
@@ -41,14 +41,6 @@ impl Kind {
             Self::Read => "read_lock",
             Self::Write => "write_lock",
             Self::Permits(_) => "semaphore",
-        }
-    }
-
-    /// Returns the name under which the callers of one session take turns.
-    pub(super) fn turn(self, name: &Name) -> Name {
-        match self {
-            Self::Candidate { .. } => keys::candidates(name.as_str()).into(),
-            _ => name.clone(),
         }
     }
 

@@ -5,16 +5,17 @@
 //!
 //! | When the caller drops it | Effect |
 //! | --- | --- |
-//! | Before the first poll, or while queued behind other callers of the session | Nothing was sent |
+//! | Before the first poll | Nothing was sent |
 //! | While the create is in flight | The task waits for the outcome, then deletes the key |
 //! | While waiting in the queue | The task deletes the key |
 //! | After the grant, before receiving it | The guard is dropped with the channel, and the task releases |
 //! | Later, by dropping the guard or by a panic | The task releases |
 //!
-//! The session's next attempt on the same name starts only after that, which preserves their order.
+//! Another attempt of the session can use the same key only after that.
 
 mod acquire;
 mod attempt;
+mod deadlock;
 pub(crate) mod foreign_keys;
 mod grant;
 mod kind;

@@ -16,6 +16,12 @@ pub struct Hold {
     commands: mpsc::UnboundedSender<Command>,
 }
 
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.grant.note_drop();
+    }
+}
+
 impl Hold {
     /// Spawns the attempt's task and waits for its result. Returns `None` if the conditions for joining did not hold.
     pub(super) async fn start(
@@ -56,6 +62,7 @@ impl Hold {
                 names,
                 fences,
                 granted.lost,
+                granted.blocked_at,
                 enclosing,
             ),
             commands: granted.commands,

@@ -1,81 +1,71 @@
-//! Serializes the callers that share a session.
+//! Chooses the keys of an attempt, so that each caller of a session is a waiter of its own.
 //!
-//! A session has only one exclusive key per name, so its callers take turns within the process before they join the queue.
-//! Readers and permit holders run concurrently, each with its own number in its key.
+//! The first exclusive caller has etcd's key, `<name>/<lease>`, and any further one a numbered key.
+//! Only an idle worker and a candidate with a priority are addressed by their session, so a
+//! session's callers take turns with those keys.
 
-use baton_recipes_core::wait_queue::{Mode, Position, lock, semaphore};
+use baton_recipes_core::wait_queue::{Mode, Position, keys, lock, semaphore};
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::kind::Kind;
 use crate::Name;
-use crate::session::Shared;
+use crate::session::{KeyNumber, Shared};
 
-/// The exclusive right to use one of a session's keys.
-pub(super) type Turn = OwnedSemaphorePermit;
-
-/// The positions that an attempt will take, with a turn for each.
+/// The positions that an attempt will take, which no other caller of the session uses meanwhile.
 #[derive(Debug, Default)]
 pub(super) struct Reservation {
     pub(super) positions: Vec<Position>,
-    pub(super) turns: Vec<Turn>,
+    /// In the order of the positions.
+    numbers: Vec<KeyNumber>,
+    _turn: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
-    /// Waits for the session's other callers. `names` must be sorted, so that two multi-locks cannot deadlock here.
     pub(super) async fn take(shared: &Shared, kind: Kind, names: &[Name]) -> Self {
-        let (mut reservation, mode) = (Self::default(), kind.mode());
-        for name in names {
-            if let Some(position) = mode.sole_position(name.as_str(), shared.id.lease()) {
-                let Ok(turn) = shared.turns(&kind.turn(name)).acquire_owned().await else {
-                    unreachable!("the semaphore is never closed");
-                };
-                reservation.add(position, turn);
+        let (mut reservation, mode, lease) = (Self::default(), kind.mode(), shared.id.lease());
+        let turn = match kind {
+            Kind::Queue => Some(names[0].clone()),
+            Kind::Candidate { .. } => Some(keys::candidates(names[0].as_str()).into()),
+            _ => None,
+        };
+        if let Some(turn) = turn {
+            reservation._turn = shared.turns(&turn).acquire_owned().await.ok();
+            reservation
+                .positions
+                .extend(mode.sole_position(names[0].as_str(), lease));
+            return reservation;
+        }
+        shared.dropped_guards.released(names).await;
+        for name in names.iter().map(Name::as_str) {
+            if let Some(first) = mode.sole_position(name, lease) {
+                let number = shared.key_numbers.take(lock::writers(name.as_bytes()));
+                reservation.positions.push(match number.value {
+                    0 => first,
+                    further => Position::numbered(name, lease, further),
+                });
+                reservation.numbers.push(number);
             }
-            reservation.add_numbered(shared, mode, name.as_str());
+            let number = shared.key_numbers.take(match mode {
+                Mode::Shared | Mode::Downgradable => lock::readers(name.as_bytes()),
+                Mode::Permits(_) => semaphore::queue(name).into_bytes(),
+                Mode::Exclusive | Mode::Candidate { .. } => continue,
+            });
+            let value = semaphore::Number::Client(number.value);
+            reservation
+                .positions
+                .extend(mode.numbered_position(name, lease, value));
+            reservation.numbers.push(number);
         }
         reservation
     }
 
-    /// Like [`take`](Self::take), but returns `None` instead of waiting.
-    pub(super) fn try_take(shared: &Shared, kind: Kind, names: &[Name]) -> Option<Self> {
-        let (mut reservation, mode) = (Self::default(), kind.mode());
-        for name in names {
-            if let Some(position) = mode.sole_position(name.as_str(), shared.id.lease()) {
-                let turn = shared.turns(&kind.turn(name)).try_acquire_owned().ok()?;
-                reservation.add(position, turn);
-            }
-            reservation.add_numbered(shared, mode, name.as_str());
-        }
-        Some(reservation)
+    /// Whether another caller of the session has the first key of a name.
+    pub(super) fn is_behind_own_session(&self) -> bool {
+        self.numbers.iter().any(|it| it.value > 0)
     }
 
-    fn add(&mut self, position: Position, turn: Turn) {
-        self.positions.push(position);
-        self.turns.push(turn);
+    /// Frees the first position, whose key was deleted.
+    pub(super) fn release_first(&mut self) {
+        self.numbers.remove(0);
     }
-
-    fn add_numbered(&mut self, shared: &Shared, mode: Mode, name: &str) {
-        let directory = match mode {
-            Mode::Shared | Mode::Downgradable => {
-                String::from_utf8_lossy(&lock::readers(name.as_bytes())).into_owned()
-            }
-            Mode::Permits(_) => semaphore::queue(name),
-            Mode::Exclusive | Mode::Candidate { .. } => return,
-        };
-        let (number, turn) = free_number(shared, &directory);
-        let number = semaphore::Number::Client(number);
-        if let Some(position) = mode.numbered_position(name, shared.id.lease(), number) {
-            self.add(position, turn);
-        }
-    }
-}
-
-/// Reserves the lowest number in `directory` that no other caller of this session uses.
-fn free_number(shared: &Shared, directory: &str) -> (u32, Turn) {
-    let mut numbers = 0u32..;
-    let free = numbers.find_map(|number| {
-        let name = Name::from(format!("{directory}/{number}"));
-        Some((number, shared.turns(&name).try_acquire_owned().ok()?))
-    });
-    free.expect("there are more numbers than callers")
 }

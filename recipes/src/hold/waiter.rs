@@ -64,6 +64,8 @@ pub(super) struct Progress {
     /// The next step, as of the revision `seen`.
     pub(super) step: Step,
     pub(super) seen: i64,
+    /// The last revision at which another hold is known to have blocked it, or else its token.
+    pub(super) blocked_at: i64,
     /// Whether it failed to acquire at once.
     has_waited: bool,
 }
@@ -83,7 +85,7 @@ impl From<Error> for EnterError {
     }
 }
 
-/// A session's waiter. The session's [turns](Shared::turns) ensure that no other waiter uses the same keys.
+/// A session's waiter. Its reservation ensures that no other waiter uses the same keys.
 pub(super) struct Waiter {
     shared: Arc<Shared>,
     /// Never empty.
@@ -274,6 +276,7 @@ impl Waiter {
         let step = self.decide(&mut reads(response))?;
         Ok(Progress {
             token,
+            blocked_at: seen,
             has_waited: step != Step::Hold,
             step,
             seen,
@@ -307,6 +310,7 @@ impl Waiter {
             token,
             step: Step::Gone,
             seen,
+            blocked_at: created,
             has_waited: true,
         };
         // The keys' creator may have another create in flight, and this attempt must delete the keys even if it fails here.
@@ -427,10 +431,13 @@ impl Waiter {
                 }
                 Step::Watch(watch) => watch.clone(),
             };
+            progress.blocked_at = progress.seen;
             match self.next_change(watch, progress).await {
                 Ok(notified) => {
+                    let event = notified.events.iter().find_map(|it| it.kv.as_ref());
+                    progress.blocked_at = event.map_or(progress.seen, |it| it.mod_revision);
                     backoff = Backoff::new();
-                    self.refresh(progress, Some(notified)).await?;
+                    self.refresh(progress, Some(notified.revision)).await?;
                 }
                 // The position is not lost: it depends only on the key.
                 Err(error) => {
@@ -445,8 +452,12 @@ impl Waiter {
         }
     }
 
-    /// Waits for a relevant event on `watch` or on the waiter's own keys, and returns its revision.
-    async fn next_change(&mut self, watch: Watch, progress: &Progress) -> Result<i64, WatchError> {
+    /// Waits for a relevant event on `watch` or on the waiter's own keys.
+    async fn next_change(
+        &mut self,
+        watch: Watch,
+        progress: &Progress,
+    ) -> Result<Notification, WatchError> {
         let from = progress.seen + 1;
         let client = self.shared.client.clone();
         let (others, own) = tokio::join!(
@@ -461,7 +472,7 @@ impl Waiter {
                 notified = others.next() => notified?,
             };
             if is_change(&notified) {
-                return Ok(notified.revision);
+                return Ok(notified);
             }
         }
     }

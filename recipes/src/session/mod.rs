@@ -1,8 +1,11 @@
 //! Sessions: a lease that is kept alive in the background, with a local deadline that passes before the lease can expire.
 
 mod call_order;
+mod dropped_guards;
 mod id;
+mod inheritance;
 mod keeper;
+mod key_numbers;
 mod manager;
 mod nesting;
 mod shared;
@@ -29,6 +32,7 @@ use shutdown::Shutdown;
 
 pub use id::SessionId;
 pub(crate) use keeper::revoke;
+pub(crate) use key_numbers::KeyNumber;
 pub use manager::SessionManager;
 pub(crate) use nesting::{Enclosing, Holder};
 pub(crate) use shared::{Cleanup, Shared};
@@ -156,7 +160,13 @@ impl SessionBuilder {
             }
             marker => marker?,
         };
-        self.start(id, renewal, marker)
+        // Before the session exists, because dropping it would revoke the lease.
+        let numbers = inheritance::take_over(&self.client, id.0).await?;
+        let session = self.start(id, renewal, marker)?;
+        for (directory, number) in numbers {
+            session.shared().key_numbers.inherit(directory, number);
+        }
+        Ok(session)
     }
 
     fn start(self, id: SessionId, renewal: Renewal, marker: i64) -> Result<Session, Error> {
@@ -178,6 +188,8 @@ impl SessionBuilder {
             marker: AtomicI64::new(marker),
             marker_lock: tokio::sync::Mutex::default(),
             runtime: tokio::runtime::Handle::current(),
+            key_numbers: Default::default(),
+            dropped_guards: Default::default(),
             turns: Lock::default(),
             push_order: call_order::CallOrder::default(),
             shutdown: Shutdown::new(self.close_timeout),

@@ -11,7 +11,9 @@ use parking_lot::Mutex as Lock;
 use tokio::sync::{Semaphore, watch};
 
 use super::call_order::CallOrder;
+use super::dropped_guards::DroppedGuards;
 use super::id::SessionId;
+use super::key_numbers::KeyNumbers;
 use super::nesting::Enclosing;
 use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
 use super::state::{LossReason, Lost, SessionState, label_of};
@@ -40,7 +42,9 @@ pub(crate) struct Shared {
     pub(super) marker_lock: tokio::sync::Mutex<()>,
     /// The session's runtime. A guard may be dropped on a thread that has none.
     pub(super) runtime: tokio::runtime::Handle,
-    /// An in-process mutex per name, because a session has only one exclusive key per name.
+    pub(crate) key_numbers: KeyNumbers,
+    pub(crate) dropped_guards: DroppedGuards,
+    /// An in-process mutex for each key that a session has only once.
     pub(super) turns: Lock<BTreeMap<Name, Weak<Semaphore>>>,
     /// Orders the pushes that share a group or a deduplication key.
     pub(crate) push_order: CallOrder,

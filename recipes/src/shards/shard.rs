@@ -79,6 +79,7 @@ impl Shard {
             token,
             session: session.id(),
         };
+        let created = fence.token.revision();
         let (lost, receiver) = watch::channel(None);
         let inner = Arc::new(Inner {
             id,
@@ -88,6 +89,7 @@ impl Shard {
                 vec![name],
                 vec![fence],
                 receiver,
+                created,
                 enclosing,
             ),
             state: watch::Sender::new(state),
