@@ -16,6 +16,7 @@ use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
+use crate::session::Running;
 use crate::session::Shared;
 use crate::task::run_detached;
 use crate::{Error, Lost, Session};
@@ -271,7 +272,9 @@ impl DoubleBarrier {
                 }
                 EnterStep::Entered => {
                     key.entered = Some(state.generation_revision);
+                    let shutdown = &self.inner.session.shared().shutdown;
                     return Ok(Inside {
+                        _in_use: shutdown.register_guard(self.inner.name.as_str().into(), None),
                         key,
                         generation: state.generation,
                         roster: state
@@ -341,6 +344,7 @@ pub struct Inside {
     key: MemberKey,
     generation: u64,
     roster: Vec<String>,
+    _in_use: Option<Running>,
 }
 
 impl fmt::Debug for Inside {

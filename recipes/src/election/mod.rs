@@ -150,6 +150,9 @@ impl Election {
     /// dropped at whatever point it has reached. After that, and whenever `work` returns `Continue`, the candidate resigns and
     /// joins the end of the queue again. When `work` returns `Break`, the call returns.
     ///
+    /// A [shutdown](Session::shutdown) does not drop `work`. It fires the leadership's
+    /// [loss signal](Grant::lost), and the candidate resigns once `work` has returned.
+    ///
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
     ///
     /// The candidate ends with its session. To outlive any outage, run it in [`SessionManager::run`](crate::SessionManager::run).
@@ -174,7 +177,7 @@ impl Election {
             let _running = leadership.begin_work()?;
             let done = tokio::select! {
                 biased;
-                () = self.session.shared().shutdown.closing() => ControlFlow::Continue(()),
+                () = self.session.shared().shutdown.closing_with(false) => ControlFlow::Continue(()),
                 done = leadership.enclose(None, work(leadership.clone())) => done.unwrap_or(ControlFlow::Continue(())),
             };
             // Release explicitly, because `work` may have leaked a clone of the `Arc`.
@@ -260,6 +263,8 @@ async fn run_latch(
             let _ = leadership.resign().await;
             return;
         }
+        // In a shutdown, the work that has a clone of the grant may still be running.
+        leadership.until_unused().await;
         if leadership.lost().now() == Some(LossReason::MaxHold) {
             // Dropping the guard now would take the margin from work that is still stopping.
             leadership.hold.ended().await;

@@ -145,6 +145,7 @@ impl Attempt {
         let (_task, token) = (shared.shutdown.hold_task(), progress.token);
         let terms = Terms {
             kind,
+            is_leader: self.kind == Kind::Election,
             names: &self.names,
             enclosing: &self.enclosing,
             limit: Limit::new(now, self.max_hold),
@@ -161,6 +162,8 @@ impl Attempt {
 /// The properties of a hold that never change.
 struct Terms<'a> {
     kind: &'static str,
+    /// A leader's work has no end of its own, so a shutdown tells it to stop.
+    is_leader: bool,
     names: &'a [Name],
     enclosing: &'a Enclosing,
     limit: Limit,
@@ -211,7 +214,11 @@ async fn serve_hold(
         loop {
             // The keys stay until the holder releases them, because its work may still be running.
             let forward_loss = async {
-                signal(terms.enclosing.lost().await);
+                signal(tokio::select! {
+                    biased;
+                    reason = terms.enclosing.lost() => reason,
+                    () = shared.shutdown.closing_with(true), if terms.is_leader => LossReason::Closed,
+                });
                 std::future::pending::<()>().await;
             };
             let overdue = async {

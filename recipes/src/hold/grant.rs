@@ -16,6 +16,8 @@ use crate::retry::Backoff;
 use crate::session::{Enclosing, Holder, Running, Work};
 use crate::{Error, Fence, LossReason, Lost, Name, Session, SessionId, Token};
 
+const UNUSED_POLL_INTERVAL: Duration = Duration::from_millis(20);
+
 /// A handle to a hold, for fenced writes and for detecting its loss. Clones may outlive the hold; their calls then return errors.
 #[derive(Clone)]
 pub struct Grant {
@@ -46,7 +48,9 @@ impl Holder for GrantInner {
 
     fn loss(&self) -> Option<LossReason> {
         let own = *self.lost.borrow();
-        own.or_else(|| self.limit.loss())
+        // A leader that is told to step down keeps its key for as long as its task runs.
+        own.filter(|it| *it != LossReason::Closed || self.lost.has_changed().is_err())
+            .or_else(|| self.limit.loss())
             .or_else(|| self.session.shared().loss())
     }
 
@@ -130,6 +134,8 @@ impl Grant {
 
     /// Resolves when the hold ends: it was released, its key was deleted, its session ended, its maximum hold time passed, or an
     /// enclosing hold was lost. A session's deadline passes before the server can grant the lock to another client.
+    ///
+    /// A leader also gets this signal when a [shutdown](Session::shutdown) begins. Cancel safe.
     pub fn lost(&self) -> Lost {
         self.inner.lost()
     }
@@ -139,7 +145,7 @@ impl Grant {
     /// The process can be suspended right after this check. Use [`put`](Self::put) and [`txn`](Self::txn) for writes that must
     /// not happen after the hold has ended.
     pub fn is_held(&self) -> bool {
-        self.check_held().is_ok()
+        self.check_held().is_ok() && self.inner.lost.borrow().is_none()
     }
 
     /// Returns how long the hold is certain to last without another renewal, capped by its
@@ -176,11 +182,12 @@ impl Grant {
     ///
     /// # Errors
     /// [`Error::Lost`] if the session is closing, unless the caller is running work already.
-    pub(crate) fn begin_work(&self) -> Result<Running<'_>, Error> {
+    pub(crate) fn begin_work(&self) -> Result<Running, Error> {
         let work = Work {
             name: self.inner.names[0].clone(),
             token: Some(self.token()),
             grace: Duration::ZERO,
+            is_guard: false,
         };
         let is_nested = Enclosing::current().includes(self.session().id());
         self.session().shared().shutdown.register(work, is_nested)
@@ -197,8 +204,24 @@ impl Grant {
     ) -> Result<F::Output, Error> {
         tokio::select! {
             biased;
-            reason = self.lost() => Err(Error::Lost(reason)),
+            reason = self.ended() => Err(Error::Lost(reason)),
             result = Enclosing::current().enclose(self.inner.clone(), lock, body) => Ok(result),
+        }
+    }
+
+    /// Like [`lost`](Self::lost), but outlasts the request to step down.
+    async fn ended(&self) -> LossReason {
+        let reason = self.lost().await;
+        if self.inner.loss().is_none() {
+            let _ = self.inner.lost.clone().wait_for(|_| false).await;
+        }
+        reason
+    }
+
+    /// Resolves when the hold has ended, or this is its last handle.
+    pub(crate) async fn until_unused(&self) {
+        while Arc::strong_count(&self.inner) > 1 && self.inner.loss().is_none() {
+            tokio::time::sleep(UNUSED_POLL_INTERVAL).await;
         }
     }
 

@@ -6,14 +6,22 @@ use tokio::sync::{mpsc, oneshot};
 use super::attempt::{Attempt, Command, Granted};
 use super::grant::Grant;
 use super::reservation::Reservation;
-use crate::session::Enclosing;
+use crate::session::{Enclosing, Running};
 use crate::{Error, Fence, LossReason, Name, Session};
 
 /// The owner of a hold. Dropping it releases the hold in the background.
-#[derive(Debug)]
 pub struct Hold {
     pub(crate) grant: Grant,
     commands: mpsc::UnboundedSender<Command>,
+    _in_use: Option<Running>,
+}
+
+impl std::fmt::Debug for Hold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Hold")
+            .field("grant", &self.grant)
+            .finish_non_exhaustive()
+    }
 }
 
 impl Drop for Hold {
@@ -55,7 +63,9 @@ impl Hold {
             session: session.id(),
         };
         let fences = names.iter().zip(granted.keys).map(fence).collect();
+        let shutdown = &session.shared().shutdown;
         Ok(Some(Self {
+            _in_use: shutdown.register_guard(names[0].clone(), Some(granted.token)),
             grant: Grant::new(
                 granted.limit,
                 session.clone(),

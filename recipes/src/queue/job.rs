@@ -22,7 +22,7 @@ use super::monitor::Monitor;
 use super::new_job::NewJob;
 use super::rpc::is_stale;
 use crate::name::check_segment;
-use crate::session::Holder;
+use crate::session::{Holder, Running};
 use crate::task::run_detached;
 use crate::{Error, Fence, LossReason, Lost, SessionId, Token};
 
@@ -44,6 +44,8 @@ pub struct Job {
     pub(super) progress: OnceLock<watch::Sender<v1::JobProgress>>,
     /// Whether an outcome has been reported, so that nothing is left to release.
     is_settled: AtomicBool,
+    /// `None` in a worker, whose tasks are running work already.
+    _in_use: Option<Running>,
 }
 
 impl fmt::Debug for Job {
@@ -61,7 +63,16 @@ impl Job {
     pub const OUTPUT_BYTES_MAX: usize = OUTPUT_BYTES_MAX;
 
     pub(super) fn new(claim: Claim) -> Self {
+        let queue = &claim.queue;
+        let register = || {
+            queue
+                .inner
+                .session()
+                .shutdown
+                .register_guard(queue.name().into(), None)
+        };
         let job = Self {
+            _in_use: queue.worker.is_none().then(register).flatten(),
             claim: Arc::new(claim),
             fence: OnceLock::new(),
             monitor: OnceLock::new(),

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use tokio::sync::{Mutex, watch};
+use baton_client::Client;
+use tokio::sync::watch;
 
 use super::{Enclosing, LossReason, Session, SessionBuilder, SessionState};
-use crate::Error;
 use crate::retry::{Backoff, is_outage};
+use crate::{Error, signals};
 
 /// Keeps one session open for a process, and replaces it after a loss. Cheap to clone.
 ///
@@ -30,7 +31,7 @@ use crate::retry::{Backoff, is_outage};
 /// tokio::select! {
 ///     failed = &mut worker => failed,
 ///     // The worker ends with `Lost(Closed)` once its handlers have returned.
-///     _ = tokio::signal::ctrl_c() => tokio::join!(sessions.close(), worker).0,
+///     _ = tokio::signal::ctrl_c() => tokio::join!(sessions.shutdown(), worker).0,
 /// }
 /// # }
 /// ```
@@ -43,13 +44,16 @@ pub struct SessionManager {
 struct Inner {
     builder: SessionBuilder,
     state: watch::Sender<State>,
-    /// Makes concurrent callers share one new session.
-    opening: Mutex<()>,
 }
+
+/// The result of an attempt to open a session, once it has one.
+type Opening = watch::Receiver<Option<Result<Session, Error>>>;
 
 #[derive(Debug, Default)]
 struct State {
     session: Option<Session>,
+    /// The attempt in progress, which all callers share.
+    opening: Option<Opening>,
     is_closed: bool,
 }
 
@@ -59,9 +63,18 @@ impl SessionManager {
         let inner = Arc::new(Inner {
             builder,
             state: watch::Sender::default(),
-            opening: Mutex::default(),
         });
         Self { inner }
+    }
+
+    /// Returns the client, for keys, watches and the recipes that need no session.
+    pub fn client(&self) -> &Client {
+        &self.inner.builder.client
+    }
+
+    /// Returns the options of its sessions, for a [shard worker](crate::ShardWorker::session).
+    pub fn builder(&self) -> SessionBuilder {
+        self.inner.builder.clone()
     }
 
     /// Returns the most recent session, which may have ended, or `None` before the first one. Sends no request.
@@ -69,9 +82,10 @@ impl SessionManager {
         self.inner.state.borrow().session.clone()
     }
 
-    /// Returns the current session if it is alive, and otherwise opens a new one.
+    /// Returns the current session if it is alive, and otherwise opens a new one. Concurrent callers
+    /// share one attempt, and its failure.
     ///
-    /// Cancel safe.
+    /// Cancel safe: the attempt continues for the other callers.
     ///
     /// # Errors
     /// [`Error::Lost`] once the manager is closed and its session has ended, and the same as [`SessionBuilder::open`].
@@ -82,7 +96,7 @@ impl SessionManager {
         tokio::select! {
             biased;
             () = self.closed() => Err(Error::Lost(LossReason::Closed)),
-            session = self.replace() => session,
+            session = self.join_opening() => session,
         }
     }
 
@@ -92,10 +106,20 @@ impl SessionManager {
     /// `work` is never cancelled, so it must end when its session does, as [`Election::lead`](crate::Election::lead) and
     /// [`Worker::run`](crate::Worker::run) do. Return the application's own errors inside `T`. Dropping the future drops `work`.
     ///
+    /// If `work` has called [`run_until_signal`](crate::Worker::run_until_signal), a signal during
+    /// an outage ends the wait with [`LossReason::Closed`].
+    ///
     /// # Errors
     /// [`Error::Lost`] if the manager is closed or an enclosing hold is lost, and the permanent errors of `work` and of
     /// [`SessionBuilder::open`].
-    pub async fn run<F, T>(&self, mut work: impl FnMut(Session) -> F) -> Result<T, Error>
+    pub async fn run<F, T>(&self, work: impl FnMut(Session) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        signals::scope(self.run_until_done(work)).await
+    }
+
+    async fn run_until_done<F, T>(&self, mut work: impl FnMut(Session) -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -112,6 +136,7 @@ impl SessionManager {
                 biased;
                 reason = enclosing.lost() => return Err(Error::Lost(reason)),
                 () = self.closed() => return Err(Error::Lost(LossReason::Closed)),
+                () = signals::received() => return Err(Error::Lost(LossReason::Closed)),
                 session = session => session,
             };
             let is_reported = has_failed && session.is_err();
@@ -129,35 +154,77 @@ impl SessionManager {
         }
     }
 
-    /// [Closes](Session::close) the current session, which stops its candidates and workers, and opens no other.
+    /// [Shuts down](Session::shutdown) the current session, which stops its candidates and workers,
+    /// and opens no other.
+    ///
+    /// Dropping the future doesn't stop this.
+    ///
+    /// # Errors
+    /// As [`Session::close`].
+    pub async fn shutdown(&self) -> Result<(), Error> {
+        match self.mark_closed() {
+            Some(session) => session.shutdown().await,
+            None => Ok(()),
+        }
+    }
+
+    /// Like [`shutdown`](Self::shutdown), but [releases guards](Session::close) that are in use.
+    ///
+    /// Dropping the future doesn't stop this.
     ///
     /// # Errors
     /// As [`Session::close`].
     pub async fn close(&self) -> Result<(), Error> {
-        self.inner.state.send_modify(|state| state.is_closed = true);
-        match self.current() {
+        match self.mark_closed() {
             Some(session) => session.close().await,
             None => Ok(()),
         }
     }
 
-    async fn closed(&self) {
+    fn mark_closed(&self) -> Option<Session> {
+        self.inner.state.send_modify(|state| state.is_closed = true);
+        self.current()
+    }
+
+    /// Resolves when a shutdown has begun. It can stop work that has its own lease, such as a shard
+    /// worker. Cancel safe.
+    pub async fn closed(&self) {
         let mut state = self.inner.state.subscribe();
         let _ = state.wait_for(|state| state.is_closed).await;
     }
 
-    async fn replace(&self) -> Result<Session, Error> {
-        let _opening = self.inner.opening.lock().await;
-        if let Some(session) = self.current()
-            && !has_ended(&session).await
-        {
-            return Ok(session);
-        }
-        let session = self.inner.builder.clone().open().await?;
-        let mut result = Err(Error::Lost(LossReason::Closed));
+    /// Waits for the attempt in progress, and starts one if there is none.
+    async fn join_opening(&self) -> Result<Session, Error> {
+        let (sender, mut opening) = watch::channel(None);
         self.inner.state.send_if_modified(|state| {
-            if !state.is_closed {
-                result = Ok(state.session.insert(session).clone());
+            // The task of an attempt ends without a result if its runtime shuts down.
+            state.opening.take_if(|it| it.has_changed().is_err());
+            opening = state.opening.get_or_insert_with(|| opening.clone()).clone();
+            false
+        });
+        if !sender.is_closed() {
+            let manager = self.clone();
+            tokio::spawn(async move { sender.send_replace(Some(manager.replace().await)) });
+        }
+        let result = opening
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|it| it.clone());
+        result.unwrap_or(Err(Error::Lost(LossReason::Closed)))
+    }
+
+    async fn replace(&self) -> Result<Session, Error> {
+        let mut result = match self.current() {
+            Some(session) if !has_ended(&session).await => Ok(session),
+            _ => self.builder().open().await,
+        };
+        self.inner.state.send_if_modified(|state| {
+            state.opening = None;
+            match &result {
+                _ if state.is_closed => result = Err(Error::Lost(LossReason::Closed)),
+                Ok(session) => state.session = Some(session.clone()),
+                Err(_) => {}
             }
             false
         });

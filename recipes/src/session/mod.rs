@@ -87,7 +87,7 @@ impl SessionBuilder {
         self
     }
 
-    /// Sets how long [`Session::close`] waits for running work (default 30 s). A job worker's longer
+    /// Sets how long [`Session::shutdown`] waits for running work (default 30 s). A job worker's longer
     /// [grace period](crate::Worker::grace) extends the wait.
     pub fn close_timeout(mut self, timeout: Duration) -> Self {
         self.close_timeout = timeout;
@@ -225,7 +225,7 @@ fn margin_of(ttl: Duration, margin: Option<Duration>) -> Result<Duration, Error>
 }
 
 /// A lease that is kept alive while any handle to it exists: a clone, a recipe made from it, a guard or a pending request.
-/// Dropping the last handle revokes the lease in the background. To wait for that, [`close`](Self::close) the session before the
+/// Dropping the last handle revokes the lease in the background. To wait for that, [shut down](Self::shutdown) the session before the
 /// runtime shuts down.
 ///
 /// One session can hold any number of locks and leaderships. A lost session never recovers; a [`SessionManager`] replaces it.
@@ -315,9 +315,27 @@ impl Session {
         }
     }
 
-    /// Ends the session gracefully. Candidates and workers stop, and acquisitions fail with [`LossReason::Closed`] unless they are
-    /// nested in running work: a `run` block, a leader callback, or a job or shard handler. The lease is renewed until that work
-    /// has ended. Guards do not delay the shutdown.
+    /// Ends the session gracefully, and releases nothing that is in use.
+    ///
+    /// This is [`close`](Self::close), with two differences. Every guard and claimed job counts as
+    /// running work, so **drop the caller's own guards first**. And a leader's work is not dropped:
+    /// it gets the [loss signal](crate::Grant::lost), and leads until it has ended.
+    ///
+    /// Dropping the future doesn't stop this.
+    ///
+    /// # Errors
+    /// As [`close`](Self::close).
+    pub async fn shutdown(self) -> Result<(), Error> {
+        self.shared().shutdown.begin(true);
+        self.close().await
+    }
+
+    /// Ends the session, and releases its guards **even if other tasks are using them**. Prefer
+    /// [`shutdown`](Self::shutdown).
+    ///
+    /// Candidates and workers stop, and acquisitions fail with [`LossReason::Closed`] unless they
+    /// are nested in running work: a `run` block, a leader callback, or a job or shard handler. A
+    /// leader callback is dropped. The lease is renewed until the other work has ended.
     ///
     /// The remaining holds are then lost in this process, and the lease is revoked. Returns when the server has
     /// confirmed the revocation, retrying for as long as the lease can last. [Jobs](crate::Job) that have just been dropped get up
@@ -336,7 +354,7 @@ impl Session {
     pub async fn close(self) -> Result<(), Error> {
         let (reply, response) = oneshot::channel();
         let _ = self.handle.commands.send(Command::Close(reply));
-        self.shared().shutdown.begin();
+        self.shared().shutdown.begin(false);
         if Enclosing::current().includes(self.id()) {
             return Ok(());
         }

@@ -99,12 +99,18 @@ impl Shared {
         acquisition: impl Future<Output = Result<T, Error>>,
     ) -> Result<T, Error> {
         let enclosing = Enclosing::current();
-        tokio::select! {
+        let acquired = tokio::select! {
             biased;
-            error = self.interrupted(&enclosing, always_stops) => Err(error),
-            // The deadline of an enclosing hold can pass before its signal fires.
-            result = acquisition => result.and_then(|acquired| enclosing.check().map(|()| acquired)),
+            error = self.interrupted(&enclosing, always_stops) => return Err(error),
+            result = acquisition => result?,
+        };
+        // The deadline of an enclosing hold can pass before its signal fires.
+        enclosing.check()?;
+        // A shutdown on another thread may have looked for guards just before this one existed.
+        if self.shutdown.is_closing() && !enclosing.includes(self.id) {
+            return Err(Error::Lost(LossReason::Closed));
         }
+        Ok(acquired)
     }
 
     /// Marks the session as lost. Returns the first reason that was recorded.

@@ -26,25 +26,36 @@ pub(crate) struct Shutdown {
 #[derive(Default)]
 struct State {
     is_closing: bool,
+    /// Whether guards count as running work, as in [`Session::shutdown`](crate::Session::shutdown).
+    awaits_guards: bool,
     last_id: u64,
     running: BTreeMap<u64, Work>,
 }
 
-/// A block, a leader callback, a shard handler, or one task of a job worker.
+impl State {
+    fn awaited(&self) -> impl Iterator<Item = &Work> {
+        self.running
+            .values()
+            .filter(|it| self.awaits_guards || !it.is_guard)
+    }
+}
+
+/// A block, a leader callback, a shard handler, one task of a job worker, or the use of a guard.
 pub(crate) struct Work {
     pub(crate) name: Name,
     /// The hold that must not be released under the work.
     pub(crate) token: Option<Token>,
     /// Lower bound for the close timeout.
     pub(crate) grace: Duration,
+    pub(crate) is_guard: bool,
 }
 
 /// Delays the shutdown for as long as it exists.
-pub(crate) struct Running<'a>(&'a Shutdown, u64);
+pub(crate) struct Running(watch::Sender<State>, u64);
 
-impl Drop for Running<'_> {
+impl Drop for Running {
     fn drop(&mut self) {
-        self.0.state.send_if_modified(|state| {
+        self.0.send_if_modified(|state| {
             state.running.remove(&self.1);
             state.is_closing
         });
@@ -65,21 +76,46 @@ impl Shutdown {
     ///
     /// # Errors
     /// [`Error::Lost`] if the session is closing, unless the work is nested in other work of the session.
-    pub(crate) fn register(&self, work: Work, is_nested: bool) -> Result<Running<'_>, Error> {
+    pub(crate) fn register(&self, work: Work, is_nested: bool) -> Result<Running, Error> {
         let mut running = Err(Error::Lost(LossReason::Closed));
         self.state.send_if_modified(|state| {
             if is_nested || !state.is_closing {
                 state.last_id += 1;
                 state.running.insert(state.last_id, work);
-                running = Ok(Running(self, state.last_id));
+                running = Ok(Running(self.state.clone(), state.last_id));
             }
             false
         });
         running
     }
 
-    pub(super) fn begin(&self) {
-        self.state.send_modify(|state| state.is_closing = true);
+    /// Registers the use of a guard that the caller already has.
+    pub(crate) fn register_guard(&self, name: Name, token: Option<Token>) -> Option<Running> {
+        self.register(
+            Work {
+                name,
+                token,
+                grace: Duration::ZERO,
+                is_guard: true,
+            },
+            true,
+        )
+        .ok()
+    }
+
+    pub(super) fn begin(&self, awaits_guards: bool) {
+        self.state.send_modify(|state| {
+            state.is_closing = true;
+            state.awaits_guards |= awaits_guards;
+        });
+    }
+
+    /// Resolves when a shutdown has begun that does, or does not, wait for guards.
+    pub(crate) async fn closing_with(&self, awaits_guards: bool) {
+        let mut state = self.state.subscribe();
+        let _ = state
+            .wait_for(|it| it.is_closing && it.awaits_guards == awaits_guards)
+            .await;
     }
 
     pub(crate) fn is_closing(&self) -> bool {
@@ -97,7 +133,7 @@ impl Shutdown {
         self.closing().await;
         let mut state = self.state.subscribe();
         let grace = state.borrow().running.values().map(|it| it.grace).max();
-        let idle = state.wait_for(|state| state.running.is_empty());
+        let idle = state.wait_for(|state| state.awaited().next().is_none());
         let limit = self.timeout.max(grace.unwrap_or_default());
         timeout(limit, idle).await.is_ok()
     }
@@ -106,7 +142,7 @@ impl Shutdown {
     pub(super) fn abandon(&self, session: SessionId) {
         let (names, tokens): (Vec<_>, Vec<_>) = {
             let state = self.state.borrow();
-            let running = state.running.values();
+            let running = state.awaited();
             running.map(|it| (it.name.to_string(), it.token)).unzip()
         };
         let _ = self.abandoned.set(tokens.into_iter().flatten().collect());

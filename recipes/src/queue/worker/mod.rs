@@ -3,7 +3,6 @@
 mod handler;
 mod isolation;
 mod outcome;
-mod signals;
 mod sources;
 mod task;
 
@@ -27,6 +26,7 @@ use super::handle::{Phase, Queue};
 use super::job::Job;
 use crate::retry::is_outage;
 use crate::session::Enclosing;
+use crate::signals;
 use crate::{Error, LossReason};
 
 type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;

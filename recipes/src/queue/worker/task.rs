@@ -49,6 +49,7 @@ impl Tasks {
             name: self.queue.name().into(),
             token: None,
             grace: self.grace.saturating_add(RELEASE_TIME),
+            is_guard: false,
         };
         let _running = self.queue.inner.session().shutdown.register(work, false)?;
         let mut next = None;
