@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::hold::{Hold, Kind};
 use crate::labels::is_denied;
 use crate::response::revision;
-use crate::{Acquire, Error, Grant, LockStatus, LossReason, Name, Session, SessionId, Token};
+use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
@@ -74,7 +74,7 @@ impl Mutex {
     }
 
     /// Waits for the lock, runs `body` while holding it, and releases it. If the lock is lost, `body` is dropped at
-    /// whatever point it has reached.
+    /// whatever point it has reached. For a timeout, use [`Acquire::run`].
     ///
     /// You can drop the future at any time: that drops `body`, and releases the lock in the background.
     ///
@@ -85,28 +85,7 @@ impl Mutex {
     where
         F: Future<Output = T>,
     {
-        let guard = self.lock().await?;
-        let grant = guard.grant().clone();
-        let _running = grant.begin_work()?;
-        let result = grant
-            .enclose(Some(self.name.clone()), body(grant.clone()))
-            .await?;
-        // A body that blocks its thread can finish after the deadline, before the session's task has noticed.
-        guard.check_held()?;
-        match guard.release().await {
-            Ok(_) => {}
-            Err(
-                error @ Error::Lost(
-                    LossReason::Removed | LossReason::Revoked | LossReason::Enclosing,
-                ),
-            ) => {
-                return Err(error);
-            }
-            Err(error) => {
-                tracing::debug!(name = %self.name, "the lock was released with its session: {error}")
-            }
-        }
-        Ok(result)
+        self.lock().run(body).await
     }
 
     /// Returns the holder and the waiters, in order, as of one revision.

@@ -140,7 +140,9 @@ impl RunOnce {
             // Without the history, the current state decides: the task is not done.
             Ok(None) | Err(_) => {}
         }
-        let result = turn.enclose(None, work(turn.grant().clone())).await??;
+        let result = turn
+            .enclose(Vec::new(), work(turn.grant().clone()))
+            .await??;
         let result = Bytes::copy_from_slice(result.as_ref());
         let session = self.session.shared();
         let key = run_once::result_key(&self.name);

@@ -178,7 +178,7 @@ impl Election {
             let done = tokio::select! {
                 biased;
                 () = self.session.shared().shutdown.closing_with(false) => ControlFlow::Continue(()),
-                done = leadership.enclose(None, work(leadership.clone())) => done.unwrap_or(ControlFlow::Continue(())),
+                done = leadership.enclose(Vec::new(), work(leadership.clone())) => done.unwrap_or(ControlFlow::Continue(())),
             };
             // Release explicitly, because `work` may have leaked a clone of the `Arc`.
             let _ = leadership.hold.release().await;

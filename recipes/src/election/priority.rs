@@ -2,11 +2,11 @@
 
 use baton_client::pb::range_request::{SortOrder, SortTarget};
 use baton_client::{Compare, Get, Txn, Watch, WatchError};
-use baton_recipes_core::wait_queue::{election, keys, status};
+use baton_recipes_core::wait_queue::{Position, election, if_free, keys, status};
 use bytes::Bytes;
 
 use super::{Election, Leadership};
-use crate::hold::{Entry, Hold, Kind, foreign_keys};
+use crate::hold::{Entry, Hold, Kind, Request, foreign_keys};
 use crate::labels::Labels;
 use crate::response::{reads, revision};
 use crate::retry::{Backoff, is_transient_watch, watch_failure};
@@ -32,6 +32,37 @@ fn get_candidates(election: &str) -> Get {
     Get::range(start, end)
 }
 
+impl Acquire<Leadership> {
+    /// Campaigns [with a priority](Election::campaign_with_priority). Such a candidate has no
+    /// position, so [`on_enqueued`](Self::on_enqueued) is not called.
+    pub fn priority(self, priority: u16) -> Self {
+        self.by(Box::new(
+            move |Request {
+                      session,
+                      name,
+                      value,
+                      max_hold,
+                      is_try,
+                  }| {
+                let election = Election {
+                    session,
+                    name,
+                    max_hold,
+                };
+                Box::pin(async move {
+                    match is_try {
+                        true => election.try_with_priority(&value, priority).await,
+                        false => election
+                            .wait_with_priority(&value, priority)
+                            .await
+                            .map(Some),
+                    }
+                })
+            },
+        ))
+    }
+}
+
 impl Election {
     /// Joins the election with a priority and waits until this candidate leads. Priority 0 goes first and 65535 last, in FIFO
     /// order within a priority. Candidates [without a priority](Self::campaign) go before all of these. Observers see `value`.
@@ -48,15 +79,29 @@ impl Election {
         value: impl AsRef<[u8]>,
         priority: u16,
     ) -> Result<Leadership, Error> {
-        self.name().check()?;
+        self.campaign(value).priority(priority).await
+    }
+
+    /// Leads if there is no leader and no candidate with at least this priority.
+    async fn try_with_priority(&self, value: &[u8], priority: u16) -> Result<Option<Hold>, Error> {
+        let position = Position::candidate(self.name.as_str(), priority, self.session.id().lease());
+        let is_best = if_free(&position)
+            .into_iter()
+            .map(|compare| Compare { compare });
+        self.campaign(value)
+            .attempt(Entry::If(is_best.collect()))
+            .await
+    }
+
+    async fn wait_with_priority(&self, value: &[u8], priority: u16) -> Result<Hold, Error> {
         let kind = Kind::Candidate { priority };
         let candidacy = Acquire::<Hold>::new(&self.session, self.name(), kind);
-        let candidacy = candidacy.value(&value).await?;
+        let candidacy = candidacy.value(value).await?;
         let lost = candidacy.grant.lost();
-        let in_turn = self.lead_in_turn(value.as_ref(), candidacy.grant.fence());
+        let in_turn = self.lead_in_turn(value, candidacy.grant.fence());
         let leadership = tokio::select! {
             biased;
-            leadership = self.session.shared().acquire(true, in_turn) => leadership?,
+            leadership = in_turn => leadership?,
             reason = lost => return Err(Error::Lost(reason)),
             error = foreign_keys::until_collision(self.session.client(), self.name()) => return Err(error),
         };
@@ -67,7 +112,7 @@ impl Election {
         Ok(leadership)
     }
 
-    async fn lead_in_turn(&self, value: &[u8], candidacy: &Fence) -> Result<Leadership, Error> {
+    async fn lead_in_turn(&self, value: &[u8], candidacy: &Fence) -> Result<Hold, Error> {
         let key = Bytes::from(candidacy.key.clone());
         let is_best = election::if_best(self.name.as_str(), &key, candidacy.token.revision());
         let is_best: Vec<_> = is_best
@@ -77,10 +122,12 @@ impl Election {
         let mut backoff = Backoff::new();
         loop {
             // After a handover, this finds and resumes the leader's key.
-            let campaign = Acquire::<Leadership>::new(&self.session, self.name(), Kind::Election);
-            let campaign = campaign.value(value).max_hold(self.max_hold);
-            if let Some(hold) = campaign.hold_if(Entry::If(is_best.clone())).await? {
-                return Ok(Leadership::from(hold));
+            if let Some(hold) = self
+                .campaign(value)
+                .attempt(Entry::If(is_best.clone()))
+                .await?
+            {
+                return Ok(hold);
             }
             match self.wait_for_blocker(candidacy).await {
                 Ok(true) => backoff = Backoff::new(),

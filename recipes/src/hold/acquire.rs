@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use baton_client::BootInstant;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
 
 use super::attempt::{Attempt, OnEnqueued, Position};
+use super::grant::Grant;
 use super::kind::Kind;
 use super::owner::Hold;
 use super::reservation::Reservation;
@@ -33,8 +35,21 @@ pub struct Acquire<G> {
     max_hold: Option<Duration>,
     on_enqueued: Option<OnEnqueued>,
     over: Option<oneshot::Sender<()>>,
+    /// Replaces the single attempt.
+    procedure: Option<Procedure>,
     guard: PhantomData<fn() -> G>,
 }
+
+/// The settings of a request for one name, for an acquisition that takes several attempts.
+pub(crate) struct Request {
+    pub(crate) session: Session,
+    pub(crate) name: Name,
+    pub(crate) value: Bytes,
+    pub(crate) max_hold: Option<Duration>,
+    pub(crate) is_try: bool,
+}
+
+type Procedure = Box<dyn FnOnce(Request) -> BoxFuture<'static, Result<Option<Hold>, Error>> + Send>;
 
 impl<G> std::fmt::Debug for Acquire<G> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -61,11 +76,12 @@ impl<G> Acquire<G> {
             max_hold: None,
             on_enqueued: None,
             over: None,
+            procedure: None,
             guard: PhantomData,
         }
     }
 
-    /// Gives up after this time, with [`Error::TimedOut`].
+    /// Gives up after this time, with [`Error::TimedOut`]. A timeout of zero tries once.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -97,6 +113,12 @@ impl<G> Acquire<G> {
         self
     }
 
+    /// Acquires by `procedure`, to which the timeout and the scoped form apply as a whole.
+    pub(crate) fn by(mut self, procedure: Procedure) -> Self {
+        self.procedure = Some(procedure);
+        self
+    }
+
     fn is_candidate(&self) -> bool {
         matches!(self.kind, Kind::Election | Kind::Candidate { .. })
     }
@@ -108,7 +130,43 @@ impl<G> Acquire<G> {
         self.kind.check(&self.names)
     }
 
+    /// Acquires, runs `body` under the hold, and releases it. The [timeout](Self::timeout) limits
+    /// only the wait. If the hold is lost, `body` is dropped at whatever point it has reached.
+    ///
+    /// ```no_run
+    /// # async fn example(session: baton_recipes::Session) -> Result<(), baton_recipes::Error> {
+    /// let permit = session.semaphore("exports", 4)?.acquire();
+    /// let permit = permit.timeout(std::time::Duration::from_secs(5));
+    /// permit.run(async |grant| println!("exporting with token {}", grant.token())).await
+    /// # }
+    /// ```
+    ///
+    /// You can drop the future at any time: that drops `body`, and releases in the background.
+    ///
+    /// # Errors
+    /// [`Error::Lost`] if the hold was lost before `body` had finished or the release finds it
+    /// gone, and the errors of the acquisition. A release that could not be confirmed is not an
+    /// error, because `body` has finished.
+    pub async fn run<F, T>(self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = T>,
+    {
+        let is_exclusive = !matches!(self.kind, Kind::Read | Kind::Permits(_));
+        let locks = if is_exclusive {
+            self.names.clone()
+        } else {
+            Vec::new()
+        };
+        Box::pin(self.hold()).await?.run(locks, body).await
+    }
+
     async fn hold(self) -> Result<Hold, Error> {
+        if self.timeout == Some(Duration::ZERO) {
+            return self
+                .hold_if_free()
+                .await?
+                .ok_or(Error::TimedOut(Duration::ZERO));
+        }
         let hold = self.hold_if(Entry::Wait).await?;
         hold.ok_or(Error::Lost(LossReason::Removed))
     }
@@ -136,7 +194,18 @@ impl<G> Acquire<G> {
         }
     }
 
-    async fn attempt(self, entry: Entry) -> Result<Option<Hold>, Error> {
+    /// Like [`hold_if`](Self::hold_if), as one step of a [procedure](Self::by).
+    pub(crate) async fn attempt(self, entry: Entry) -> Result<Option<Hold>, Error> {
+        if let Some(procedure) = self.procedure {
+            let request = Request {
+                session: self.session,
+                name: self.names[0].clone(),
+                value: self.value,
+                max_hold: self.max_hold,
+                is_try: entry != Entry::Wait,
+            };
+            return procedure(request).await;
+        }
         let began = BootInstant::now();
         let reservation = tokio::select! {
             biased;

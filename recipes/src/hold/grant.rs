@@ -193,19 +193,19 @@ impl Grant {
         self.session().shared().shutdown.register(work, is_nested)
     }
 
-    /// Runs `body` as work under this hold. Inside, waiting for `lock` is a deadlock.
+    /// Runs `body` as work under this hold. Inside, waiting for `locks` is a deadlock.
     ///
     /// # Errors
     /// [`Error::Lost`] if the hold ends first, which drops `body`.
     pub(crate) async fn enclose<F: Future>(
         &self,
-        lock: Option<Name>,
+        locks: Vec<Name>,
         body: F,
     ) -> Result<F::Output, Error> {
         tokio::select! {
             biased;
             reason = self.ended() => Err(Error::Lost(reason)),
-            result = Enclosing::current().enclose(self.inner.clone(), lock, body) => Ok(result),
+            result = Enclosing::current().enclose(self.inner.clone(), locks, body) => Ok(result),
         }
     }
 

@@ -26,6 +26,7 @@ mod step;
 mod waiter;
 
 pub use acquire::Acquire;
+pub(crate) use acquire::Request;
 pub use attempt::Position;
 pub use grant::Grant;
 pub(crate) use kind::Kind;

@@ -79,6 +79,31 @@ impl Hold {
         }))
     }
 
+    /// See [`Acquire::run`](crate::Acquire::run). Inside, waiting for `locks` is a deadlock.
+    pub(super) async fn run<F: Future>(
+        self,
+        locks: Vec<Name>,
+        body: impl FnOnce(Grant) -> F,
+    ) -> Result<F::Output, Error> {
+        let _running = self.grant.begin_work()?;
+        let result = self.grant.enclose(locks, body(self.grant.clone())).await?;
+        // A body that blocks its thread can finish after the deadline, before any task has noticed.
+        self.grant.check_held()?;
+        match self.release().await {
+            Ok(_) => {}
+            Err(
+                error @ Error::Lost(
+                    LossReason::Removed | LossReason::Revoked | LossReason::Enclosing,
+                ),
+            ) => return Err(error),
+            Err(error) => {
+                let name = &self.grant.names()[0];
+                tracing::debug!(%name, "the hold was released with its session: {error}");
+            }
+        }
+        Ok(result)
+    }
+
     /// Releases the hold and waits until its keys are gone.
     pub(crate) async fn release(&self) -> Result<i64, Error> {
         let nested = self.grant.enclosing().check();

@@ -43,8 +43,8 @@ impl fmt::Debug for Enclosing {
 struct Scope {
     outer: Enclosing,
     session: SessionId,
-    /// The lock of a [`Mutex::run`](crate::Mutex::run).
-    lock: Option<Name>,
+    /// The exclusive locks of an [`Acquire::run`](crate::Acquire::run).
+    locks: Vec<Name>,
     state: Mutex<State>,
 }
 
@@ -111,13 +111,13 @@ impl Enclosing {
     pub(crate) fn enclose<F: Future>(
         self,
         holder: Arc<dyn Holder>,
-        lock: Option<Name>,
+        locks: Vec<Name>,
         body: F,
     ) -> impl Future<Output = F::Output> {
         let scope = Scope {
             outer: self,
             session: holder.session_id(),
-            lock,
+            locks,
             state: Mutex::new(State::Held(holder)),
         };
         ENCLOSING.scope(Entered(Arc::new(scope)), body)
@@ -188,7 +188,7 @@ impl Enclosing {
     /// [`Error::Deadlock`] if the chain includes the block of one of `names`.
     pub(crate) fn check_deadlock(&self, session: SessionId, names: &[Name]) -> Result<(), Error> {
         let own = self.scopes().filter(|scope| scope.session == session);
-        let mut locks = own.filter_map(|scope| scope.lock.as_ref());
+        let mut locks = own.flat_map(|scope| &scope.locks);
         match locks.find(|name| names.contains(name)) {
             Some(name) => Err(Error::Deadlock {
                 name: name.as_str().to_owned(),

@@ -175,7 +175,7 @@ impl Handler {
         task.spawn(async move {
             this.enclosing
                 .clone()
-                .enclose(holder.clone(), None, this.call(&holder))
+                .enclose(holder.clone(), Vec::new(), this.call(&holder))
                 .await
         });
         let watchdog = async {

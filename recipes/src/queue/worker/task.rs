@@ -129,7 +129,7 @@ impl Tasks {
     async fn run(&self, job: &ActiveJob) -> Option<Job> {
         let enclosing = self.enclosing.clone();
         let verdict = enclosing
-            .enclose(job.job.clone(), None, self.handle(job))
+            .enclose(job.job.clone(), Vec::new(), self.handle(job))
             .await;
         let may_claim = job.phase() == Phase::Running
             && self.sources.has_one_queue()
