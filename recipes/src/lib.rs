@@ -14,8 +14,10 @@
 //! runtime shuts down, so [shut down](Session::shutdown) the session first. Otherwise its holds are released only when the lease
 //! expires.
 //!
-//! # Metrics
-//! Metrics are reported through the `metrics` crate. The `recipe` label identifies the recipe.
+//! # Metrics and traces
+//! Acquisitions, holds and a worker's jobs have the `tracing` spans `baton.acquire`, `baton.hold`
+//! and `baton.job`. Blocks and handlers run inside their span. The `metrics` crate gets the SDKs'
+//! `baton.client.*` metrics (`docs/sdks.md`), and the following ones, with a `recipe` label.
 //!
 //! | Name | What it measures |
 //! | --- | --- |
@@ -81,6 +83,7 @@ mod shards;
 mod signals;
 mod status;
 mod task;
+mod telemetry;
 mod timer;
 mod transactions;
 mod wall_clock;

@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
+use tracing::Instrument;
 
 use crate::hold::{Hold, Kind};
 use crate::mutex::{LockInfo, Waiter};
@@ -175,10 +176,11 @@ impl Election {
                 campaigned => Arc::new(campaigned?),
             };
             let _running = leadership.begin_work()?;
+            let work = work(leadership.clone()).instrument(leadership.hold.span.clone());
             let done = tokio::select! {
                 biased;
                 () = self.session.shared().shutdown.closing_with(false) => ControlFlow::Continue(()),
-                done = leadership.enclose(Vec::new(), work(leadership.clone())) => done.unwrap_or(ControlFlow::Continue(())),
+                done = leadership.enclose(Vec::new(), work) => done.unwrap_or(ControlFlow::Continue(())),
             };
             // Release explicitly, because `work` may have leaked a clone of the `Arc`.
             let _ = leadership.hold.release().await;

@@ -8,6 +8,7 @@ use baton_client::BootInstant;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use tracing::Span;
 
 use super::attempt::{Attempt, OnEnqueued, Position};
 use super::grant::Grant;
@@ -16,6 +17,7 @@ use super::owner::Hold;
 use super::reservation::Reservation;
 use super::waiter::Entry;
 use crate::session::Enclosing;
+use crate::telemetry::Stage;
 use crate::{Error, LossReason, Name, Session};
 
 /// A request for a lock, permits or a leadership. Await it to get the guard.
@@ -179,6 +181,26 @@ impl<G> Acquire<G> {
     /// Acquires if the conditions of `entry` hold, and otherwise returns `None`.
     pub(crate) async fn hold_if(self, entry: Entry) -> Result<Option<Hold>, Error> {
         self.check()?;
+        let mut operation = self
+            .kind
+            .observe(Stage::Acquire, &self.names[0], &Span::current());
+        let result = self.hold_in_time(entry).await;
+        if let Some(operation) = &mut operation {
+            operation.outcome = match &result {
+                Ok(Some(hold)) => {
+                    operation.set_token(hold.grant.token());
+                    "ok"
+                }
+                Ok(None) | Err(Error::TimedOut(_)) => "busy",
+                Err(Error::Lost(LossReason::Closed)) => "cancelled",
+                Err(Error::Lost(_)) => "lost",
+                Err(_) => "error",
+            };
+        }
+        result
+    }
+
+    async fn hold_in_time(self, entry: Entry) -> Result<Option<Hold>, Error> {
         self.session.shared().check_alive()?;
         let timeout = self.timeout.filter(|_| entry == Entry::Wait);
         if entry == Entry::Wait && timeout.is_none() {
@@ -229,6 +251,7 @@ impl<G> Acquire<G> {
             max_hold: self.max_hold,
             has_timeout: self.timeout.is_some(),
             began,
+            parent: Span::current(),
             enclosing: Enclosing::current(),
         };
         Hold::start(&self.session, attempt, reservation).await

@@ -7,6 +7,7 @@ use baton_client::{BootInstant, Txn};
 use bytes::Bytes;
 use futures_util::future::select_all;
 use tokio::sync::{mpsc, oneshot, watch};
+use tracing::Span;
 
 use super::deadlock::NestedWait;
 use super::foreign_keys;
@@ -17,6 +18,7 @@ use super::step::Step;
 use super::waiter::{EnterError, Entry, Progress, Waiter};
 use crate::response::{reads, revision};
 use crate::session::{Enclosing, Shared, label_of};
+use crate::telemetry::Stage;
 use crate::{Error, LossReason, Name, Token};
 
 /// A position in a wait queue: the number of waiters and holders ahead at the time of joining.
@@ -36,6 +38,8 @@ pub(super) struct Attempt {
     pub(super) max_hold: Option<Duration>,
     pub(super) has_timeout: bool,
     pub(super) began: BootInstant,
+    /// The caller's span.
+    pub(super) parent: Span,
     pub(super) enclosing: Enclosing,
 }
 
@@ -44,6 +48,7 @@ pub(super) struct Granted {
     pub(super) token: Token,
     pub(super) blocked_at: i64,
     pub(super) limit: Limit,
+    pub(super) span: Span,
     /// In the order of the names.
     pub(super) keys: Vec<String>,
     pub(super) lost: watch::Receiver<Option<LossReason>>,
@@ -143,14 +148,25 @@ impl Attempt {
         metrics::histogram!("baton_recipes_wait_seconds", "recipe" => kind)
             .record(now.since(self.began).as_secs_f64());
         let (_task, token) = (shared.shutdown.hold_task(), progress.token);
+        let mut operation = self.kind.observe(Stage::Hold, &self.names[0], &self.parent);
+        operation.iter().for_each(|it| it.set_token(token));
         let terms = Terms {
+            span: operation
+                .as_ref()
+                .map_or_else(Span::none, |it| it.span.clone()),
             kind,
             is_leader: self.kind == Kind::Election,
             names: &self.names,
             enclosing: &self.enclosing,
             limit: Limit::new(now, self.max_hold),
         };
-        serve_hold(&shared, &mut waiter, progress, reservation, reply, terms).await;
+        let reason = serve_hold(&shared, &mut waiter, progress, reservation, reply, terms).await;
+        if let Some(mut operation) = operation.take() {
+            operation.outcome = match reason {
+                Some(LossReason::Released | LossReason::Closed | LossReason::Detached) => "ok",
+                _ => "lost",
+            };
+        }
         if shared.shutdown.must_release(token) && !self.enclosing.includes(shared.id) {
             waiter.try_remove(token).await;
         }
@@ -167,9 +183,10 @@ struct Terms<'a> {
     names: &'a [Name],
     enclosing: &'a Enclosing,
     limit: Limit,
+    span: Span,
 }
 
-/// Serves the holder's commands until the hold ends.
+/// Serves the holder's commands until the hold ends, and returns the reason.
 async fn serve_hold(
     shared: &Shared,
     waiter: &mut Waiter,
@@ -177,7 +194,7 @@ async fn serve_hold(
     mut reservation: Reservation,
     mut reply: Reply,
     terms: Terms<'_>,
-) {
+) -> Option<LossReason> {
     let (kind, limit) = (terms.kind, terms.limit);
     let count_loss = |reason| {
         metrics::counter!(
@@ -192,6 +209,7 @@ async fn serve_hold(
             token: progress.token,
             blocked_at: progress.blocked_at,
             limit,
+            span: terms.span.clone(),
             keys: waiter
                 .keys()
                 .map(|key| String::from_utf8_lossy(key).into_owned())
@@ -239,11 +257,11 @@ async fn serve_hold(
                         // The key is gone, but a create still in flight could bring it back.
                         let _ = waiter.leave(Some(progress.token)).await;
                     }
-                    return;
+                    return *lost.borrow();
                 }
                 () = overdue => {
                     let _ = waiter.leave(Some(progress.token)).await;
-                    return;
+                    return *lost.borrow();
                 }
                 () = forward_loss => unreachable!("the future stays pending until it is dropped"),
             };
@@ -258,7 +276,7 @@ async fn serve_hold(
                     let _ = leave(waiter).await;
                     // Before `lost`, which the session's next attempt waits for.
                     drop(reservation);
-                    return;
+                    return *lost.borrow();
                 }
                 Some(Command::Release(released)) => {
                     signal(LossReason::Released);
@@ -266,7 +284,7 @@ async fn serve_hold(
                     // Before the reply, so that the caller can reacquire at once.
                     drop(reservation);
                     let _ = released.send(left);
-                    return;
+                    return *lost.borrow();
                 }
                 Some(Command::EndBy(txn, ended)) => {
                     let end = end_by(shared, txn, progress.token).await;
@@ -277,14 +295,14 @@ async fn serve_hold(
                     let _ = leave(waiter).await;
                     drop(reservation);
                     let _ = ended.send(end);
-                    return;
+                    return *lost.borrow();
                 }
                 Some(Command::ReleaseFirst(next)) => {
                     signal(LossReason::Released);
                     if let Err(error) = waiter.release_first(progress.token).await {
                         let _ = next.send(Err(error));
                         let _ = waiter.leave(Some(progress.token)).await;
-                        return;
+                        return *lost.borrow();
                     }
                     reservation.release_first();
                     reply = next;

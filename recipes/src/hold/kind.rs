@@ -1,8 +1,10 @@
 //! The kinds of holds, and the validation of a request for each.
 
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
-use baton_recipes_core::wait_queue::{Mode, semaphore};
+use baton_recipes_core::wait_queue::{Mode, keys, semaphore};
+use tracing::Span;
 
+use crate::telemetry::{Operation, Stage};
 use crate::{Error, Name};
 
 /// The recipe that a hold belongs to.
@@ -42,6 +44,18 @@ impl Kind {
             Self::Write => "write_lock",
             Self::Permits(_) => "semaphore",
         }
+    }
+
+    /// Starts the span and the metrics, unless this kind is only a step of another recipe.
+    pub(super) fn observe(self, stage: Stage, name: &Name, parent: &Span) -> Option<Operation> {
+        let resource = match self {
+            Self::Mutex | Self::Once | Self::MultiLock | Self::Read | Self::Write => "lock",
+            Self::Election => "election",
+            Self::Permits(_) => "semaphore",
+            Self::Queue | Self::Candidate { .. } => return None,
+        };
+        let name = name.as_str().trim_start_matches(keys::SEMAPHORES);
+        Some(Operation::start(stage, resource, name, parent))
     }
 
     pub(super) fn mode(self) -> Mode {

@@ -2,6 +2,7 @@
 
 use baton_client::Txn;
 use tokio::sync::{mpsc, oneshot};
+use tracing::{Instrument, Span};
 
 use super::attempt::{Attempt, Command, Granted};
 use super::grant::Grant;
@@ -12,6 +13,7 @@ use crate::{Error, Fence, LossReason, Name, Session};
 /// The owner of a hold. Dropping it releases the hold in the background.
 pub struct Hold {
     pub(crate) grant: Grant,
+    pub(crate) span: Span,
     commands: mpsc::UnboundedSender<Command>,
     _in_use: Option<Running>,
 }
@@ -75,6 +77,7 @@ impl Hold {
                 granted.blocked_at,
                 enclosing,
             ),
+            span: granted.span,
             commands: granted.commands,
         }))
     }
@@ -86,7 +89,8 @@ impl Hold {
         body: impl FnOnce(Grant) -> F,
     ) -> Result<F::Output, Error> {
         let _running = self.grant.begin_work()?;
-        let result = self.grant.enclose(locks, body(self.grant.clone())).await?;
+        let body = body(self.grant.clone()).instrument(self.span.clone());
+        let result = self.grant.enclose(locks, body).await?;
         // A body that blocks its thread can finish after the deadline, before any task has noticed.
         self.grant.check_held()?;
         match self.release().await {

@@ -15,6 +15,7 @@ use super::shared::Shared;
 use super::state::{LossReason, SessionState};
 use crate::Error;
 use crate::retry::{BACKOFF_MAX, Backoff};
+use crate::telemetry::count_transition;
 use crate::timer::Alarm;
 
 pub(super) enum Command {
@@ -80,6 +81,7 @@ impl Drop for Keeper {
 
 impl Keeper {
     pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<Command>) {
+        count_transition("connected");
         let mut waiting = Vec::new();
         let reason = self.renew_until_over(&mut commands, &mut waiting).await;
         // It may have been detached a moment before.
@@ -131,6 +133,7 @@ impl Keeper {
         match before {
             SessionState::Lost(_) => return,
             SessionState::Safe { .. } if !is_safe => {
+                count_transition("at_risk");
                 tracing::warn!(
                     session = %self.shared.id,
                     remaining = ?until.remaining(),
@@ -138,6 +141,7 @@ impl Keeper {
                 );
             }
             SessionState::Jeopardy { .. } if is_safe => {
+                count_transition("connected");
                 tracing::info!(session = %self.shared.id, "session safe again");
             }
             _ => {}

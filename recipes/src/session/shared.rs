@@ -18,6 +18,7 @@ use super::nesting::Enclosing;
 use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
 use super::state::{LossReason, Lost, SessionState, label_of};
 use crate::retry::{Backoff, is_transient};
+use crate::telemetry::count_transition;
 use crate::{Error, Name};
 
 /// The state that a session's handles share with its tasks. It does not keep the session alive.
@@ -130,8 +131,12 @@ impl Shared {
             match reason {
                 LossReason::Closed | LossReason::Detached => {
                     tracing::debug!(session = %self.id, "{reason}");
+                    count_transition("closed");
                 }
-                _ => tracing::warn!(session = %self.id, "session lost: {reason}"),
+                _ => {
+                    tracing::warn!(session = %self.id, "session lost: {reason}");
+                    count_transition("lost");
+                }
             }
             metrics::counter!("baton_recipes_sessions_ended_total", "reason" => label_of(reason))
                 .increment(1);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use tracing::{Instrument, Span};
 
 use super::handler::{ActiveJob, Handling, Settled, Verdict};
 use super::isolation::{Isolation, Slot};
@@ -20,6 +21,7 @@ use crate::queue::monitor::removal;
 use crate::queue::time_limit::WATCH_AFTER;
 use crate::session::{Enclosing, Work};
 use crate::task::{Task, panic_message};
+use crate::telemetry::{Operation, Stage};
 
 /// How long closing the session waits beyond a worker's grace period, so that the worker can release its jobs.
 const RELEASE_TIME: Duration = Duration::from_secs(1);
@@ -127,9 +129,13 @@ impl Tasks {
 
     /// Runs the handler and reports the outcome. Returns the next job, if the same commit has claimed one.
     async fn run(&self, job: &ActiveJob) -> Option<Job> {
+        let mut operation = Operation::start(Stage::Job, "queue", job.queue(), &Span::none());
+        operation.set_token(job.token());
+        operation.set_job(job.id());
         let enclosing = self.enclosing.clone();
         let verdict = enclosing
             .enclose(job.job.clone(), Vec::new(), self.handle(job))
+            .instrument(operation.span.clone())
             .await;
         let may_claim = job.phase() == Phase::Running
             && self.sources.has_one_queue()
@@ -144,6 +150,13 @@ impl Tasks {
             }
             _ => {}
         }
+        operation.outcome = match &settled {
+            Settled::Acked => "ok",
+            Settled::Failed(_) | Settled::Error(_) => "error",
+            Settled::Released => "cancelled",
+            Settled::Lost(_) => "lost",
+            Settled::Postponed => "postponed",
+        };
         if let Some(observer) = &self.observer {
             observer(job, &settled);
         }
@@ -158,14 +171,19 @@ impl Tasks {
             job.stopped().await;
             sleep(self.stop_timeout).await;
         };
+        let fail = |reason: String| {
+            let (queue, attempt) = (job.queue(), job.attempt());
+            tracing::warn!(queue, job = %job.id(), attempt, error = reason, "the job's handler failed");
+            Verdict::Fail(reason)
+        };
         tokio::select! {
             biased;
             handled = handled => match handled {
                 Ok(Ok(verdict)) => verdict,
                 // The error most likely says that the handler was interrupted.
                 Ok(Err(_)) if job.phase() == Phase::Stopping => Verdict::Release,
-                Ok(Err(reason)) => Verdict::Fail(reason),
-                Err(panic) => Verdict::Fail(format!("the handler panicked: {}", panic_message(&*panic))),
+                Ok(Err(reason)) => fail(reason),
+                Err(panic) => fail(format!("the handler panicked: {}", panic_message(&*panic))),
             },
             () = overdue => Verdict::Release,
         }
