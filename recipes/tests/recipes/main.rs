@@ -34,6 +34,8 @@ mod service;
 mod session;
 mod session_manager;
 mod shards;
+mod shared_session;
+mod shutdown;
 mod support;
 mod transactions;
 mod worker;

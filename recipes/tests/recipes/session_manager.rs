@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use baton_client::Client;
 use baton_recipes::{Error, Grant, LossReason, Session, SessionManager};
+use futures_util::FutureExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
@@ -87,4 +88,22 @@ on_both! {
         block.await.unwrap_err();
         assert!(matches!(result.try_recv(), Ok(Err(Error::Lost(LossReason::Enclosing)))));
     }
+}
+
+#[tokio::test]
+async fn concurrent_callers_share_one_failure_although_the_first_one_gives_up() {
+    let options = baton_client::Options {
+        request_timeout: Duration::from_millis(200),
+        ..Default::default()
+    };
+    let closed_port = format!("127.0.0.1:{}", baton_test_cluster::process::free_port());
+    let sessions = manager(&Client::with_options([closed_port], options).unwrap());
+    let mut callers = [(); 3].map(|()| Box::pin(sessions.session()));
+    for caller in &mut callers {
+        assert!(caller.now_or_never().is_none());
+    }
+    let [first, second, third] = callers;
+    drop(first);
+    assert!(matches!(second.await, Err(Error::Client(_))));
+    assert!(matches!(third.now_or_never(), Some(Err(Error::Client(_)))));
 }
