@@ -1,6 +1,9 @@
-//! Command-line code that `batond` and `batonctl` share. It promises no stable API.
+//! Input and output code of `batond`, `batonctl` and `baton-recipes`. It promises no stable API.
 
 pub mod bounded;
 pub mod built;
+pub mod endpoints;
+pub mod env_file;
 pub mod go_syntax;
 pub mod sanitize;
+pub mod text;

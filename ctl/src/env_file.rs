@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use baton_cli_common::env_file;
 use baton_client::Credentials;
 
 use crate::error::{Failure, Result};
@@ -42,30 +43,5 @@ pub fn credentials(path: &Path) -> Result<Option<Credentials>> {
 
 /// Returns a file's variables. Values are unquoted, and never expanded.
 pub fn read(path: &Path) -> Result<BTreeMap<String, String>> {
-    let mut variables = BTreeMap::new();
-    let text = files::read(path)?;
-    for (number, line) in (1..).zip(text.lines().flat_map(|line| line.split('\r'))) {
-        // The error omits the line, which may contain a password.
-        let invalid = || {
-            Failure::arguments(format!(
-                "{}, line {number}: expected NAME=VALUE, with quotes around a value that contains spaces",
-                path.display()
-            ))
-        };
-        let words = shlex::split(line.trim_start_matches('\u{feff}')).ok_or_else(invalid)?;
-        for word in words.iter().skip_while(|word| *word == "export") {
-            let (name, value) = word.split_once('=').ok_or_else(invalid)?;
-            variables.insert(name.to_owned(), value.to_owned());
-        }
-    }
-    Ok(variables)
-}
-
-/// Resolves a path in `file` against that file's directory. If the path does not exist, a file of the same name in that
-/// directory is used, so that the directory can be moved.
-pub fn resolve(file: &Path, path: &str) -> String {
-    let named = file.with_file_name(path);
-    let sibling = named.file_name().map(|name| file.with_file_name(name));
-    let moved = sibling.filter(|sibling| !named.exists() && sibling.exists());
-    moved.unwrap_or(named).to_string_lossy().into_owned()
+    env_file::parse(path, &files::read(path)?).map_err(Failure::arguments)
 }

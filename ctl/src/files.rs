@@ -15,11 +15,7 @@ const DIRECTORY: u32 = 0o700;
 
 /// Reads a UTF-8 or UTF-16 file, without its byte order mark.
 pub fn read(path: &Path) -> Result<String> {
-    let text = baton_cli_common::bounded::read_file(path)
-        .and_then(|bytes| crate::lines::decode(bytes).map_err(io::Error::other))
-        .and_then(|bytes| io::read_to_string(&bytes[..]))
-        .map_err(cannot("read", path))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    baton_cli_common::text::read_file(path).map_err(cannot("read", path))
 }
 
 /// Creates or replaces a file, and creates its missing parents. A replaced file keeps its owner.

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use baton_cli_common::bounded;
+use baton_cli_common::{bounded, endpoints};
 use baton_client::{Client, Credentials, Domain, Identity, Options, Tls};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Parser};
@@ -162,8 +162,7 @@ impl Flags {
 
     /// Rejects credentials in `--endpoints` before any endpoint is printed, because a comma splits a password into several.
     pub fn check_endpoints(&self) -> Result<()> {
-        let has_login = |it: &String| it.contains('@') && !it.trim().starts_with("unix");
-        match self.endpoints.iter().any(has_login) {
+        match endpoints::have_login(&self.endpoints) {
             true => Err(Failure::error(
                 "invalid endpoint ***@HOST: pass the user and password with --user, not in the URL",
             )),
@@ -258,17 +257,7 @@ impl Flags {
 
     /// Returns the endpoints, with `https://` added to those that use TLS.
     pub fn endpoints(&self) -> Vec<String> {
-        let endpoints = self.endpoints.iter().map(|endpoint| endpoint.trim());
-        endpoints
-            .filter(|endpoint| !endpoint.is_empty())
-            .map(|endpoint| {
-                if self.is_encrypted() && !has_scheme(endpoint) {
-                    format!("https://{endpoint}")
-                } else {
-                    endpoint.to_owned()
-                }
-            })
-            .collect()
+        endpoints::normalize(&self.endpoints, self.is_encrypted())
     }
 
     /// Returns whether endpoints without a scheme use TLS.
@@ -374,10 +363,6 @@ fn check(what: &str, size: usize, limit: usize) -> Result<()> {
         return Err(Status::resource_exhausted(text).into());
     }
     Ok(())
-}
-
-fn has_scheme(endpoint: &str) -> bool {
-    endpoint.contains("://") || endpoint.starts_with("unix")
 }
 
 /// Minimum keepalive interval: servers may disconnect clients that ping more often. etcdctl's default is lower, and its client
@@ -579,7 +564,7 @@ fn from_file<'a>(path: &Path, names: &[&'a str]) -> Result<Values<'a>> {
     for name in PATH_FLAGS {
         values
             .entry(name)
-            .and_modify(|it| *it = env_file::resolve(path, it));
+            .and_modify(|it| *it = baton_cli_common::env_file::resolve(path, it));
     }
     if values.is_empty() {
         return Err(Failure::arguments(format!(

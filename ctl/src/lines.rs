@@ -1,4 +1,7 @@
-//! Decodes the input of `queue push --lines`. It has no imports, because a fuzz target includes this file from another crate.
+//! Decodes the input of `queue push --lines`. It imports nothing from this crate, because a fuzz
+//! target includes this file.
+
+use baton_cli_common::text::decode;
 
 /// The byte order mark in UTF-8.
 pub const BOM: &[u8] = "\u{feff}".as_bytes();
@@ -19,27 +22,6 @@ pub fn lines(file: Vec<u8>) -> Result<Vec<Vec<u8>>, String> {
     });
     let lines = lines.filter(|line| !line.trim_ascii().is_empty());
     Ok(lines.map(<[u8]>::to_vec).collect())
-}
-
-/// Converts UTF-16 to UTF-8, and keeps the bytes of any other supported encoding.
-pub fn decode(file: Vec<u8>) -> Result<Vec<u8>, String> {
-    let unsupported = |encoding: &str| format!("the input is {encoding}: save it as UTF-8");
-    let to_unit: fn([u8; 2]) -> u16 = match file[..] {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(unsupported("UTF-32")),
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => {
-            return Err(unsupported("apparently UTF-16 without a byte order mark"));
-        }
-        _ => return Ok(file),
-    };
-    let pairs = file.chunks_exact(2);
-    let is_whole = pairs.remainder().is_empty();
-    let units: Vec<u16> = pairs.map(|pair| to_unit([pair[0], pair[1]])).collect();
-    match String::from_utf16(&units) {
-        Ok(text) if is_whole => Ok(text.into_bytes()),
-        _ => Err(unsupported("truncated or invalid UTF-16")),
-    }
 }
 
 /// Checks that no line of arbitrary input is empty or keeps its line ending. Called by a test and by a target in `tools/fuzz/`.
