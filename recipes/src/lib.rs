@@ -50,6 +50,7 @@ struct Manual;
 mod barrier;
 mod cache;
 mod config;
+mod connect;
 mod contention;
 mod counter;
 #[cfg(feature = "cron")]
@@ -94,6 +95,7 @@ pub use baton_client::BootInstant;
 pub use barrier::Barrier;
 pub use cache::{Cache, Change, Changes, KeyChange, Snapshot};
 pub use config::{Config, ConfigBuilder};
+pub use connect::connect;
 pub use counter::{Counter, Sequence};
 #[cfg(feature = "cron")]
 pub use cron::{Cron, CronNotice, CronRun, Missed, Schedule, list_schedules};
