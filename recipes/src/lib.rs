@@ -49,6 +49,7 @@ struct Manual;
 
 mod barrier;
 mod cache;
+pub mod chaos;
 mod config;
 mod connect;
 mod contention;
