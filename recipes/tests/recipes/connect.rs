@@ -1,0 +1,63 @@
+//! Sessions that are configured by variables. The unit tests cover precedence and errors.
+
+use std::path::Path;
+
+use baton_client::authpb::{Permission, permission};
+use baton_recipes::{Session, SessionBuilder};
+use baton_test_cluster::certificates::Authority;
+use baton_testing::TestServer;
+
+use crate::test_server::batond;
+
+async fn open(server: &TestServer, directory: &Path, variables: &str) -> Session {
+    let file = directory.join("client.env");
+    let (_, address) = server.url().split_once("://").unwrap();
+    std::fs::write(&file, format!("BATONCTL_ENDPOINTS={address}\n{variables}")).unwrap();
+    let builder = SessionBuilder::from_env_file(file).unwrap();
+    builder.open().await.unwrap()
+}
+
+#[tokio::test]
+async fn a_ca_beside_the_env_file_enables_tls() {
+    let authority = Authority::new().unwrap();
+    let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
+    let mut command = batond();
+    command.arg("--listen-client-urls=https://127.0.0.1:0");
+    command.arg("--cert-file").arg(&identity.certificate);
+    command.arg("--key-file").arg(&identity.key);
+    let server = TestServer::start_with(&mut command).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    std::fs::copy(authority.certificate(), directory.path().join("ca.crt")).unwrap();
+    let session = open(&server, directory.path(), "BATONCTL_CACERT=ca.crt").await;
+    assert!(session.is_alive());
+}
+
+#[tokio::test]
+async fn a_user_with_one_lock_grant_holds_under_the_default_label() -> anyhow::Result<()> {
+    let server = TestServer::start_with(&mut batond())?;
+    let admin = server.client();
+    for name in ["root", "app"] {
+        admin.user_add(name, Some("pw".into())).await?;
+        admin.role_add(name).await?;
+        admin.user_grant_role(name, name).await?;
+    }
+    // A subset of `batonctl role grant-recipe app lock a`.
+    for (key, end) in [("baton.recipes/sessions", ""), ("a/", "a0")] {
+        let permission = Permission {
+            perm_type: permission::Type::Readwrite.into(),
+            key: key.into(),
+            range_end: end.into(),
+        };
+        admin.role_grant_permission("app", permission).await?;
+    }
+    admin.auth_enable().await?;
+
+    let directory = tempfile::tempdir()?;
+    let session = open(&server, directory.path(), "BATONCTL_USER=app:pw").await;
+    let _held = session.mutex("a").lock().await?;
+    let info = session.mutex("a").inspect().await?;
+    let label = &info.holders().next().unwrap().label;
+    let start = format!("{}: recipes", Session::process_label());
+    assert!(label.starts_with(&start), "{label}");
+    Ok(())
+}
