@@ -22,7 +22,7 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
         Kind::ClusterSize => ("Unexpected size", &[],
             "Start the missing members, or run `batonctl cluster resize`. Stop a surplus voter only while all others are healthy, and with SIGTERM."),
         Kind::LearnerWaiting => ("Learner not promoted", &[],
-            "Check its lag and its server log. Unless autopilot added it, run `batonctl member promote`."),
+            "Check its lag and its server log. Run `batonctl member promote`, or `batonctl cluster resize` for a standby."),
         Kind::LeaderChanges => ("Unstable leader", &["BatonLeaderChanges"],
             "Check disk latency and the peer network. On a slow network, raise --election-timeout."),
         Kind::ClockSkew => ("Clock skew", &["BatonClockSkew"],

@@ -2,8 +2,8 @@
 //!
 //! A signal does not say whether the member will return. The voters beyond the expected size, in
 //! the order of their names, are the surplus, as in a StatefulSet, and leave at once. Any other
-//! voter is presumed to restart. It keeps voting while the surplus leaves, and itself leaves only
-//! if the members that keep running would otherwise have no quorum.
+//! voter is presumed to restart. It keeps voting while the surplus leaves. It is removed only if
+//! the members that keep running reach the expected size, and would otherwise have no quorum.
 
 use std::sync::atomic::Ordering;
 
@@ -17,7 +17,7 @@ use crate::core::Core;
 /// Election timeouts in which the other members of one operation get their signals too.
 const GRACE_TIMEOUTS: u32 = 5;
 /// Election timeouts after which a member exits in any case.
-const LIMIT_TIMEOUTS: u32 = 20;
+const LIMIT_TIMEOUTS: u32 = 60;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Presence {
@@ -30,6 +30,8 @@ enum Presence {
 enum Step {
     Exit,
     Wait,
+    /// The exit costs quorum, and no change can prevent that.
+    GiveUp,
     Change(Kind),
 }
 
@@ -38,8 +40,8 @@ enum Step {
 struct Scene {
     /// In the order of their names.
     voters: Vec<(u64, Presence)>,
-    /// A running learner that can replace a voter.
-    standby: Option<u64>,
+    /// Running learners that can replace a voter.
+    standbys: Vec<u64>,
     expected_size: usize,
 }
 
@@ -49,39 +51,40 @@ impl Scene {
         voters.map(|(id, _)| *id)
     }
 
+    fn is_surplus(&self, id: u64) -> bool {
+        self.voters
+            .iter()
+            .skip(self.expected_size)
+            .any(|it| it.0 == id)
+    }
+
     fn step(&self, me: u64, is_grace_over: bool) -> Step {
-        let Some(rank) = self.voters.iter().position(|(id, _)| *id == me) else {
-            return Step::Exit;
-        };
         let count = self.voters.len();
+        let running = self.with(Presence::Running).count();
+        let down = self.with(Presence::Down).count();
         let is_oversized = count > self.expected_size;
-        let (running, down) = (
-            self.with(Presence::Running).count(),
-            self.with(Presence::Down).count(),
-        );
-        let can_change = 2 * down < count && (is_oversized || self.standby.is_some());
-        if !can_change {
-            return Step::Exit;
-        }
+        let is_replaced = running + self.standbys.len() >= self.expected_size;
         // The remaining voters must commit the removal.
-        if rank >= self.expected_size && 2 * down < count - 1 {
+        if self.is_surplus(me) && 2 * down < count - 1 {
             return Step::Change(Kind::Leave(me));
         }
-        if is_oversized && !is_grace_over {
-            return Step::Wait;
-        }
-        if 2 * running > count {
+        if 2 * running > count && (is_grace_over || !is_oversized) {
             return Step::Exit;
         }
-        // One member acts at a time. If no member keeps running, a voter that is down may return.
-        let is_next = self.with(Presence::Stopping).next_back() == Some(me);
-        if !is_grace_over || !is_next || running == 0 && self.standby.is_none() {
+        if 2 * down >= count || !(is_oversized || is_replaced) {
+            return Step::GiveUp;
+        }
+        // One member acts at a time.
+        if !is_grace_over || self.with(Presence::Stopping).next_back() != Some(me) {
             return Step::Wait;
         }
-        Step::Change(match self.standby.filter(|_| !is_oversized) {
-            Some(standby) => Kind::Promote(standby),
-            None => Kind::Leave(self.with(Presence::Down).next_back().unwrap_or(me)),
-        })
+        let next = self.with(Presence::Down).next_back().unwrap_or(me);
+        match self.standbys.first() {
+            Some(&standby) if !is_oversized => Step::Change(Kind::Promote(standby)),
+            _ if is_replaced || self.is_surplus(next) => Step::Change(Kind::Leave(next)),
+            // A voter that is down may return, and the surplus may yet be told to stop.
+            _ => Step::Wait,
+        }
     }
 }
 
@@ -105,6 +108,10 @@ impl Core {
         }
     }
 
+    pub(super) fn is_stop_requested(&self) -> bool {
+        self.shared.is_stop_requested.load(Ordering::Relaxed)
+    }
+
     /// Whether this member is stopping as a surplus voter, and so refuses leadership.
     pub fn is_leaving(&self) -> bool {
         self.shared.is_leaving.load(Ordering::Relaxed)
@@ -118,11 +125,25 @@ impl Core {
             self.identity().election_timeout,
             Instant::now(),
         );
+        let (grace, mut removed) = (GRACE_TIMEOUTS * tick, self.removed());
+        if *removed.borrow() || !self.is_stop_requested() {
+            return false;
+        }
         let steps = async {
-            let mut has_logged = false;
+            let (mut has_logged, mut viable_at) = (false, began);
             while let Some(scene) = self.scene().await {
-                match scene.step(me, began.elapsed() >= GRACE_TIMEOUTS * tick) {
+                let step = scene.step(me, began.elapsed() >= grace);
+                if step != Step::GiveUp {
+                    viable_at = Instant::now();
+                }
+                match step {
                     Step::Exit => break,
+                    // One failed probe must not end a handover.
+                    Step::GiveUp if viable_at.elapsed() < grace => {}
+                    Step::GiveUp => {
+                        tracing::warn!("stopping although the running members have no quorum");
+                        break;
+                    }
                     Step::Wait if std::mem::replace(&mut has_logged, true) => {}
                     Step::Wait => {
                         tracing::info!("waiting for surplus voters to leave before stopping")
@@ -141,19 +162,21 @@ impl Core {
             }
             false
         };
-        let has_left = timeout(LIMIT_TIMEOUTS * tick, steps).await.unwrap_or(false);
+        let has_left = tokio::select! {
+            biased;
+            // The leader may disconnect a removed member before it responds.
+            Ok(_) = removed.wait_for(|it| *it) => true,
+            has_left = timeout(LIMIT_TIMEOUTS * tick, steps) => has_left.unwrap_or(false),
+        };
         if has_left {
             tracing::info!("left the cluster, which had more voters than expected");
         }
         has_left
     }
 
-    /// Probes the other members, unless the cluster needs this member in any case.
+    /// Probes the other members, unless this one does not vote or is needed in any case.
     async fn scene(&self) -> Option<Scene> {
-        let stops = self.shared.is_stop_requested.load(Ordering::Relaxed);
-        let expected_size = self
-            .expected_size()
-            .filter(|_| stops && !*self.removed().borrow())?;
+        let expected_size = self.expected_size()?;
         let (_, roster) = self.roster();
         let mut ids = roster.ranked_voters();
         let count = ids.len();
@@ -161,7 +184,7 @@ impl Core {
             .with_role(Role::Staged)
             .filter(|it| !it.name.is_empty());
         ids.extend(learners.map(|it| it.id));
-        if ids.len() <= expected_size {
+        if ids.len() <= expected_size || !ids[..count].contains(&self.member_id()) {
             return None;
         }
         let probe = |id| async move {
@@ -172,13 +195,11 @@ impl Core {
             }
         };
         let mut voters = join_all(ids.into_iter().map(probe)).await;
-        let mut learners = voters.split_off(count).into_iter();
-        let standby = learners
-            .find(|(_, it)| *it == Presence::Running)
-            .map(|(id, _)| id);
+        let mut learners = voters.split_off(count);
+        learners.retain(|(_, it)| *it == Presence::Running);
         Some(Scene {
             voters,
-            standby,
+            standbys: learners.iter().map(|(id, _)| *id).collect(),
             expected_size,
         })
     }
@@ -197,7 +218,7 @@ mod tests {
         let count = rng.random_range(2..=9);
         Scene {
             voters: (0..count).map(|id| (id, Presence::Running)).collect(),
-            standby: None,
+            standbys: Vec::new(),
             expected_size: rng.random_range(1..count) as usize,
         }
     }
@@ -216,12 +237,12 @@ mod tests {
                     return;
                 };
                 match self.step(me, turn > 500) {
-                    Step::Exit => self.set(&[me], Presence::Down),
+                    Step::Exit | Step::GiveUp => self.set(&[me], Presence::Down),
                     Step::Wait => {}
                     Step::Change(Kind::Leave(id)) => self.voters.retain(|it| it.0 != id),
                     Step::Change(_) => self
                         .voters
-                        .push((self.standby.take().unwrap(), Presence::Running)),
+                        .push((self.standbys.remove(0), Presence::Running)),
                 }
             }
             panic!("{ids:?} wait forever in {self:?}");
@@ -270,11 +291,30 @@ mod tests {
     }
 
     #[test]
+    fn no_expected_voter_is_removed_unless_enough_others_keep_running() {
+        for_seeds(|mut scene, rng| {
+            let mut ids = Vec::from_iter(scene.with(Presence::Running));
+            ids.shuffle(rng);
+            for id in &ids[scene.expected_size - 1..] {
+                scene.set(
+                    &[*id],
+                    *[Presence::Stopping, Presence::Down].choose(rng).unwrap(),
+                );
+            }
+            for me in scene.with(Presence::Stopping) {
+                if let Step::Change(Kind::Leave(id)) = scene.step(me, true) {
+                    assert!(scene.is_surplus(id), "{id} in {scene:?}");
+                }
+            }
+        });
+    }
+
+    #[test]
     fn a_sole_voter_hands_over_to_a_standby() {
         let voters = vec![(1, Presence::Running)];
         let mut scene = Scene {
             voters,
-            standby: Some(2),
+            standbys: vec![2],
             expected_size: 1,
         };
         scene.stop(&[1], &mut SmallRng::seed_from_u64(0));

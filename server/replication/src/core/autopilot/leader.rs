@@ -87,6 +87,10 @@ impl Core {
         let mut monitor = Monitor::default();
         loop {
             sleep(policy.election_timeout / 2).await;
+            // Upkeep assumes that this member stays. A stopping one follows `departure`.
+            if self.is_stop_requested() {
+                continue;
+            }
             let (base, roster) = self.roster();
             if roster.expected_size == 0 {
                 self.set_initial_size(base, settings).await;
