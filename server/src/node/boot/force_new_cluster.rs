@@ -18,6 +18,7 @@ use crate::storage::wal::{Log, Payload};
 use crate::storage::{DataDir, StateStore, inheritance, read_position};
 
 /// The member that is starting.
+#[derive(Clone, Copy)]
 pub(super) struct StartingMember<'a> {
     pub id: u64,
     /// The ID to take if the member was removed, because a removed ID never returns.
@@ -105,6 +106,25 @@ pub(super) async fn apply_once(
     }
     data_dir.save_forced_start(safeguards)?;
     Ok(is_forced.then_some(id))
+}
+
+/// Gives the copy of a sole member, which needs no `--force-new-cluster`, its own cluster ID and
+/// address. Otherwise its later members would dial the original.
+pub(super) async fn detach_sole_copy(
+    config: &Config,
+    data_dir: &mut DataDir,
+    store: &dyn StateStore,
+    log: &Log,
+    member: StartingMember<'_>,
+) -> io::Result<()> {
+    data_dir.fork_cluster(member.new_cluster_id, false)?;
+    let urls = config.advertised_peer_urls();
+    let is_outdated = member.members.get(&member.id).is_some_and(|it| *it != urls);
+    if is_outdated && config.are_peer_urls_given && log.state().last.is_some() {
+        inheritance::save_from_log(&config.data_dir, store, log)?;
+        append(log, entries(member.id, urls, Safeguards::default())).await?;
+    }
+    Ok(())
 }
 
 /// Returns entries that no quorum agreed to. As the only voter, the member commits them, along with its whole log.

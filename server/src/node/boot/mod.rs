@@ -402,9 +402,8 @@ pub(super) async fn start_on(
         return Err(inquiry::refusal(config, decision::Reason::Stale));
     } else if members.len() <= 1 && disk::classify(config, &*host, &[]) == decision::Disk::Relocated
     {
-        // The copy of a sole member is a second cluster too, unless its original is gone.
-        data_dir
-            .fork_cluster(host.random().max(1), false)
+        force_new_cluster::detach_sole_copy(config, &mut data_dir, &*store, &log, starting)
+            .await
             .map_err(BootError::Start)?;
     }
     let identity = data_dir.identity().unwrap_or(identity);

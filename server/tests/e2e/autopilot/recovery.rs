@@ -326,3 +326,16 @@ async fn a_member_that_is_forced_in_place_stops_a_returning_peer_unless_it_overr
         until_logged(&cluster.members[1], message).await;
     }
 }
+
+#[tokio::test]
+async fn the_copy_of_a_sole_member_registers_its_own_address() {
+    let mut cluster = start_cluster(&baton(), 1).await;
+    cluster.members[0].terminate().await.unwrap();
+    let staging = cluster.another().data_directory();
+    copy(&cluster.members[0].data_directory(), &staging);
+    let copied = &mut cluster.members[1];
+    copied.start_with(&[]).unwrap();
+    copied.serves().await.unwrap();
+    let listed = post(copied, "/v3/cluster/member/list", "", "{}").await;
+    assert!(listed.body.contains(&copied.peer_url()), "{listed:?}");
+}
