@@ -153,6 +153,33 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "slow"]
+fn restarts_do_not_reset_the_size_limit_of_the_log() {
+    with_cluster(3, |cluster| async move {
+        let follower = cluster.leader() % MEMBERS + 1;
+        let large = PutRequest {
+            value: vec![0; 1 << 20].into(),
+            ..put_request("large".to_owned())
+        };
+        // Each round is smaller than a span.
+        for _ in 0..2 {
+            let leader = cluster.core(cluster.leader()).unwrap();
+            for _ in 0..40 {
+                leader
+                    .propose(INTERNAL_CALLER, large.clone())
+                    .await
+                    .unwrap();
+            }
+            sleep(20 * ELECTION).await;
+            cluster.crash(follower).await;
+            cluster.start_member(follower).await;
+        }
+        sleep(ELECTION).await;
+        assert!(cluster.purged(follower).is_some());
+    });
+}
+
+#[test]
 fn a_lost_state_is_fetched_from_peers_whose_snapshots_are_older_than_the_local_log() {
     with_cluster(3, |cluster| async move {
         let victim = cluster.leader() % MEMBERS + 1;

@@ -2,8 +2,8 @@
 //! large entries allows a log many times the size of the quota.
 //!
 //! The applied entries are divided into spans. At the end of each span the member takes a snapshot and purges the span before it,
-//! so the log holds between one and two spans. A span is at least half as large as the state: a member that lags by the whole
-//! state is cheaper to serve with a snapshot.
+//! so the log holds between one and two spans. A span is at least half as large as the state: a member that lags by much
+//! more is cheaper to serve with a snapshot.
 //!
 //! openraft postpones a purge while a replication stream needs the entries, so the stream to such a member is ended.
 //!
@@ -74,6 +74,11 @@ pub(super) async fn retain<S: RaftStateMachine<TypeConfig>>(
     }
 }
 
+/// Returns the size of a span.
+pub(super) fn span_bytes(bytes_min: u64, state_bytes: u64) -> u64 {
+    bytes_min.max(state_bytes / 2)
+}
+
 /// Divides the applied entries into spans.
 pub(super) struct Spans {
     /// Minimum size of a span.
@@ -103,7 +108,7 @@ impl Spans {
     /// Records that `bytes` of commands were applied, up to the entry `index`.
     pub(super) fn record(&mut self, bytes: u64, index: u64, state_bytes: impl FnOnce() -> u64) {
         self.bytes += bytes;
-        if self.bytes >= self.bytes_min && self.bytes >= state_bytes() / 2 {
+        if self.bytes >= self.bytes_min && self.bytes >= span_bytes(self.bytes_min, state_bytes()) {
             self.bytes = 0;
             self.end.send_replace(index);
         }
@@ -111,12 +116,26 @@ impl Spans {
 }
 
 /// Takes a snapshot and purges the log at the end of each span, until Raft shuts down. Sends each purge index to `purges`.
+///
+/// A start ends a span too, of `span_bytes`. Otherwise each restart would raise the limit.
 pub(super) async fn run<S: RaftStateMachine<TypeConfig>>(
     raft: &openraft::Raft<TypeConfig, S>,
     mut ends: watch::Receiver<u64>,
     purges: &watch::Sender<u64>,
+    log: &WeakLog,
+    span_bytes: u64,
 ) {
-    let mut previous = None;
+    let Some((first, last)) = log
+        .upgrade()
+        .map(|it| (it.first_within(span_bytes), it.state().last))
+    else {
+        return;
+    };
+    if first > 1 {
+        // openraft purges at most up to its snapshot, which is the stored state at a start.
+        let _ = raft.trigger().purge_log(first - 1).await;
+    }
+    let mut previous = last.map(|it| it.index);
     while ends.changed().await.is_ok() {
         let end = *ends.borrow_and_update();
         // The snapshot is older than the previous span if it was postponed.

@@ -43,6 +43,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::apply::apply_loop::ApplyLoop;
+use crate::base::core_thread::pausable;
 use crate::peer::{CallError, PeerStream, Peers};
 use crate::storage::flusher::Flusher;
 use crate::storage::wal::{Log, WeakLog};
@@ -148,6 +149,7 @@ pub struct Raft {
     log: WeakLog,
     /// See [`log_limit`].
     span_ends: watch::Receiver<u64>,
+    span_bytes_min: u64,
     purges: watch::Sender<u64>,
     retention: Option<log_limit::Retention>,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
@@ -222,6 +224,7 @@ impl Raft {
         let timers = Arc::new(Timers::new(heartbeat_interval, options.election_timeout));
         let sending = Arc::default();
         let (spans, span_ends) = log_limit::Spans::new(options.quota_bytes);
+        let span_bytes_min = spans.bytes_min;
         let (purges, purge_index) = watch::channel(0);
         let (snapshots, taken) = watch::channel(log_limit::Taken::default());
         let retention = options.retains_by_size.then_some(log_limit::Retention {
@@ -264,6 +267,7 @@ impl Raft {
             apply_loop,
             log: weak_log,
             span_ends,
+            span_bytes_min,
             purges,
             retention,
             fatal,
@@ -275,9 +279,12 @@ impl Raft {
     pub async fn run(self, peers: Peers) {
         let limit_log = async {
             self.apply_loop.state.loaded().until_keys().await;
+            let state_bytes = pausable(async { self.apply_loop.state.read().size_bytes() }).await;
+            let span = log_limit::span_bytes(self.span_bytes_min, state_bytes);
+            let ends = self.span_ends.clone();
             tokio::select! {
                 biased;
-                () = log_limit::run(&self.inner, self.span_ends.clone(), &self.purges) => {}
+                () = log_limit::run(&self.inner, ends, &self.purges, &self.log, span) => {}
                 () = log_limit::retain(&self.inner, &self.log, self.retention.clone()) => {}
             }
         };
