@@ -33,15 +33,17 @@ pub async fn run(core: &Core, compactor: &Compactor) {
         if is_defragmenting || core.shared.store.revision_disk_bytes() <= disk_limit(data) {
             continue;
         }
-        // A copy that nearly fills the disk could make a concurrent WAL write fail.
-        let needed = in_use + in_use / 2;
+        // A copy that nearly fills the disk could make a concurrent WAL write fail. A merge can
+        // double the copy.
+        let needed = 2 * in_use;
         if let Ok(free) = core.free_disk_bytes()
             && free < needed
         {
             tracing::warn!(
                 free,
                 needed,
-                "skipping automatic defragmentation: not enough free disk space. Enlarge the volume"
+                "skipping automatic defragmentation: not enough free disk space. Enlarge the \
+                 volume, or compact more history and run `batonctl defrag`"
             );
             sleep(RETRY_DELAY).await;
             continue;
