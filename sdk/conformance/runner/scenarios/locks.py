@@ -104,6 +104,20 @@ async def threads_and_nesting(t: Trial) -> None:
     await (await second.started()).leave()
 
 
+@case(2, quick=True)
+async def deadlock_across_processes(t: Trial) -> None:
+    """If two clients nest two locks in opposite orders, the later waiter fails with Deadlock."""
+    one, other = t.name("lock"), t.name("lock", "other")
+    first = await (await t.driver()).hold(one, nests=True)
+    second = await (await t.driver()).hold(other, nests=True)
+    waiter = first.send("nest", name=other)
+    await t.queued(other, 2)
+    await second.send("nest", name=one).ends_with("Deadlock")
+    await second.leave()
+    await waiter.ends_with(None)
+    await first.leave()
+
+
 @case(3, quick=True, seconds=5)
 async def giving_up(t: Trial) -> None:
     """A try and a timeout fail with Busy. They and a cancellation leave nothing in the wait queue."""

@@ -19,8 +19,7 @@ async def close_waits(t: Trial) -> None:
     await driver.send("acquire", name=bare).ends_with(None)
     work = await driver.hold(name, nests=True)
     waiter = driver.send("lock", name=name)
-    # The Rust library queues a session's second request within the process.
-    await t.queued(name, 1 if t.language.grpc else 2)
+    await t.queued(name, 2)
     rival = await t.rival(name)
     closing = driver.send("close")
     await asyncio.sleep(VIGIL)

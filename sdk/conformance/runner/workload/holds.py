@@ -14,6 +14,8 @@ from .watches import Put
 
 #: A client nests locks only in this order, so that no deadlock is real.
 _LOCKS = ("lock.a", "lock.b", "lock.c")
+#: Independent loops per client. More than there are locks, so a client often queues behind itself.
+_LOCK_LOOPS = 4
 _ELECTION = "election.a"
 _SHARD_GROUP = "shards.a"
 #: Enough for a rebalance to move several shards of one worker.
@@ -35,8 +37,7 @@ class Holds:
 
     def start(self, client: Client) -> None:
         app, name = self._app, client.driver.name
-        # Deadlock detection takes a Rust session for one thread, so its independent holds could close a cycle.
-        for index in range(1 if client.language.grpc else 2):
+        for index in range(_LOCK_LOOPS):
             rng = app.settings.random(f"locks {len(app.clients)} {index}")
             self._lock_loops.append(app.spawn(self._take_locks(client, rng), client))
         app.spawn(self._campaign(client, app.settings.random(f"election {len(app.clients)}")), client)
@@ -76,9 +77,7 @@ class Holds:
             await self._hold(client, nested, (), rng)
             self._judge_lock(client, nested)
         await asyncio.sleep(rng.choice((0, 0.05, 0.2)))
-        # Rust's `close` does not wait for a hold with a timeout, which is not a block.
-        if work.command.fields["nests"] or not client.language.grpc:
-            await self._app.confirm(work)
+        await self._app.confirm(work)
 
     async def _evict(self, client: Client, work: Work, rng: random.Random) -> None:
         """Force-releases a lock while its holder writes."""

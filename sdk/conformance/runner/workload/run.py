@@ -105,9 +105,6 @@ class Run:
             await command.done()
             self._app.judge_result(client, command)
             for loop in client.loops:
-                # Rust's shard worker has a session of its own.
-                if client.language.grpc and not loop.result:
-                    loop.cancel()
                 await loop.done()
                 self._app.judge_result(client, loop)
             await self._app.until(f"the work of {client.driver.name} to end", lambda: not client.tasks)

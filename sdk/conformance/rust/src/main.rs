@@ -186,6 +186,10 @@ impl Driver {
             }
             Command::Close => {
                 let idle = self.works.idle();
+                // A shutdown waits for every guard, so its caller drops its own first.
+                for work in &idle {
+                    drop(self.works.get(*work).guard.lock().take());
+                }
                 if self.connection.close().await? {
                     for work in idle {
                         self.works.forget(work);
@@ -274,10 +278,13 @@ impl Driver {
                 .start(id, Held::Lock(grant), None)
                 .run(lock.blind)
         };
-        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs a guard, which `close`
-        // does not wait for.
-        let ending = if lock.blind || lock.nests || self.connection.close_timeout.is_some() {
-            match mutex.run(body).await {
+        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs a guard.
+        let mut request = mutex.lock();
+        if let Some(ms) = lock.timeout_ms.or(lock.is_try.then_some(0)) {
+            request = request.timeout(Duration::from_millis(ms));
+        }
+        let ending = if lock.blind || lock.nests {
+            match request.run(body).await {
                 // The library has one error for a waiter and a holder whose session was closed.
                 Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
                     return Err(connection::closed());
@@ -290,18 +297,11 @@ impl Driver {
                 result => result?,
             }
         } else {
-            let acquire = async {
-                match (lock.is_try, lock.timeout_ms) {
-                    (true, _) => mutex
-                        .try_lock()
-                        .await?
-                        .ok_or(Failure::new("Busy", "try_lock returned None")),
-                    (_, Some(ms)) => Ok(mutex.lock().timeout(Duration::from_millis(ms)).await?),
-                    _ => Ok(mutex.lock().await?),
-                }
-            };
             let guard: MutexGuard = tokio::select! {
-                guard = acquire => guard?,
+                guard = request => match guard {
+                    Err(Error::Lost(LossReason::Closed)) => return Err(connection::closed()),
+                    guard => guard?,
+                },
                 () = self.cancelled(id) => return Err(Failure::new("Cancelled", "the future was dropped")),
             };
             let ending = body(guard.grant().clone()).await;
@@ -399,15 +399,21 @@ impl Driver {
                 }
             }
         };
-        let client = self.connection.client()?;
-        let worker = ShardGroup::new(&client, group)?
+        let sessions = self.connection.sessions()?;
+        let worker = ShardGroup::new(sessions.client(), group)?
             .worker()
             .id(worker)
             .address(address)
             .create(ShardConfig::count(count))
-            .session(self.connection.session_builder(&client))
+            .session(sessions.builder())
             .stop_timeout(STOP_TIMEOUT);
-        Ok(worker.run(handler, self.cancelled(id)).await?)
+        let stop = async {
+            tokio::select! {
+                () = self.cancelled(id) => {}
+                () = sessions.closed() => {}
+            }
+        };
+        Ok(worker.run(handler, stop).await?)
     }
 }
 
