@@ -38,6 +38,7 @@ mod shards;
 mod shared_session;
 mod shutdown;
 mod support;
+mod telemetry;
 mod test_server;
 mod transactions;
 mod worker;

@@ -107,3 +107,20 @@ async fn concurrent_callers_share_one_failure_although_the_first_one_gives_up() 
     assert!(matches!(second.await, Err(Error::Client(_))));
     assert!(matches!(third.now_or_never(), Some(Err(Error::Client(_)))));
 }
+
+#[tokio::test]
+#[ignore = "signals its own process"]
+async fn a_signal_ends_a_worker_that_waits_for_a_session() {
+    let server = Server::of(&crate::support::baton(), 1).await;
+    let (proxy, client) = server.proxy().await;
+    let (sessions, proxy) = (manager(&client), &proxy);
+    let result = sessions.run(|session| async move {
+        proxy.cut();
+        let worker = session.queue("q")?.worker();
+        let ended = worker.run_until_signal(async |_| Ok::<_, Error>(())).await;
+        rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::TERM)
+            .unwrap();
+        ended
+    });
+    assert!(matches!(result.await, Err(Error::Lost(LossReason::Closed))));
+}

@@ -1,0 +1,85 @@
+//! The spans, metrics and log lines of acquisitions, holds and jobs.
+
+use std::future::pending;
+
+use metrics_exporter_prometheus::PrometheusBuilder;
+use tokio::sync::mpsc;
+use tracing_subscriber::fmt::format::FmtSpan;
+
+use crate::support::{Server, baton};
+
+/// Leads, fails a try, and fails a job. Returns the log and the metrics.
+async fn observe() -> (String, String) {
+    let (log, recorder) = (
+        tempfile::NamedTempFile::new().unwrap(),
+        PrometheusBuilder::new().build_recorder(),
+    );
+    let subscriber = tracing_subscriber::fmt()
+        .with_ansi(false)
+        .with_span_events(FmtSpan::CLOSE);
+    let _tracing =
+        tracing::subscriber::set_default(subscriber.with_writer(log.reopen().unwrap()).finish());
+    let _metrics = metrics::set_default_local_recorder(&recorder);
+    let server = Server::of(&baton(), 1).await;
+    let session = server.session().await;
+    let _leader = session.election("e").campaign("").await.unwrap();
+    let mutex = session.mutex("m");
+    mutex
+        .run(async |_| assert!(mutex.try_lock().await.unwrap().is_none()))
+        .await
+        .unwrap();
+    let (queue, (settle, mut settled)) = (session.queue("q").unwrap(), mpsc::unbounded_channel());
+    queue.push("job").await.unwrap();
+    let worker = queue.worker().on_settled(move |_, _| _ = settle.send(()));
+    tokio::select! {
+        ended = worker.run(async |_| Err::<(), _>("card declined"), pending()) => panic!("{ended:?}"),
+        _ = settled.recv() => {}
+    }
+    (
+        std::fs::read_to_string(log).unwrap(),
+        recorder.handle().render(),
+    )
+}
+
+fn assert_has_line(text: &str, parts: &[&str]) {
+    let has_parts = |line: &str| parts.iter().all(|part| line.contains(part));
+    assert!(text.lines().any(has_parts), "{parts:?} in {text}");
+}
+
+#[tokio::test]
+#[ignore = "tracing caches for the whole process which spans are enabled"]
+async fn operations_have_spans_and_a_failed_handler_is_logged() {
+    let (log, _) = observe().await;
+    assert_has_line(
+        &log,
+        &["baton.hold{", "baton.acquire{", r#"baton.outcome="busy""#],
+    );
+    assert_has_line(
+        &log,
+        &[
+            "baton.hold{",
+            r#"baton.name="m""#,
+            "baton.fencing_token=",
+            r#"baton.outcome="ok""#,
+        ],
+    );
+    assert_has_line(
+        &log,
+        &["WARN", "baton.job{", "baton.job.id=", "card declined"],
+    );
+}
+
+#[tokio::test]
+async fn operations_have_the_metrics_of_the_sdks() {
+    let (_, metrics) = observe().await;
+    for line in [
+        r#"acquire_duration_count{baton_resource="lock",baton_outcome="busy"} 1"#,
+        r#"hold_duration_count{baton_resource="lock",baton_outcome="ok"} 1"#,
+        r#"job_duration_count{baton_resource="queue",baton_name="q",baton_outcome="error"} 1"#,
+        r#"holds{baton_resource="election",baton_name="e"} 1"#,
+        r#"holds{baton_resource="lock"} 0"#,
+        r#"session_transitions{baton_state="connected"} 1"#,
+    ] {
+        assert_has_line(&metrics, &[&format!("baton_client_{line}")]);
+    }
+}
