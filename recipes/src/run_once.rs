@@ -1,6 +1,7 @@
 //! One-time tasks: one caller runs the task under a lock, and all callers get its result.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use baton_client::mvccpb::event::EventType;
 use baton_client::{Delete, Get, Watch, WatchError};
@@ -19,6 +20,7 @@ use crate::{Acquire, Error, Grant, MutexGuard, Name, Session};
 pub struct RunOnce {
     session: Session,
     name: String,
+    timeout: Option<Duration>,
 }
 
 impl Session {
@@ -32,6 +34,7 @@ impl Session {
         Ok(RunOnce {
             session: self.clone(),
             name,
+            timeout: None,
         })
     }
 }
@@ -40,6 +43,14 @@ impl RunOnce {
     /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Limits how long [`run`](Self::run) waits for another caller, after which it fails with
+    /// [`Error::TimedOut`]. A timeout of zero tries once.
+    #[must_use]
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = Some(timeout);
+        self
     }
 
     /// Returns the stored result, or `None` if the task has not completed.
@@ -77,7 +88,10 @@ impl RunOnce {
         if let Some(result) = self.result().await? {
             return Ok(result);
         }
-        let turn = self.acquire().await?;
+        let turn = match self.timeout {
+            Some(timeout) => self.acquire().timeout(timeout).await?,
+            None => self.acquire().await?,
+        };
         self.run_locked(turn, work).await
     }
 

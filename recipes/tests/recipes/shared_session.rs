@@ -40,6 +40,13 @@ on_both! {
         }
     }
 
+    async fn a_one_time_task_stops_waiting_at_its_timeout(server: Server) {
+        let task = server.session().await.run_once("t").unwrap().timeout(Duration::from_secs(60));
+        let rival = server.session().await.run_once("t").unwrap().timeout(Duration::ZERO);
+        let found = task.run(|_| rival.run(async |_| Ok::<_, Error>("twice"))).await;
+        assert!(matches!(found, Err(Error::TimedOut(_))), "{found:?}");
+    }
+
     async fn a_try_succeeds_right_after_a_guard_is_dropped(server: Server) {
         let mutex = server.session().await.mutex("m");
         for _ in 0..20 {
