@@ -176,7 +176,8 @@ impl Election {
                 campaigned => Arc::new(campaigned?),
             };
             let _running = leadership.begin_work()?;
-            let work = work(leadership.clone()).instrument(leadership.hold.span.clone());
+            // Boxed, because nested recipes would exceed the compiler's recursion limit.
+            let work = Box::pin(work(leadership.clone())).instrument(leadership.hold.span.clone());
             let done = tokio::select! {
                 biased;
                 () = self.session.shared().shutdown.closing_with(false) => ControlFlow::Continue(()),

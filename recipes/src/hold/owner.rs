@@ -89,7 +89,7 @@ impl Hold {
         body: impl FnOnce(Grant) -> F,
     ) -> Result<F::Output, Error> {
         let _running = self.grant.begin_work()?;
-        let body = body(self.grant.clone()).instrument(self.span.clone());
+        let body = Box::pin(body(self.grant.clone())).instrument(self.span.clone());
         let result = self.grant.enclose(locks, body).await?;
         // A body that blocks its thread can finish after the deadline, before any task has noticed.
         self.grant.check_held()?;

@@ -16,10 +16,10 @@ use crate::{Error, signals};
 /// manager, because they replace their own leases.
 ///
 /// ```no_run
-/// use baton_recipes::{ActiveJob, Error, Session, SessionManager};
+/// use baton_recipes::{ActiveJob, Error};
 ///
-/// # async fn example(client: baton_client::Client) -> Result<(), Error> {
-/// let sessions = SessionManager::new(Session::builder(&client));
+/// # async fn example() -> Result<(), Error> {
+/// let sessions = baton_recipes::connect()?;
 /// let worker = sessions.run(|session| async move {
 ///     let handler = |job: ActiveJob| async move {
 ///         println!("{:?}", job.payload());
@@ -116,7 +116,7 @@ impl SessionManager {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        signals::scope(self.run_until_done(work)).await
+        signals::scope(Box::pin(self.run_until_done(work))).await
     }
 
     async fn run_until_done<F, T>(&self, mut work: impl FnMut(Session) -> F) -> Result<T, Error>
