@@ -144,6 +144,8 @@ impl Client {
     /// Acknowledges jobs and claims the next ones in one commit. A request that waits for a job does not time out while an
     /// endpoint is serving it.
     ///
+    /// If the future is dropped, the outcome is unknown, and any claims last as long as the lease.
+    ///
     /// # Errors
     /// See [`Error`]. After [`Error::Unknown`], send the same request with the same `id`.
     pub async fn next_jobs(
@@ -246,6 +248,8 @@ impl Client {
 
     /// Returns a job once it is completed or dead, or in any state after `wait_ms`.
     ///
+    /// Cancel safe.
+    ///
     /// # Errors
     /// See [`Error`].
     pub async fn wait_for_job(
@@ -257,6 +261,8 @@ impl Client {
     }
 
     /// Waits up to `wait_ms` until one of several queues has a job that can be claimed.
+    ///
+    /// Cancel safe: it claims nothing.
     ///
     /// # Errors
     /// See [`Error`].

@@ -79,6 +79,8 @@ impl Client {
     /// Campaigns in the election `name` and waits until `lease` is the leader. Keep renewing the lease while you wait. Retries
     /// and `limit` work as for [`lock`](Self::lock).
     ///
+    /// Dropping the future has the same effect as for [`lock`](Self::lock).
+    ///
     /// # Errors
     /// See [`lock`](Self::lock).
     pub async fn campaign(

@@ -97,6 +97,8 @@ impl Client {
     /// An attempt is retried if it takes `timeout` longer than its wait. A retry does not wait, because the previous deadline is
     /// approaching. The call keeps retrying while any endpoint accepts it.
     ///
+    /// If the future is dropped, the request may still take effect.
+    ///
     /// # Errors
     /// See [`Error`].
     pub async fn sync_shards(

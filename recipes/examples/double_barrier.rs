@@ -31,7 +31,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
                     .map_err(|error: Error| error.to_string())?;
                 println!("{me} and all others have left");
             }
-            session.close().await.map_err(|error| error.to_string())
+            session.shutdown().await.map_err(|error| error.to_string())
         }));
     }
     for member in members {
@@ -43,6 +43,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if let Err(error) = alone.enter_within(Duration::from_millis(300)).await {
         println!("bob alone: {error}");
     }
-    session.close().await?;
+    session.shutdown().await?;
     Ok(())
 }

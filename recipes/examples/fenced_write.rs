@@ -49,6 +49,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         String::from_utf8_lossy(&balance.kvs[0].value)
     );
     new.release().await?;
-    next.close().await?;
+    next.shutdown().await?;
     Ok(())
 }

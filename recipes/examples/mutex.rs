@@ -70,7 +70,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .await?;
     println!("ann ran something under the lock, with token {token}");
 
-    ann.close().await?;
-    bob.close().await?;
+    ann.shutdown().await?;
+    bob.shutdown().await?;
     Ok(())
 }

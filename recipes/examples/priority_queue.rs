@@ -30,6 +30,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{:>5}: {:?}", job.id().priority(), job.payload());
         job.ack().await?;
     }
-    session.close().await?;
+    session.shutdown().await?;
     Ok(())
 }

@@ -59,6 +59,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if impatient.await.is_err() {
         println!("no job within 200 ms: the wait was canceled and left no keys behind");
     }
-    session.close().await?;
+    session.shutdown().await?;
     Ok(())
 }

@@ -116,6 +116,8 @@ impl RateLimiter {
     /// Waits at most `timeout` for `permits` permits, and fails early if they cannot be valid in time. A timeout of zero acquires
     /// only permits that are available now. The server always gets two seconds to respond.
     ///
+    /// Dropping the future has the same effect as for [`acquire`](Self::acquire).
+    ///
     /// # Errors
     /// [`Error::TimedOut`], in which case no permit was consumed, and the same as [`acquire_many`](Self::acquire_many).
     pub async fn acquire_timeout(&self, permits: u32, timeout: Duration) -> Result<(), Error> {

@@ -201,6 +201,8 @@ impl Job {
     }
 
     /// Resolves the next time that a heartbeat or an operator moves the end of the [time limit](Self::time_left).
+    ///
+    /// Cancel safe.
     pub async fn time_left_changed(&self) {
         match self.monitor.get().and_then(Monitor::timer) {
             Some(timer) => timer.changed().await,

@@ -32,6 +32,8 @@ impl Queue {
 
     /// Waits until a job is available, then claims up to `most` jobs (maximum 60) in one request.
     ///
+    /// Dropping the future has the same effect as for [`pop`](Self::pop).
+    ///
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
