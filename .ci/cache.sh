@@ -11,7 +11,7 @@ inputs() {
         ;;
     sdks) set -- . "$no_rust_tests" ;;
     sdk_lints) set -- sdk examples packaging/helm packaging/helm-tests ;;
-    sdk_packages) set -- sdk/{go,java,python,typescript} examples 'LICENSE-*' ;;
+    sdk_packages) set -- sdk/{go,java,python,typescript} {client,recipes}/src examples 'LICENSE-*' ;;
     helm_chart) set -- packaging/{helm,helm-tests,kubernetes.yaml} ;;
     debian_package) set -- packaging ':!packaging/helm*' ':!packaging/pgo' docs/{install,from-etcd}.md server/base/src/config ;;
     .ci/check-tools) set -- tools/fuzz tools/interop proto/generator sdk clippy.toml ;;

@@ -23,6 +23,7 @@ def commands(builds: Path) -> dict[str, list[str | Path]]:
         "django": ["env", "-C", django, django / ".venv/bin/gunicorn"],
         "node": ["node", builds / "node/dist/server.js"],
         "go": [builds / "go/example"],
+        "axum": [builds / "axum/example"],
     }
 
 
