@@ -14,6 +14,8 @@ from walkthrough import run_walkthrough
 
 PASTED = Path(__file__).resolve().parent / "pasted"
 WALKTHROUGHS = ("database.md", "tutorial.md")
+# These compile their dependencies from scratch, which takes too long for the gate.
+SLOW_TRACKS = ("Rust",)
 CONCURRENT_PAGES = 6
 
 Check = Callable[[], None]
@@ -66,6 +68,7 @@ def run_checks(checks: Iterable[Check]) -> list[bool]:
 def main() -> None:
     if not (BATOND.exists() and BATOND.with_name("batonctl").exists()):
         sys.exit(f"{BATOND} or the batonctl beside it does not exist: run cargo build, or set BATON_BATOND")
+    full = "--full" in sys.argv
     selected = [Path(name).resolve() for name in sys.argv[1:] if name != "--full"]
     paths = selected or [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     pages = [list(blocks(path)) for path in paths if path.name not in WALKTHROUGHS]
@@ -80,7 +83,8 @@ def main() -> None:
         runs = [pool.submit(run_checks, pasted_checks(functions)) for functions in pasted]
         for page in (list(blocks(path)) for path in paths if path.name in WALKTHROUGHS):
             for track in {block.track for block in page if block.track} or {""}:
-                runs.append(pool.submit(run_checks, [partial(run_walkthrough, page, track, "--full" in sys.argv)]))
+                if full or track not in SLOW_TRACKS:
+                    runs.append(pool.submit(run_checks, [partial(run_walkthrough, page, track, full)]))
         commands = {block: command for built in builds for block, command in built.result().items()}
         runs += [pool.submit(run_checks, page_checks(page, commands)) for page in pages]
         passed = [result for run in runs for result in run.result()]

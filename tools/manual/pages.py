@@ -10,7 +10,7 @@ BLOCK = re.compile(
     r"^(?:```|<!-- (?=(?:ba)?sh\n))(?P<language>\w+)\n(?P<text>.*?)^(?:```|-->)$",
     re.MULTILINE | re.DOTALL,
 )
-TRACK = re.compile(r"<summary>(Python|Go)\b.*?</details>", re.DOTALL)
+TRACK = re.compile(r"<summary>(Python|Go|Rust)\b.*?</details>", re.DOTALL)
 
 
 @dataclass(frozen=True)

@@ -13,6 +13,8 @@ from postgres import postgres
 from processes import ROOT, Failure, server, start
 
 TIMEOUT_SECONDS = 600
+# A full run also compiles the Rust track's dependencies.
+FULL_TIMEOUT_SECONDS = 1800
 # The server's revisions, and so its tokens, depend on timing.
 TOKEN = re.compile(r"(?<=token )\d+")
 
@@ -36,7 +38,7 @@ def commands(block: Block) -> str:
         return f"psql -X -v ON_ERROR_STOP=1 <<<{quote(block.text)}"
     name = block.argument if block.mark == "file" else "example.py"
     steps = [f"printf %s {quote(block.text)} >{name}"]
-    if block.language in ("python", "go"):
+    if block.language in ("python", "go", "rust"):
         steps.append(f'"$CHECKOUT/tools/manual/lint" {block.language} {name} || exit')
     if block.mark != "file":
         steps.append(f"python {name}")
@@ -55,11 +57,14 @@ def run_walkthrough(page: Sequence[Block], track: str, full: bool) -> None:
         for block, log in logs.items():
             script += f"exec &>{quote(str(log))}\nset {'+e' if block in expected else '-e'}\n{commands(block)}\n"
         variables |= {"CHECKOUT": str(ROOT), "FULL_LINT": "1" if full else "", "GOWORK": "off"}
+        if full and track == "Rust":
+            # Not for each file: the crate compiles only once all its modules exist.
+            script += "set -e\ncargo clippy -- -D warnings\n"
         if full and track:
             variables["PYTHONPATH"] = ""  # The track installs the SDK.
         with start(["bash", "-c", f"{script}exit 0"], endpoint, Path(name), variables) as shell:
             try:
-                problem = "failed" if shell.wait(TIMEOUT_SECONDS) else ""
+                problem = "failed" if shell.wait(FULL_TIMEOUT_SECONDS if full else TIMEOUT_SECONDS) else ""
             except subprocess.TimeoutExpired:
                 problem = "timed out"
         outputs = {block: log.read_text() for block, log in logs.items() if log.exists()}
