@@ -114,12 +114,12 @@ async fn confirm(net: &dyn PeerNet, own: &Imported<'_>) -> Result<Vec<Bytes>, Bo
             .map(|id| members_at(net, &nodes[id].peer_urls));
         for (id, response) in awaited.iter().zip(join_all(queries).await) {
             let Some(response) = response else { continue };
-            if response.cluster_id != own.identity.cluster_id {
-                return Err(differs(own, *id, response.migration).into());
-            }
-            // --force-new-cluster keeps the cluster ID, and the members that it removed could form a second quorum.
+            // The members that --force-new-cluster removed could form a second quorum.
             if !response.members.is_empty() && response.members.iter().all(|it| it.id != me) {
                 return Err(ImportError::Removed(*id).into());
+            }
+            if response.cluster_id != own.identity.cluster_id {
+                return Err(differs(own, *id, response.migration).into());
             }
             let mut members = response.members.iter();
             if members.any(|member| member.id == me && !member.name.is_empty()) {
