@@ -23,6 +23,7 @@ use std::collections::BTreeSet;
 use crate::support::background::Background;
 use crate::support::partition;
 use crate::support::{Server, Tool, WARNING_TTL};
+use baton_recipes_core::wait_queue::keys::nested_wait;
 use rustix::process::Signal;
 
 /// The conformance suite covers what these commands do.
@@ -289,15 +290,23 @@ async fn why_reports_a_deadlock() {
         leases.push(id.trim_start_matches('0').to_owned());
     }
     let enqueue = async |lock: &str, lease: &str, who: &str| {
-        let put = format!("put --lease={lease} {lock}/{lease} {who}");
-        assert_eq!(server.ctl(&put).await.out, "OK\n");
+        let put = format!("put -w json --lease={lease} {lock}/{lease} {who}");
+        let put: serde_json::Value = serde_json::from_str(&server.ctl(&put).await.out).unwrap();
+        put["header"]["revision"].as_i64().expect("a revision")
     };
-    enqueue("p", &leases[0], "ann").await;
-    enqueue("q", &leases[1], "bob").await;
-    enqueue("q", &leases[0], "ann").await;
-    let why = server.ctl("why p").await.out;
-    assert!(!why.contains("Deadlock"), "{why}");
-    enqueue("p", &leases[1], "bob").await;
+    let ann = enqueue("p", &leases[0], "ann").await;
+    let bob = enqueue("q", &leases[1], "bob").await;
+    let waits = [
+        (ann, enqueue("q", &leases[0], "ann").await),
+        (bob, enqueue("p", &leases[1], "bob").await),
+    ];
+    // The cycle is certain only once both waits are known to be nested.
+    for (lease, (outer, own)) in leases.iter().zip(waits) {
+        let why = server.ctl("why p").await.out;
+        assert!(!why.contains("Deadlock"), "{why}");
+        let record = nested_wait(i64::from_str_radix(lease, 16).unwrap(), outer, own);
+        server.ok(&format!("put --lease={lease} {record} x")).await;
+    }
     let why = server.ctl("why p").await.out;
     let (_, deadlock) = why.split_once("Deadlock: ").expect("a deadlock report");
     for wait in ["waits for \"q\" behind bob", "waits for \"p\" behind ann"] {

@@ -11,6 +11,7 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v3lockpb::LockRequest;
 use baton_proto::v3lockpb::lock_client::LockClient;
 use baton_recipes_core::txn::{put, when};
+use baton_recipes_core::wait_queue::keys::nested_wait;
 use baton_recipes_core::wait_queue::keys::waiter;
 use baton_test_cluster::process::{Cluster, Member, free_port, poll_again};
 use baton_test_cluster::programs::tool;
@@ -101,11 +102,12 @@ async fn grant(client: &Client, seconds: u64) -> i64 {
     lease.expect("a lease").id
 }
 
-/// Joins the wait queue of `lock` as etcd's client library does.
-async fn enqueue(client: &Client, lock: &str, lease: i64) {
+/// Joins the wait queue of `lock` as etcd's client library does, and returns the token.
+async fn enqueue(client: &Client, lock: &str, lease: i64) -> i64 {
     let key = put(&waiter(lock.as_bytes(), lease), Bytes::new(), lease);
     let mut kv = KvClient::new(client.raw().await.expect("a connection"));
-    kv.txn(when(Vec::new(), vec![key])).await.expect("a put");
+    let response = kv.txn(when(Vec::new(), vec![key])).await.expect("a put");
+    response.into_inner().header.expect("a header").revision
 }
 
 #[tokio::test]
@@ -331,8 +333,13 @@ async fn prometheus_raises_the_alerts_and_fills_the_dashboard_of_a_cluster_in_tr
     let (client, address) = (connect(member), member.address());
 
     let (first, second) = (grant(&client, 600).await, grant(&client, 600).await);
-    for (lock, lease) in [("a", first), ("b", second), ("b", first), ("a", second)] {
-        enqueue(&client, lock, lease).await;
+    let (a, b) = (
+        enqueue(&client, "a", first).await,
+        enqueue(&client, "b", second).await,
+    );
+    for (lock, lease, outer) in [("b", first, a), ("a", second, b)] {
+        let record = nested_wait(lease, outer, enqueue(&client, lock, lease).await);
+        ok(member, &format!("put --lease={lease:x} {record} x")).await;
     }
     ok(member, "put blocked/data value").await;
     enqueue(&client, "blocked", grant(&client, 600).await).await;

@@ -236,7 +236,7 @@ async fn a_sole_member_moves_to_another_host() {
     let mut cluster = Cluster::set_up(1).await;
     cluster.add_host(2).await;
     cluster.start(2);
-    cluster.wait_for_voters().await;
+    cluster.wait_until_ready().await;
     cluster.stop(1, Signal::TERM).await;
     let put = format!(
         "{ADMIN} --endpoints https://127.0.0.2:{} put k v",

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use baton_recipes_core::wait_queue::keys::nested_wait;
 use baton_snapshot::LastBackup;
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::{Cluster, Member};
@@ -54,10 +55,20 @@ impl Api<'_> {
         self.call("/v3/kv/put", put).await;
     }
 
-    /// Makes each of two leases hold one of two locks and wait for the other.
+    /// Makes each of two leases hold one of two locks and wait, inside it, for the other.
     async fn deadlock(&self, [a, b]: [&str; 2], [first, second]: [u64; 2]) {
         for (lock, lease) in [(a, first), (b, second), (b, first), (a, second)] {
             self.put(&format!("{lock}/{lease:x}"), "", lease).await;
+        }
+        let read = self.call("/v3/kv/range", json!({"key": base64(a)})).await;
+        let last: i64 = read["header"]["revision"]
+            .as_str()
+            .unwrap()
+            .parse()
+            .unwrap();
+        for (lease, own) in [(first, last - 1), (second, last)] {
+            self.put(&nested_wait(lease as i64, own - 2, own), "", lease)
+                .await;
         }
     }
 

@@ -367,7 +367,7 @@ async fn the_call_that_closes_a_deadlock_is_rejected_with_the_cycle() {
     assert!(text.ends_with(&cycle), "{text}");
     until_queue_is(other, "p", &[first]).await;
 
-    // A campaign that closes a cycle is not rejected, but `Why` reports the deadlock.
+    // A campaign that closes a cycle is not rejected, and `Why` cannot be sure of a deadlock.
     let leads = campaign(other, "r", second, "").response().await;
     leads.expect("the election has no leader");
     let next = campaign(one, "r", first, "");
@@ -377,10 +377,7 @@ async fn the_call_that_closes_a_deadlock_is_rejected_with_the_cycle() {
     let mut baton = BatonClient::new(fixture.clients[2].channel());
     let of = Some(why_request::Of::Lock("p".to_owned()));
     let why = baton.why(WhyRequest { of }).await.expect("a response");
-    let deadlock = why.into_inner().deadlock;
-    let sessions = deadlock.iter().map(|wait| (wait.session, wait.behind));
-    let sessions: BTreeSet<_> = sessions.collect();
-    assert_eq!(sessions, BTreeSet::from([(first, second), (second, first)]));
+    assert_eq!(why.into_inner().deadlock, []);
 
     unlock(one, &p.get_ref().key).await;
     candidate.response().await.expect("the candidate leads");

@@ -190,7 +190,7 @@ async fn why_shows_who_waits_for_the_parent_of_a_waiter() {
 }
 
 #[tokio::test]
-async fn a_cycle_with_another_kind_of_client_is_found_by_whichever_closes_it() {
+async fn a_cycle_through_a_plain_lease_is_found_only_by_that_lease() {
     let fixture = Fixture::of(1).await;
     let (client, session) = (fixture.client(), Session::open(fixture.client()).await);
     let lease = grant(client, 600).await;
@@ -217,5 +217,5 @@ async fn a_cycle_with_another_kind_of_client_is_found_by_whichever_closes_it() {
     session.release(2).await;
     let _waiting = support::lock(client, "a", lease);
     until_queue_len(client, "a", 2).await;
-    deadlock(&session, inside(1, lock(3, "b"))).await;
+    session.waits(inside(1, lock(3, "b"))).await;
 }
