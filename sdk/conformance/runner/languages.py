@@ -18,8 +18,6 @@ class Language:
     grpc: bool = False
     #: The loss signal cancels or interrupts the work's own task or thread, so a nested call may end with that instead of Lost.
     interrupts: bool = False
-    #: The client starts with a random endpoint instead of the first.
-    starts_anywhere: bool = False
     #: The runtime reads the clock through the C library, where libfaketime intercepts it.
     libc_clock: bool = True
 
@@ -30,7 +28,7 @@ LANGUAGES = (
     Language("go", SDK / "go/driver/run", libc_clock=False),
     Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
     Language("java", SDK / "java/driver/run", interrupts=True),
-    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, starts_anywhere=True),
+    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True),
 )
 
 #: Holds a lock for as long as a connection lasts. The runner's tests use it to show that the scenarios detect an unsafe client.

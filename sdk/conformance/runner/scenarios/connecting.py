@@ -8,7 +8,7 @@ from ..cluster import MEMBERS, ClusterOptions
 from ..proxy import Proxy
 from ..system import HOST
 from ..trial import Trial
-from ..waiting import Failure, expect, until
+from ..waiting import expect, until
 
 TOKEN_TTL = 5
 
@@ -28,8 +28,7 @@ async def _fail_over(t: Trial, first: Proxy) -> None:
 @case(15)
 async def first_endpoint_refuses(t: Trial) -> None:
     """If the first endpoint refuses connections, the next one is used within 2 s."""
-    for _ in range(8 if t.language.starts_anywhere else 1):
-        await _fail_over(t, t.closed_port())
+    await _fail_over(t, t.closed_port())
 
 
 @case(15, quick=True)
@@ -38,11 +37,8 @@ async def first_endpoint_silent(t: Trial) -> None:
     first = t.closed_port()
     first.cut_off()
     await first.listen()
-    for _ in range(40 if t.language.starts_anywhere else 1):
-        await _fail_over(t, first)
-        if first.first_accepted:
-            return
-    raise Failure("the first endpoint was never tried")
+    await _fail_over(t, first)
+    expect(first.first_accepted, "the first endpoint was never tried")
 
 
 @case(15, seconds=55)
