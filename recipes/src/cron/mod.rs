@@ -296,6 +296,7 @@ impl Cron {
         tokio::select! {
             biased;
             reason = self.session.lost() => Err(Error::Lost(reason)),
+            () = self.session.shared().shutdown.closing() => Err(Error::Lost(crate::LossReason::Closed)),
             () = sleep(left.min(SLEEP_MAX)) => Ok(()),
         }
     }

@@ -130,7 +130,7 @@ impl Election {
     }
 
     /// Campaigns in the background for as long as the session lives, and again after each loss. Dropping the latch resigns in the
-    /// background.
+    /// background. A [shutdown](Session::shutdown) waits until a latch that leads is dropped.
     pub fn latch(&self, value: impl AsRef<[u8]>) -> LeaderLatch {
         let (current, receiver) = watch::channel(None);
         let (stop, stopped) = oneshot::channel();
@@ -256,19 +256,23 @@ async fn run_latch(
         };
         backoff = Backoff::new();
         current.send_replace(Some(leadership.grant().clone()));
+        let term = async {
+            leadership.lost().await;
+            current.send_replace(None);
+            // In a shutdown, work that began after `is_leader` may still be running.
+            leadership.ended().await
+        };
         let is_over = tokio::select! {
             biased;
             _ = &mut stopped => true,
-            _ = leadership.lost() => false,
+            _ = term => false,
         };
-        current.send_replace(None);
         if is_over {
+            current.send_replace(None);
             let _ = leadership.resign().await;
             return;
         }
-        // In a shutdown, the work that has a clone of the grant may still be running.
-        leadership.until_unused().await;
-        if leadership.lost().now() == Some(LossReason::MaxHold) {
+        if leadership.ended().now() == Some(LossReason::MaxHold) {
             // Dropping the guard now would take the margin from work that is still stopping.
             leadership.hold.ended().await;
         }

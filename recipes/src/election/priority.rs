@@ -103,7 +103,7 @@ impl Election {
             biased;
             leadership = in_turn => leadership?,
             reason = lost => return Err(Error::Lost(reason)),
-            error = foreign_keys::until_collision(self.session.client(), self.name()) => return Err(error),
+            error = foreign_keys::until_collision(self.session.shared(), self.name()) => return Err(error),
         };
         // The leader need not wait for its candidacy to be deleted.
         self.session.shared().spawn(async move {

@@ -232,7 +232,7 @@ impl<G> Acquire<G> {
         let reservation = tokio::select! {
             biased;
             reason = self.session.lost() => return Err(Error::Lost(reason)),
-            reservation = Reservation::take(self.session.shared(), self.kind, &self.names) => reservation,
+            reservation = Reservation::take(self.session.shared(), self.kind, &self.names, entry == Entry::Wait) => reservation,
         };
         // A candidate with a priority leads with the key that a handover would create.
         if self.kind == Kind::Election

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use baton_client::{BootInstant, Txn};
 use bytes::Bytes;
-use futures_util::future::select_all;
+use futures_util::future::{join, select_all};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::Span;
 
 use super::deadlock::NestedWait;
 use super::foreign_keys;
+use super::grant::Signals;
 use super::kind::Kind;
 use super::limit::Limit;
 use super::reservation::Reservation;
@@ -51,7 +52,7 @@ pub(super) struct Granted {
     pub(super) span: Span,
     /// In the order of the names.
     pub(super) keys: Vec<String>,
-    pub(super) lost: watch::Receiver<Option<LossReason>>,
+    pub(super) signals: Signals,
     pub(super) commands: mpsc::UnboundedSender<Command>,
 }
 
@@ -82,6 +83,7 @@ impl Attempt {
         let entered = waiter
             .enter(&self.value, &self.entry, || !reply.is_closed())
             .await;
+        reservation.joining = None;
         let mut progress = match entered {
             Ok(progress) => progress,
             Err(error) => {
@@ -114,9 +116,10 @@ impl Attempt {
                     // These directories are reserved, so no name collides with them.
                     Kind::Permits(_) | Kind::Queue => std::future::pending().await,
                     _ => {
-                        let checks = self.names.iter().map(|name| {
-                            Box::pin(foreign_keys::until_collision(&shared.client, name))
-                        });
+                        let checks = self
+                            .names
+                            .iter()
+                            .map(|name| Box::pin(foreign_keys::until_collision(&shared, name)));
                         select_all(checks).await.0
                     }
                 }
@@ -140,6 +143,7 @@ impl Attempt {
                 if let Some(Err(error)) = waited {
                     let _ = reply.send(Err(error));
                 }
+                let _permit = shared.withdrawals.acquire().await;
                 let _ = waiter.leave(Some(progress.token)).await;
                 return;
             }
@@ -203,7 +207,7 @@ async fn serve_hold(
         .increment(1);
     };
     loop {
-        let (lost, receiver) = watch::channel(None);
+        let (lost, stop) = (watch::Sender::new(None), watch::Sender::new(None));
         let (commands, mut received) = mpsc::unbounded_channel();
         let granted = Granted {
             token: progress.token,
@@ -214,7 +218,10 @@ async fn serve_hold(
                 .keys()
                 .map(|key| String::from_utf8_lossy(key).into_owned())
                 .collect(),
-            lost: receiver,
+            signals: Signals {
+                lost: lost.subscribe(),
+                stop: stop.subscribe(),
+            },
             commands,
         };
         // If the caller has gone, this drops the command sender, and the loop below releases.
@@ -222,8 +229,8 @@ async fn serve_hold(
         // The first reason is final, and the limit can pass before its timer fires.
         let signal = |reason: LossReason| {
             let reason = limit.loss().unwrap_or(reason);
-            let is_first =
-                lost.send_if_modified(|lost| lost.is_none() && lost.replace(reason).is_none());
+            let is_first = fire(&lost, reason);
+            fire(&stop, reason);
             if is_first && reason == LossReason::MaxHold {
                 count_loss(reason);
                 tracing::warn!(session = %shared.id, name = %terms.names[0], "hold lost: {reason}");
@@ -232,11 +239,13 @@ async fn serve_hold(
         loop {
             // The keys stay until the holder releases them, because its work may still be running.
             let forward_loss = async {
-                signal(tokio::select! {
-                    biased;
-                    reason = terms.enclosing.lost() => reason,
-                    () = shared.shutdown.closing_with(true), if terms.is_leader => LossReason::Closed,
-                });
+                let step_down = async {
+                    if terms.is_leader {
+                        shared.shutdown.closing_with(true).await;
+                        fire(&stop, LossReason::Closed);
+                    }
+                };
+                join(async { signal(terms.enclosing.lost().await) }, step_down).await;
                 std::future::pending::<()>().await;
             };
             let overdue = async {
@@ -311,6 +320,11 @@ async fn serve_hold(
             }
         }
     }
+}
+
+/// Fires a signal, and returns whether it had not fired before.
+fn fire(signal: &watch::Sender<Option<LossReason>>, reason: LossReason) -> bool {
+    signal.send_if_modified(|it| it.is_none() && it.replace(reason).is_none())
 }
 
 /// Runs the transaction of [`Command::EndBy`]. Returns `None` if the hold continues.

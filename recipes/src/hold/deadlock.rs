@@ -8,7 +8,7 @@ use baton_client::{Compare, Delete, Put, Txn};
 use baton_recipes_core::wait_queue::deadlock::Checks;
 use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::retry::is_transient;
 use crate::session::{Enclosing, Shared};
@@ -38,8 +38,10 @@ impl NestedWait {
         sleep(checks.pause()).await;
         // A narrow role may not write the records, and etcd finds no cycles.
         let mut may_check = self.record(enclosing).await.is_ok_and(|count| count > 0);
+        let mut since = Instant::now();
         while may_check {
-            let found = self.position_in_cycle(names).await;
+            let found = self.position_in_cycle(names, since).await;
+            since = Instant::now();
             may_check = found.as_ref().err().is_none_or(is_transient);
             let (position, name) = found.ok().flatten().unzip();
             if checks.record(position) {
@@ -76,15 +78,18 @@ impl NestedWait {
     async fn position_in_cycle(
         &self,
         names: &[Name],
+        since: Instant,
     ) -> Result<Option<(usize, String)>, baton_client::Error> {
         let own = (self.shared.id.lease(), self.token);
-        for name in names.iter().map(Name::as_str) {
+        for queue in names {
+            let name = queue.as_str();
             let (name, of): (_, fn(String) -> Of) = match name.strip_prefix(keys::SEMAPHORES) {
                 Some(name) => (name, Of::Semaphore),
                 None => (name, Of::Lock),
             };
             let of = Some(of(name.to_owned()));
-            let cycle = self.shared.client.why(WhyRequest { of }).await?.deadlock;
+            let read = async { Ok(self.shared.client.why(WhyRequest { of }).await?.deadlock) };
+            let cycle = self.shared.cycles.get(queue, since, read).await?;
             // Releases that take a session for one thread report no token.
             if let Some(at) = cycle
                 .iter()

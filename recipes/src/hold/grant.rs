@@ -16,7 +16,13 @@ use crate::retry::Backoff;
 use crate::session::{Enclosing, Holder, Running, Work};
 use crate::{Error, Fence, LossReason, Lost, Name, Session, SessionId, Token};
 
-const UNUSED_POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// The signals that a hold's task sends to the holder.
+pub(crate) struct Signals {
+    /// Fires when the hold ends.
+    pub(crate) lost: watch::Receiver<Option<LossReason>>,
+    /// Also fires when a shutdown tells a leader to step down.
+    pub(crate) stop: watch::Receiver<Option<LossReason>>,
+}
 
 /// A handle to a hold, for fenced writes and for detecting its loss. Clones may outlive the hold; their calls then return errors.
 #[derive(Clone)]
@@ -29,7 +35,7 @@ struct GrantInner {
     names: Vec<Name>,
     /// One per name; never empty.
     fences: Vec<Fence>,
-    lost: watch::Receiver<Option<LossReason>>,
+    signals: Signals,
     limit: Limit,
     /// Release requests up to this revision were meant for an earlier hold of the session.
     blocked_at: i64,
@@ -47,15 +53,13 @@ impl Holder for GrantInner {
     }
 
     fn loss(&self) -> Option<LossReason> {
-        let own = *self.lost.borrow();
-        // A leader that is told to step down keeps its key for as long as its task runs.
-        own.filter(|it| *it != LossReason::Closed || self.lost.has_changed().is_err())
-            .or_else(|| self.limit.loss())
+        let own = *self.signals.lost.borrow();
+        own.or_else(|| self.limit.loss())
             .or_else(|| self.session.shared().loss())
     }
 
     fn lost(&self) -> Lost {
-        Lost::new(self.lost.clone())
+        Lost::new(self.signals.lost.clone())
     }
 
     fn remaining(&self) -> Duration {
@@ -78,7 +82,7 @@ impl Grant {
         session: Session,
         names: Vec<Name>,
         fences: Vec<Fence>,
-        lost: watch::Receiver<Option<LossReason>>,
+        signals: Signals,
         blocked_at: i64,
         enclosing: Enclosing,
     ) -> Self {
@@ -86,7 +90,7 @@ impl Grant {
             session,
             names,
             fences,
-            lost,
+            signals,
             limit,
             blocked_at,
             enclosing,
@@ -100,11 +104,11 @@ impl Grant {
 
     /// Makes the session's next request for the same names wait for the release in the background.
     pub(super) fn note_drop(&self) {
-        if self.inner.lost.borrow().is_none() {
+        if self.inner.signals.lost.borrow().is_none() {
             self.session()
                 .shared()
                 .dropped_guards
-                .add(self.names(), &self.inner.lost);
+                .add(self.names(), &self.inner.signals.lost);
         }
     }
 
@@ -137,7 +141,7 @@ impl Grant {
     ///
     /// A leader also gets this signal when a [shutdown](Session::shutdown) begins. Cancel safe.
     pub fn lost(&self) -> Lost {
-        self.inner.lost()
+        Lost::new(self.inner.signals.stop.clone())
     }
 
     /// Whether this is still held, judging by the local clock and the renewals so far. Sends no request.
@@ -145,7 +149,7 @@ impl Grant {
     /// The process can be suspended right after this check. Use [`put`](Self::put) and [`txn`](Self::txn) for writes that must
     /// not happen after the hold has ended.
     pub fn is_held(&self) -> bool {
-        self.check_held().is_ok() && self.inner.lost.borrow().is_none()
+        self.check_held().is_ok() && self.inner.signals.stop.borrow().is_none()
     }
 
     /// Returns how long the hold is certain to last without another renewal, capped by its
@@ -160,7 +164,7 @@ impl Grant {
     }
 
     /// Spawns a task that runs `work` for as long as this is held. If the hold ends first, `work` is dropped at
-    /// whatever point it has reached.
+    /// whatever point it has reached. A [shutdown](Session::shutdown) alone does not drop it.
     ///
     /// # Errors
     /// The task returns [`Error::Lost`] if `work` was dropped.
@@ -168,7 +172,7 @@ impl Grant {
     where
         F: Future<Output: Send> + Send + 'static,
     {
-        let lost = self.lost();
+        let lost = self.ended();
         tokio::spawn(async move {
             tokio::select! {
                 biased;
@@ -210,19 +214,8 @@ impl Grant {
     }
 
     /// Like [`lost`](Self::lost), but outlasts the request to step down.
-    async fn ended(&self) -> LossReason {
-        let reason = self.lost().await;
-        if self.inner.loss().is_none() {
-            let _ = self.inner.lost.clone().wait_for(|_| false).await;
-        }
-        reason
-    }
-
-    /// Resolves when the hold has ended, or this is its last handle.
-    pub(crate) async fn until_unused(&self) {
-        while Arc::strong_count(&self.inner) > 1 && self.inner.loss().is_none() {
-            tokio::time::sleep(UNUSED_POLL_INTERVAL).await;
-        }
+    pub(crate) fn ended(&self) -> Lost {
+        self.inner.lost()
     }
 
     fn client(&self) -> &Client {

@@ -29,6 +29,7 @@ pub use acquire::Acquire;
 pub(crate) use acquire::Request;
 pub use attempt::Position;
 pub use grant::Grant;
+pub(crate) use grant::Signals;
 pub(crate) use kind::Kind;
 pub(crate) use limit::Limit;
 pub use owner::Hold;

@@ -1,6 +1,7 @@
 //! [`Hold`]: the RAII owner inside every guard, which sends commands to the hold's task.
 
 use baton_client::Txn;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{Instrument, Span};
 
@@ -15,7 +16,7 @@ pub struct Hold {
     pub(crate) grant: Grant,
     pub(crate) span: Span,
     commands: mpsc::UnboundedSender<Command>,
-    _in_use: Option<Running>,
+    in_use: Mutex<Option<Running>>,
 }
 
 impl std::fmt::Debug for Hold {
@@ -67,13 +68,13 @@ impl Hold {
         let fences = names.iter().zip(granted.keys).map(fence).collect();
         let shutdown = &session.shared().shutdown;
         Ok(Some(Self {
-            _in_use: shutdown.register_guard(names[0].clone(), Some(granted.token)),
+            in_use: Mutex::new(shutdown.register_guard(names[0].clone(), Some(granted.token))),
             grant: Grant::new(
                 granted.limit,
                 session.clone(),
                 names,
                 fences,
-                granted.lost,
+                granted.signals,
                 granted.blocked_at,
                 enclosing,
             ),
@@ -111,8 +112,11 @@ impl Hold {
     /// Releases the hold and waits until its keys are gone.
     pub(crate) async fn release(&self) -> Result<i64, Error> {
         let nested = self.grant.enclosing().check();
-        let revision = self.send(Command::Release).await?;
-        match self.grant.lost().now() {
+        let released = self.send(Command::Release).await;
+        // A leader's callback may keep its `Arc` beyond the term.
+        self.in_use.lock().take();
+        let revision = released?;
+        match self.grant.ended().now() {
             Some(reason @ LossReason::MaxHold) => Err(Error::Lost(reason)),
             _ => nested.map(|()| revision),
         }
@@ -133,7 +137,7 @@ impl Hold {
         command: impl FnOnce(oneshot::Sender<Result<T, Error>>) -> Command,
     ) -> Result<T, Error> {
         let (reply, response) = oneshot::channel();
-        let reason = || Error::Lost(self.grant.lost().now().unwrap_or(LossReason::Closed));
+        let reason = || Error::Lost(self.grant.ended().now().unwrap_or(LossReason::Closed));
         if self.commands.send(command(reply)).is_err() {
             return Err(reason());
         }
@@ -143,7 +147,7 @@ impl Hold {
     /// Releases the first key and returns the hold of the remaining keys.
     pub(crate) async fn release_first(self) -> Result<Self, Error> {
         let (reply, response) = oneshot::channel();
-        let reason = || Error::Lost(self.grant.lost().now().unwrap_or(LossReason::Closed));
+        let reason = || Error::Lost(self.grant.ended().now().unwrap_or(LossReason::Closed));
         if self.commands.send(Command::ReleaseFirst(reply)).is_err() {
             return Err(reason());
         }

@@ -18,10 +18,13 @@ pub(super) struct Reservation {
     /// In the order of the positions.
     numbers: Vec<KeyNumber>,
     _turn: Option<OwnedSemaphorePermit>,
+    /// Held until the keys exist. A session's writers join one at a time, which keeps the order of
+    /// their calls, and keeps a burst from starving the renewals.
+    pub(super) joining: Option<OwnedSemaphorePermit>,
 }
 
 impl Reservation {
-    pub(super) async fn take(shared: &Shared, kind: Kind, names: &[Name]) -> Self {
+    pub(super) async fn take(shared: &Shared, kind: Kind, names: &[Name], waits: bool) -> Self {
         let (mut reservation, mode, lease) = (Self::default(), kind.mode(), shared.id.lease());
         let turn = match kind {
             Kind::Queue => Some(names[0].clone()),
@@ -34,6 +37,9 @@ impl Reservation {
                 .positions
                 .extend(mode.sole_position(names[0].as_str(), lease));
             return reservation;
+        }
+        if waits && matches!(mode, Mode::Exclusive | Mode::Downgradable) {
+            reservation.joining = shared.turns(&names[0]).acquire_owned().await.ok();
         }
         shared.dropped_guards.released(names).await;
         for name in names.iter().map(Name::as_str) {

@@ -23,6 +23,7 @@ pub(super) async fn take_over(client: &Client, lease: i64) -> Result<Vec<(Vec<u8
         .keys
         .iter()
         .filter_map(|key| str::from_utf8(keys::waiter_directory(key, lease)?).ok());
+    let mut surplus = BTreeSet::new();
     for name in BTreeSet::from_iter(directories.filter_map(lock::write_lock_of)) {
         let read = client.get(Get::prefix(keys::prefix(name)).keys_only());
         let mut by_token = BTreeMap::<i64, Vec<Position>>::new();
@@ -36,13 +37,18 @@ pub(super) async fn take_over(client: &Client, lease: i64) -> Result<Vec<(Vec<u8
         by_token.retain(|_, positions| positions.iter().any(|it| it.rule == Rule::Exclusive));
         let (_, oldest) = by_token.pop_first().unwrap_or_default();
         numbers.extend(oldest.iter().filter_map(number_of));
-        for (token, positions) in by_token {
-            let is_unchanged = Txn::new().when(Compare::created_at(&positions[0].key, token));
-            let txn = positions
-                .iter()
-                .map(|it| Delete::key(&it.key))
-                .fold(is_unchanged, Txn::then);
-            client.txn(txn).await?;
+        surplus.extend(by_token.into_keys());
+    }
+    // A multi-lock has keys with the same token in other queues.
+    for key in attached
+        .keys
+        .iter()
+        .filter(|key| !surplus.is_empty() && keys::waiter_directory(key, lease).is_some())
+    {
+        let found = client.get(Get::key(key).keys_only()).await?.kvs.pop();
+        if let Some(token) = found.and_then(|it| surplus.get(&it.create_revision)) {
+            let is_unchanged = Txn::new().when(Compare::created_at(key, *token));
+            client.txn(is_unchanged.then(Delete::key(key))).await?;
         }
     }
     Ok(numbers)

@@ -62,6 +62,9 @@ pub(super) fn deadline(renewal: Renewal, margin: Duration) -> BootInstant {
     renewal.sent.plus(renewal.ttl).minus(margin)
 }
 
+/// Long enough for a failover.
+const SHUTDOWN_REVOKE_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// The state of the keep-alive task.
 pub(super) struct Keeper {
     pub(super) shared: Arc<Shared>,
@@ -230,7 +233,18 @@ impl Keeper {
     }
 
     async fn revoke(&self) -> Result<(), Error> {
-        Ok(revoke(&self.shared.client, self.shared.id.0, self.expired_at()).await?)
+        let shared = &self.shared;
+        // `close` reports an outage, whereas `shutdown` lets the process exit.
+        let give_up = async {
+            shared.shutdown.closing_with(true).await;
+            tokio::time::sleep(SHUTDOWN_REVOKE_TIMEOUT).await;
+            tracing::warn!(session = %shared.id, "cannot revoke the lease: leaving it to expire");
+        };
+        tokio::select! {
+            biased;
+            revoked = revoke(&shared.client, shared.id.0, self.expired_at()) => Ok(revoked?),
+            () = give_up => Ok(()),
+        }
     }
 }
 

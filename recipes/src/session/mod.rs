@@ -9,6 +9,7 @@ mod key_numbers;
 mod manager;
 mod nesting;
 mod shared;
+mod shared_reads;
 mod shutdown;
 mod state;
 
@@ -189,6 +190,9 @@ impl SessionBuilder {
             marker_lock: tokio::sync::Mutex::default(),
             runtime: tokio::runtime::Handle::current(),
             key_numbers: Default::default(),
+            withdrawals: tokio::sync::Semaphore::new(shared::WITHDRAWALS_MAX),
+            first_keys: Default::default(),
+            cycles: Default::default(),
             dropped_guards: Default::default(),
             turns: Lock::default(),
             push_order: call_order::CallOrder::default(),
@@ -320,6 +324,8 @@ impl Session {
     /// This is [`close`](Self::close), with two differences. Every guard and claimed job counts as
     /// running work, so **drop the caller's own guards first**. And a leader's work is not dropped:
     /// it gets the [loss signal](crate::Grant::lost), and leads until it has ended.
+    ///
+    /// If the lease cannot be revoked within 5 s, it is left to expire.
     ///
     /// Dropping the future doesn't stop this.
     ///

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use baton_client::mvccpb::KeyValue;
+use baton_client::v1::Wait;
 use baton_client::{Client, Compare, Get, Put, Refusal, Txn, pb};
 use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
@@ -15,11 +17,16 @@ use super::dropped_guards::DroppedGuards;
 use super::id::SessionId;
 use super::key_numbers::KeyNumbers;
 use super::nesting::Enclosing;
+use super::shared_reads::SharedReads;
 use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
 use super::state::{LossReason, Lost, SessionState, label_of};
 use crate::retry::{Backoff, is_transient};
 use crate::telemetry::count_transition;
 use crate::{Error, Name};
+
+/// Number of waiters that leave their queues at once. Thousands would make each other
+/// [overdue](Shared::until_settled), and so cost the session.
+pub(super) const WITHDRAWALS_MAX: usize = 64;
 
 /// The state that a session's handles share with its tasks. It does not keep the session alive.
 pub(crate) struct Shared {
@@ -45,7 +52,12 @@ pub(crate) struct Shared {
     pub(super) runtime: tokio::runtime::Handle,
     pub(crate) key_numbers: KeyNumbers,
     pub(crate) dropped_guards: DroppedGuards,
-    /// An in-process mutex for each key that a session has only once.
+    pub(crate) withdrawals: Semaphore,
+    /// The oldest key of each wait queue.
+    pub(crate) first_keys: SharedReads<Option<KeyValue>>,
+    /// The deadlock that blocks each wait queue, if any.
+    pub(crate) cycles: SharedReads<Result<Vec<Wait>, baton_client::Error>>,
+    /// An in-process mutex for each key that a session has only once, and for joining each queue.
     pub(super) turns: Lock<BTreeMap<Name, Weak<Semaphore>>>,
     /// Orders the pushes that share a group or a deduplication key.
     pub(crate) push_order: CallOrder,

@@ -9,7 +9,7 @@ use baton_recipes_core::shards::Keys;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::hold::Limit;
+use crate::hold::{Limit, Signals};
 use crate::session::{Enclosing, Holder};
 use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionId, SessionState, Token};
 
@@ -88,7 +88,10 @@ impl Shard {
                 session.clone(),
                 vec![name],
                 vec![fence],
-                receiver,
+                Signals {
+                    lost: receiver.clone(),
+                    stop: receiver,
+                },
                 created,
                 enclosing,
             ),

@@ -47,6 +47,12 @@ on_both! {
         assert!(matches!(found, Err(Error::TimedOut(_))), "{found:?}");
     }
 
+    async fn concurrent_requests_keep_the_order_of_their_calls(server: Server) {
+        let mutex = server.session().await.mutex("m");
+        let runs = (0..20).map(|_| mutex.run(async |held| held.token()));
+        assert!(futures_util::future::try_join_all(runs).await.unwrap().is_sorted());
+    }
+
     async fn a_try_succeeds_right_after_a_guard_is_dropped(server: Server) {
         let mutex = server.session().await.mutex("m");
         for _ in 0..20 {

@@ -80,13 +80,25 @@ on_both! {
         shutdown.await.unwrap().unwrap();
     }
 
-    async fn a_latch_leads_until_its_grants_are_dropped(server: Server) {
+    async fn a_latch_leads_until_it_is_dropped(server: Server) {
         let session = server.session().await;
         let latch = session.election("e").latch("");
         let grant = latch.changes().wait_for(Option::is_some).await.unwrap().clone().unwrap();
         let _shutdown = begin(&server, &session).await;
         assert_steps_down(&grant).await;
-        assert_awaited(&server, session, grant).await;
+        drop(grant);
+        assert_awaited(&server, session, latch).await;
+    }
+
+    async fn a_leaders_task_runs_until_the_leader_resigns(server: Server) {
+        let session = server.session().await;
+        let leadership = session.election("e").campaign("").await.unwrap();
+        let task = leadership.spawn(pending::<()>());
+        let _shutdown = begin(&server, &session).await;
+        assert_steps_down(&leadership).await;
+        assert!(!task.is_finished());
+        leadership.resign().await.unwrap();
+        assert!(matches!(task.await.unwrap(), Err(Error::Lost(LossReason::Released))));
     }
 
     async fn work_that_outlasts_the_timeout_is_stopped_and_keeps_its_keys(server: Server) {
