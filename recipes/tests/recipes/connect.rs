@@ -32,8 +32,8 @@ async fn a_ca_beside_the_env_file_enables_tls() {
     assert!(session.is_alive());
 }
 
-#[tokio::test]
-async fn a_user_with_one_lock_grant_holds_under_the_default_label() -> anyhow::Result<()> {
+/// Returns a session whose user may use only the lock "a".
+async fn narrow_session() -> anyhow::Result<(TestServer, Session)> {
     let server = TestServer::start_with(&mut batond())?;
     let admin = server.client();
     for name in ["root", "app"] {
@@ -54,6 +54,27 @@ async fn a_user_with_one_lock_grant_holds_under_the_default_label() -> anyhow::R
 
     let directory = tempfile::tempdir()?;
     let session = open(&server, directory.path(), "BATONCTL_USER=app:pw").await;
+    Ok((server, session))
+}
+
+#[tokio::test]
+async fn a_user_with_one_lock_grant_resumes_the_hold_of_any_task() -> anyhow::Result<()> {
+    let (_server, session) = narrow_session().await?;
+    let first = session.mutex("a").lock().await?;
+    let second = crate::support::spawn_waiter(session.mutex("a").lock()).await;
+    first.release().await?;
+    let second = second.await??;
+    let resumed = Session::builder(session.client())
+        .resume(session.detach())
+        .await?;
+    let recovered = resumed.mutex("a").try_lock().await?;
+    assert_eq!(recovered.map(|it| it.token()), Some(second.token()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_user_with_one_lock_grant_holds_under_the_default_label() -> anyhow::Result<()> {
+    let (_server, session) = narrow_session().await?;
     let _held = session.mutex("a").lock().await?;
     let info = session.mutex("a").inspect().await?;
     let label = &info.holders().next().unwrap().label;

@@ -96,7 +96,13 @@ handlers!({
             let remaining = self.rpc.remaining(id).await?;
             core.read_barrier().await.map_err(RpcError::from)?;
             if keys {
-                self.rpc.check_lease(&caller, Access::Read, id)?;
+                // A recipe grant covers a session's own keys only for its writer, which lists the
+                // readable keys when it resumes the session.
+                let label = baton_recipes_core::wait_queue::keys::session(id);
+                let is_session = core.state().read().lease_of(label.as_ref()) == Some(id);
+                if !is_session || self.rpc.check_lease(&caller, Access::Write, id).is_err() {
+                    self.rpc.check_lease(&caller, Access::Read, id)?;
+                }
             }
             let state = core.state().read();
             let lease = state.lease(id);
