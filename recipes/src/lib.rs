@@ -11,8 +11,8 @@
 //! Every future can be dropped at any time or wrapped in a timeout. The session's tasks do all server-side cleanup, in the
 //! background and in order: dropping a future that waits for a lock removes the waiter from the queue, and dropping a guard
 //! releases the lock. A write that is dropped in flight, fenced or not, has an unknown outcome. The cleanup tasks end when the
-//! runtime shuts down, so [shut down](Session::shutdown) the session first. Otherwise its holds are released only when the lease
-//! expires.
+//! runtime shuts down, so [shut down](Session::shutdown) the session first. Otherwise its holds are
+//! released only when the lease expires.
 //!
 //! # Metrics and traces
 //! Acquisitions, holds and a worker's jobs have the `tracing` spans `baton.acquire`, `baton.hold`

@@ -15,9 +15,9 @@ use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
-/// Callers acquire the lock in FIFO order. The server alone decides who holds it, and a hold ends with its session at the
-/// latest. A holder that was suspended past its session does not know that when it resumes, so [fence](Grant::put) every write
-/// that matters.
+/// Callers acquire the lock in FIFO order. The server alone decides who holds it, and a hold ends
+/// with its session at the latest. A holder that was suspended past its session does not know that
+/// when it resumes, so [fence](Grant::put) every write that matters.
 #[derive(Clone, Debug)]
 pub struct Mutex {
     session: Session,
@@ -56,13 +56,15 @@ impl Mutex {
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`];
-    /// [`Error::Deadlock`] if the wait closes a cycle of [`run`](Self::run) blocks; [`Error::Invalid`] for an invalid name;
-    /// [`Error::Client`] if the server rejects the request. No key is left behind in any of these cases.
+    /// [`Error::Deadlock`] if the wait closes a cycle of [`run`](Self::run) blocks;
+    /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request.
+    /// No key is left behind in any of these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
         Acquire::new(&self.session, &self.name, Kind::Mutex).max_hold(self.max_hold)
     }
 
-    /// Acquires the lock if it has no holder and no waiter, with a single request that never waits in the queue.
+    /// Acquires the lock if it has no holder and no waiter, with a single request that never waits
+    /// in the queue.
     ///
     /// Cancel safe: dropping the future leaves no key behind.
     ///

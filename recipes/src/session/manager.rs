@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use baton_client::Client;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, oneshot, watch};
 
 use super::{Enclosing, LossReason, Session, SessionBuilder, SessionState};
 use crate::retry::{Backoff, is_outage};
@@ -46,8 +46,9 @@ struct Inner {
     state: watch::Sender<State>,
 }
 
-/// The result of an attempt to open a session, once it has one.
-type Opening = watch::Receiver<Option<Result<Session, Error>>>;
+/// The callers of an attempt to open a session. They are woken in the order of their calls, which a
+/// `watch` channel would not keep, so that their pushes stay in order too.
+type Opening = mpsc::UnboundedSender<oneshot::Sender<Result<Session, Error>>>;
 
 #[derive(Debug, Default)]
 struct State {
@@ -82,8 +83,8 @@ impl SessionManager {
         self.inner.state.borrow().session.clone()
     }
 
-    /// Returns the current session if it is alive, and otherwise opens a new one. Concurrent callers
-    /// share one attempt, and its failure.
+    /// Returns the current session if it is alive, and otherwise opens a new one. Concurrent
+    /// callers share one attempt, and its failure.
     ///
     /// Cancel safe: the attempt continues for the other callers.
     ///
@@ -195,23 +196,26 @@ impl SessionManager {
 
     /// Waits for the attempt in progress, and starts one if there is none.
     async fn join_opening(&self) -> Result<Session, Error> {
-        let (sender, mut opening) = watch::channel(None);
+        let (reply, response) = oneshot::channel();
+        let (new, mut callers) = mpsc::unbounded_channel();
         self.inner.state.send_if_modified(|state| {
             // The task of an attempt ends without a result if its runtime shuts down.
-            state.opening.take_if(|it| it.has_changed().is_err());
-            opening = state.opening.get_or_insert_with(|| opening.clone()).clone();
+            state.opening.take_if(|it| it.is_closed());
+            let _ = state.opening.get_or_insert(new).send(reply);
             false
         });
-        if !sender.is_closed() {
+        if !callers.is_closed() {
             let manager = self.clone();
-            tokio::spawn(async move { sender.send_replace(Some(manager.replace().await)) });
+            tokio::spawn(async move {
+                let result = manager.replace().await;
+                while let Ok(reply) = callers.try_recv() {
+                    let _ = reply.send(result.clone());
+                }
+            });
         }
-        let result = opening
-            .wait_for(Option::is_some)
+        response
             .await
-            .ok()
-            .and_then(|it| it.clone());
-        result.unwrap_or(Err(Error::Lost(LossReason::Closed)))
+            .unwrap_or(Err(Error::Lost(LossReason::Closed)))
     }
 
     async fn replace(&self) -> Result<Session, Error> {

@@ -88,8 +88,8 @@ impl SessionBuilder {
         self
     }
 
-    /// Sets how long [`Session::shutdown`] waits for running work (default 30 s). A job worker's longer
-    /// [grace period](crate::Worker::grace) extends the wait.
+    /// Sets how long [`Session::shutdown`] waits for running work (default 30 s). A job worker's
+    /// longer [grace period](crate::Worker::grace) extends the wait.
     pub fn close_timeout(mut self, timeout: Duration) -> Self {
         self.close_timeout = timeout;
         self
@@ -229,8 +229,8 @@ fn margin_of(ttl: Duration, margin: Option<Duration>) -> Result<Duration, Error>
 }
 
 /// A lease that is kept alive while any handle to it exists: a clone, a recipe made from it, a guard or a pending request.
-/// Dropping the last handle revokes the lease in the background. To wait for that, [shut down](Self::shutdown) the session before the
-/// runtime shuts down.
+/// Dropping the last handle revokes the lease in the background. To wait for that, [shut
+/// down](Self::shutdown) the session before the runtime shuts down.
 ///
 /// One session can hold any number of locks and leaderships. A lost session never recovers; a [`SessionManager`] replaces it.
 #[derive(Clone)]

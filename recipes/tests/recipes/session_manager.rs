@@ -124,3 +124,16 @@ async fn a_signal_ends_a_worker_that_waits_for_a_session() {
     });
     assert!(matches!(result.await, Err(Error::Lost(LossReason::Closed))));
 }
+
+#[tokio::test]
+async fn callers_get_a_new_session_in_the_order_of_their_calls() {
+    let server = baton_testing::TestServer::start_with(&mut crate::test_server::batond()).unwrap();
+    let (sessions, (served, mut order)) = (server.sessions(), mpsc::unbounded_channel());
+    for number in 0..20 {
+        let (sessions, served) = (sessions.clone(), served.clone());
+        tokio::spawn(async move { served.send(sessions.session().await.map(|_| number).unwrap()) });
+    }
+    for number in 0..20 {
+        assert_eq!(order.recv().await, Some(number));
+    }
+}

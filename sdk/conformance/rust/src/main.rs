@@ -278,7 +278,8 @@ impl Driver {
                 .start(id, Held::Lock(grant), None)
                 .run(lock.blind)
         };
-        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs a guard.
+        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs
+        // a guard.
         let mut request = mutex.lock();
         if let Some(ms) = lock.timeout_ms.or(lock.is_try.then_some(0)) {
             request = request.timeout(Duration::from_millis(ms));
