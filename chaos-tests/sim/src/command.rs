@@ -36,7 +36,8 @@ pub struct Sim {
     /// Runs this plan file instead of a seed, such as the `plan.json` of an earlier run.
     #[arg(long, conflicts_with = "seed")]
     plan: Option<PathBuf>,
-    /// Lets an operator restore, clone, roll back, wipe, force, resize and move members, instead of the usual workloads and faults.
+    /// Lets an operator restore, clone, roll back, wipe, force, resize and move members, instead of
+    /// the usual workloads and faults.
     #[arg(long, conflicts_with = "plan")]
     operator: bool,
     /// Number of worker processes.

@@ -2,8 +2,8 @@
 //! large entries allows a log many times the size of the quota.
 //!
 //! The applied entries are divided into spans. At the end of each span the member takes a snapshot and purges the span before it,
-//! so the log holds between one and two spans. A span is at least half as large as the state: a member that lags by much
-//! more is cheaper to serve with a snapshot.
+//! so the log holds between one and two spans. A span is at least half as large as the state: a
+//! member that lags by much more is cheaper to serve with a snapshot.
 //!
 //! openraft postpones a purge while a replication stream needs the entries, so the stream to such a member is ended.
 //!

@@ -220,7 +220,8 @@ impl Compactor {
     /// with the same revision, because a snapshot may have brought removed rows back. `room` is awaited before each batch, for
     /// backpressure, with the duration of the previous batch.
     ///
-    /// Before each pass, `prepare` may read the history once more. It returns the way to delete rows.
+    /// Before each pass, `prepare` may read the history once more. It returns the way to delete
+    /// rows.
     pub async fn run<R: Future<Output = ()>, P: Future<Output = RemoveRows>>(
         &self,
         state: &StateLock,

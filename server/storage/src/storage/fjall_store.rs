@@ -608,7 +608,8 @@ impl FjallStore {
         self.switch_to(open)
     }
 
-    /// Makes `open` the live database. Returns the previous one, which is deleted when its last reader drops it.
+    /// Makes `open` the live database. Returns the previous one, which is deleted when its last
+    /// reader drops it.
     fn switch_to(&self, open: Arc<OpenDatabase>) -> io::Result<Arc<OpenDatabase>> {
         let _one = self.replacing.lock();
         let name = open.path.file_name().unwrap_or_default().to_string_lossy();

@@ -83,8 +83,9 @@ pub fn save_from_log(data_dir: &Path, store: &dyn StateStore, log: &Log) -> io::
     }
 }
 
-/// Returns the saved inheritance. An observer at `own_urls` is omitted, because the recovery has made this member a voter. All
-/// addresses are omitted on a host that was not in their cluster, such as one that tests a backup.
+/// Returns the saved inheritance. An observer at `own_urls` is omitted, because the recovery has
+/// made this member a voter. All addresses are omitted on a host that was not in their cluster,
+/// such as one that tests a backup.
 pub fn load(data_dir: &Path, own_urls: &[String]) -> Option<Inheritance> {
     let json = Marker::inheritance(data_dir).read()?;
     let mut saved: Inheritance = serde_json::from_str(&json).ok()?;

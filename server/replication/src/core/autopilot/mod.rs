@@ -1,5 +1,5 @@
-//! Autopilot on a running member. The leader admits every peer that asks, promotes stable ones up to the
-//! expected size, and removes a stopped voter if the cluster reaches that size without it.
+//! Autopilot on a running member. The leader admits every peer that asks, promotes stable ones up
+//! to the expected size, and removes a stopped voter if the cluster reaches that size without it.
 //!
 //! Each change is a Raft entry that is conditional on the membership that it was planned for, so nothing happens without quorum,
 //! and concurrent removals cannot pass a lower bound together.
