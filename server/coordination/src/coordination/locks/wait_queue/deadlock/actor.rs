@@ -1,8 +1,8 @@
 //! The nodes of the wait-for graph.
 //!
-//! A session can be shared by all threads of a process, so each of its holds is a node of its own,
-//! which waits only for its own keys and for the holds that its client has reported as nested.
-//! An ordinary lease is [one node](Leases) only where that is known or promised.
+//! Threads can share a session, so each hold is a separate node. A hold has edges to the holds that
+//! block it, and to the nested acquisitions that the client has reported. [`Leases`] determines
+//! whether a plain etcd lease is a single node instead.
 
 use baton_recipes_core::session_holds::{
     StoredHold, leading_id, links, links_from, record_key, records, term_token, terms,
@@ -20,7 +20,7 @@ use crate::core::{Core, scan};
 /// The nodes of a lease that is not a client-renewed session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Leases {
-    /// One node, which releases nothing while it waits. `Lock` and `Hold` define a session so.
+    /// One node, which releases nothing while it waits. `Lock` and `Hold` calls assume this.
     Whole,
     /// One node per acquisition, so that every cycle is certain. The lease of a `batonctl` with a
     /// nested command stays one node.
