@@ -14,13 +14,16 @@ class Faults(enum.StrEnum):
 
 
 class Avoid(enum.StrEnum):
-    """The inputs that a released SDK is known to mishandle."""
+    """The inputs that a released SDK or server is known to mishandle."""
 
     JAVA_CONCURRENCY = "java-concurrency"
     LARGE_INTEGERS = "large-integers"
     NULL_MEMBERS = "null-members"
     OVERLAPPING_PUSHES = "overlapping-pushes"
     PUSHES_DURING_CLOSE = "pushes-during-close"
+    #: The released server takes a Rust session for one thread. It reports a false deadlock if an SDK
+    #: nests two locks while one Rust task holds the inner lock and another waits for the outer one.
+    SHARED_INNER_LOCKS = "shared-inner-locks"
     UNPRINTABLE_ERRORS = "unprintable-errors"
 
 
