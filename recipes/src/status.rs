@@ -81,6 +81,13 @@ impl LockStatus {
         Ok(locks)
     }
 
+    /// Returns the foreign keys, oldest first: keys under the name that block it without holding it
+    /// or waiting for it, such as the holder of a nested name.
+    pub fn blockers(&self) -> impl Iterator<Item = &Waiter> {
+        let all = self.entries.iter().map(|entry| &entry.waiter);
+        all.filter(|waiter| waiter.session.is_none())
+    }
+
     async fn read_permitted(client: &Client, name: &Name) -> Result<Self, Error> {
         let candidates = Get::prefix(keys::prefix(&keys::candidates(name.as_str())));
         match Self::read_keys(client, name, Some(candidates)).await {

@@ -379,6 +379,10 @@ async fn candidates(context: &Context, name: &str) -> Result<()> {
                         json.field("session").text(&session_of(&row.waiter));
                         json.text("label", &row.waiter.label);
                         json.bytes("value", &row.waiter.value);
+                        if row.waiter.session.is_none() {
+                            json.field("key").text(&row.waiter.key);
+                            json.field("stray").plain(true);
+                        }
                     });
                 });
             });
@@ -397,13 +401,17 @@ async fn candidates(context: &Context, name: &str) -> Result<()> {
     let cells = rows.into_iter().map(|row| {
         vec![
             match row.position {
+                _ if row.waiter.session.is_none() => "blocks".to_owned(),
                 0 => "leads".to_owned(),
                 place => format!("waits {place}"),
             },
             row.priority
                 .map_or_else(|| "-".to_owned(), |priority| priority.to_string()),
             session_of(&row.waiter),
-            row.waiter.label,
+            match row.waiter.session {
+                Some(_) => row.waiter.label,
+                None => describe_waiter(&row.waiter),
+            },
             String::from_utf8_lossy(&row.waiter.value).into_owned(),
         ]
     });

@@ -342,15 +342,14 @@ fn left(waiter: &Waiter, ttl: i64) -> String {
 
 async fn show(context: &Context, name: &str) -> Result<()> {
     let status = LockStatus::read(&context.client, &name.into()).await?;
+    if let Some(stray) = status.blockers().next() {
+        let about = stray::about(context, name, stray).await;
+        print_stderr(format_args!("batonctl: {about}"));
+    }
     let mut rows = Vec::new();
     for entry in status.entries {
         let ttl = time_left(context, &entry.waiter).await;
         rows.push(Row { entry, ttl });
-    }
-    let mut waiters = rows.iter().map(|row| &row.entry.waiter);
-    if let Some(stray) = waiters.find(|waiter| waiter.session.is_none()) {
-        let about = stray::about(context, name, stray).await;
-        print_stderr(format_args!("batonctl: {about}"));
     }
     if context.output.is_json() {
         return json_line(|json| {

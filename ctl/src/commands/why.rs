@@ -12,7 +12,7 @@ use clap::Args;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go;
-use crate::output::{self, json_line, on_one_line, word};
+use crate::output::{self, json_line, on_one_line};
 
 /// Diagnose a blocked lock, semaphore or queue: holders, waiters and deadlocks
 #[derive(Args, Debug)]
@@ -75,6 +75,14 @@ impl Why {
         for one in &response.places {
             let who = names.who(one.session);
             let time = go::duration(std::time::Duration::from_secs(one.since_ms / 1000));
+            if !one.foreign_key.is_empty() {
+                let key = go::quote(&one.foreign_key);
+                line(match one.session {
+                    0 => format!("Key {key} blocks \"{name}\" until it is deleted"),
+                    _ => format!("Key {key} of {who} has blocked \"{name}\" for at least {time}"),
+                });
+                continue;
+            }
             if !one.holds {
                 place += 1;
                 let what = match self.queue {
@@ -89,13 +97,6 @@ impl Why {
             if self.queue {
                 let job = on_one_line(&one.job);
                 line(format!("{who} has held job {job} for at least {time}"));
-                continue;
-            }
-            if one.session == 0 {
-                let show = word(&self.name);
-                line(format!(
-                    "A key that belongs to no session blocks \"{name}\". To find the key, run: batonctl lock show {show}"
-                ));
                 continue;
             }
             let how = if one.read { " in shared mode" } else { "" };
@@ -136,6 +137,7 @@ impl Why {
                         json.field("token").plain(place.fencing_token);
                         json.field("since_ms").plain(place.since_ms);
                         json.text("job", &place.job);
+                        json.text("foreign_key", &String::from_utf8_lossy(&place.foreign_key));
                     });
                 });
                 for (field, waits) in [("waits", &response.waits), ("deadlock", &response.deadlock)]

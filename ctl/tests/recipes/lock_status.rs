@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use baton_client::{Client, Put, Txn};
-use baton_recipes::Session;
+use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::{LineRequest, WhyRequest, line_request, why_request};
+use baton_recipes::{LockStatus, Session};
 use baton_test_cluster::process::Cluster;
 use serde_json::Value;
 
@@ -139,6 +141,43 @@ async fn a_malformed_candidate_key_is_not_described() {
     server.ok("put baton.recipes/candidates/e/data x").await;
     let described = server.ok("describe election e").await;
     assert_eq!(described.out, "No holders or waiters\n");
+}
+
+#[tokio::test]
+async fn every_status_names_the_holder_of_a_nested_name() {
+    let mut queues = Queues::start().await;
+    let key = format!("docs/intro/{}", queues.join(&["docs/intro"]).await);
+    for command in ["describe lock", "lock show", "why", "elect --candidates"] {
+        let shown = queues.server.ok(&format!("{command} docs")).await;
+        assert!(shown.out.contains(&key), "{command}: {shown}");
+        assert!(shown.out.contains("block"), "{command}: {shown}");
+    }
+    let status = LockStatus::read(&queues.client, &"docs".into()).await;
+    assert!(status.unwrap().blockers().map(|it| &it.key).eq([&key]));
+}
+
+#[tokio::test]
+async fn why_does_not_report_a_foreign_key_as_the_leader() {
+    let mut queues = Queues::start().await;
+    queues.join(&["e/nested"]).await;
+    let mut baton = BatonClient::new(queues.client.raw().await.unwrap());
+    let of = Some(why_request::Of::Election("e".into()));
+    let why = baton.why(WhyRequest { of }).await.unwrap().into_inner();
+    assert!(why.places.iter().map(|it| it.holds).eq([false]));
+}
+
+#[tokio::test]
+async fn line_lists_the_oldest_foreign_keys_and_every_waiter() {
+    let mut queues = Queues::start().await;
+    let nested: Vec<_> = (0..120).map(|page| format!("docs/{page}")).collect();
+    let nested: Vec<_> = nested.iter().map(String::as_str).collect();
+    queues.join(&nested).await;
+    queues.join(&["docs"]).await;
+    let mut baton = BatonClient::new(queues.client.raw().await.unwrap());
+    let of = Some(line_request::Of::Lock("docs".into()));
+    let line = baton.line(LineRequest { of }).await.unwrap().into_inner();
+    let is_foreign = line.places.iter().map(|it| !it.foreign_key.is_empty());
+    assert!(is_foreign.eq([true; 100].into_iter().chain([false])));
 }
 
 /// Locks, each with its number of holders and the directories of each session's keys, in the order of acquisition.

@@ -114,6 +114,11 @@ impl Status {
         let behind = self.entries().skip(self.front);
         behind.filter(|entry| !entry.is_foreign())
     }
+
+    /// Returns the foreign keys, oldest first. Each blocks the waiters that join after it.
+    pub fn blockers(&self) -> impl Iterator<Item = StatusEntry<'_>> {
+        self.queue().filter(StatusEntry::is_foreign)
+    }
 }
 
 /// A holder, a waiter or a foreign key.
@@ -220,6 +225,7 @@ mod tests {
         let status = of_lock("a", &["a/+readers-data", "a/+readers/0/2", "a/b/3"]);
         assert_eq!(leases(&status), (vec![], vec![2]));
         assert_eq!(status.front().count(), 1);
+        assert!(status.blockers().map(|it| it.index).eq([0, 2]));
     }
 
     #[test]

@@ -24,6 +24,9 @@ use crate::rpc::error::RpcError;
 /// Number of waiters among which a fencing token is looked for first.
 const FENCE_FRONT: u16 = 32;
 
+/// Maximum number of foreign keys that `Line` lists. A name can have any number of nested keys.
+const FOREIGN_MAX: usize = 100;
+
 /// The lock, election or semaphore that a request names.
 #[derive(Clone)]
 pub enum QueueName {
@@ -83,6 +86,13 @@ pub(in crate::coordination) fn place(entry: StatusEntry<'_>) -> pb::Place {
 }
 
 impl QueueName {
+    /// Like [`place`], but a foreign key blocks an election without leading it.
+    fn place(&self, entry: StatusEntry<'_>) -> pb::Place {
+        let mut place = place(entry);
+        place.holds &= place.foreign_key.is_empty() || !matches!(self, Self::Election(_));
+        place
+    }
+
     /// Validates the name. Returns the [status's name](Status::name), the queue, and whether it is a semaphore's.
     pub(crate) fn resolve(self) -> Result<(String, KeyRange, bool), RpcError> {
         let exclusive = |name: String| {
@@ -193,26 +203,27 @@ impl Coordinator {
         self.wait_queues.since(since)
     }
 
-    /// Returns the holders and waiters of a queue, and an election's candidates with a priority.
+    /// Returns the holders, waiters and oldest foreign keys of a queue, and an election's
+    /// candidates with a priority.
     pub async fn list_queue(
         &self,
         caller: &Caller,
         of: QueueName,
     ) -> Result<pb::LineResponse, RpcError> {
         let is_election = matches!(of, QueueName::Election(_));
-        let mut status = self.read_queue(caller, of).await?;
+        let mut status = self.read_queue(caller, of.clone()).await?;
         if is_election {
             status.set_candidates(self.readable_candidates(caller, status.name()).await?);
         }
+        let cut = status.blockers().nth(FOREIGN_MAX).map(|it| it.index);
+        let is_listed =
+            |it: &StatusEntry<'_>| it.index < cut.unwrap_or(usize::MAX) || !it.is_foreign();
+        let listed = status.queue().filter(is_listed);
         let mut response = pb::LineResponse {
-            places: status.queue().map(place).collect(),
+            places: listed.map(|entry| of.place(entry)).collect(),
             candidates: status.candidates().map(place).collect(),
             limit: status.limit().unwrap_or_default(),
         };
-        if is_election && let Some(first) = response.places.first_mut() {
-            // A foreign key blocks an election without leading it.
-            first.holds &= first.foreign_key.is_empty();
-        }
         self.label(caller, &mut response.places).await?;
         self.label(caller, &mut response.candidates).await?;
         Ok(response)

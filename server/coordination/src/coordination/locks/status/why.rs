@@ -3,8 +3,8 @@
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 
+use super::QueueName;
 use super::waits::Edge;
-use super::{QueueName, place};
 use crate::base::clock::millis;
 use crate::coordination::{Coordinator, read};
 use crate::rpc::error::RpcError;
@@ -15,7 +15,7 @@ const SHOWN_MAX: u16 = 100;
 impl Coordinator {
     /// Returns a queue's holders and waiters, and the waits that involve their sessions elsewhere.
     pub async fn why(&self, caller: &Caller, of: QueueName) -> Result<pb::WhyResponse, RpcError> {
-        let (mut status, _) = self.read_front(caller, of, Some(SHOWN_MAX)).await?;
+        let (mut status, _) = self.read_front(caller, of.clone(), Some(SHOWN_MAX)).await?;
         // The name of a lock may also be that of an election.
         if status.limit().is_none() {
             status.set_candidates(self.readable_candidates(caller, status.name()).await?);
@@ -23,7 +23,7 @@ impl Coordinator {
         let shown = status.entries().take(SHOWN_MAX.into());
         let places = shown.map(|entry| pb::Place {
             since_ms: millis(self.age(&status, entry)),
-            ..place(entry)
+            ..of.place(entry)
         });
         let places = places.collect();
         self.with_waits(caller, places, status.name()).await

@@ -54,8 +54,13 @@ export function lockPage(resource) {
 function summary({ resource, holder, holders = 0, waiters, longest_wait_ms, election, permits, limit }) {
     const isSemaphore = resource?.kind === "SEMAPHORE"
     if (holder?.foreign_key) {
-        const explanation =
-            " is first in the wait queue, but belongs to no client. The lock cannot be acquired until it is deleted."
+        const explanation = holder.session
+            ? [
+                  " is first in the wait queue until ",
+                  placeLink(holder),
+                  " releases it. It belongs to a nested name or to another recipe, so rename one of the two.",
+              ]
+            : " is first in the wait queue until it is deleted, because it belongs to no client."
         return callout("bad", h("strong", null, "Blocked"), ": the key ", keyLink(atob(holder.foreign_key)), explanation)
     }
     if (!holder && !waiters && !isSemaphore) return empty("The lock is free")
@@ -135,8 +140,10 @@ function releaseButton(resource, { session, label, value, holds, foreign_key, fe
         const { released } = await call("/v1/release", { ...selector(resource), fencing_token })
         return !released ? "The entry had already left the wait queue." : foreign_key ? "Deleted the key." : `Removed ${client}.`
     }
-    if (foreign_key)
-        return dialogButton("Delete key", { title: "Delete this key?", text: keyLink(atob(foreign_key)), danger: true, run })
+    if (foreign_key) {
+        const text = [keyLink(atob(foreign_key)), session && ` belongs to ${client}, which may still be working under it.`]
+        return dialogButton("Delete key", { title: "Delete this key?", text, danger: true, run })
+    }
     if (!holds)
         return dialogButton("Remove", {
             title: `Remove ${client}?`,
