@@ -32,7 +32,7 @@ pub mod error {
         Deadlock = 5,
         /// The session or lease has expired or was closed.
         SessionExpired = 6,
-        /// The session has already ended a hold with this or a higher ID. The call had no effect; retry with a new ID.
+        /// The hold ID has ended or is too old. The call had no effect; retry with a new ID.
         StaleHoldId = 7,
         /// The fencing token does not belong to a current hold or claim, or a write guard rejected the write.
         NotHeld = 8,
@@ -2509,6 +2509,18 @@ pub struct SetLimitRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetLimitResponse {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSemaphoreRequest {
+    /// Name of the semaphore.
+    #[prost(string, tag = "1")]
+    pub semaphore: ::prost::alloc::string::String,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSemaphoreResponse {
+    /// False if the semaphore had no stored limit.
+    #[prost(bool, tag = "1")]
+    pub deleted: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LineRequest {
     /// Name of the resource. Required.
     #[prost(oneof = "line_request::Of", tags = "1, 2, 3")]
@@ -3349,8 +3361,9 @@ pub struct AcquireRequest {
     /// ID of the session. Required.
     #[prost(int64, tag = "1")]
     pub session: i64,
-    /// ID of the hold. Required. Use a counter that starts at 1 for each session, and take its next value just before the first
-    /// attempt: a new ID must exceed the ID of every hold that has ended, or the call fails with `STALE_HOLD_ID`.
+    /// ID of the hold. Required. Use a counter that starts at 1 for each session, and skip no ID. The
+    /// call fails with `STALE_HOLD_ID` if this ID has ended, or if more than 4,096 higher IDs have. In
+    /// a cluster with older members, one higher ID that has ended is enough.
     #[prost(uint64, tag = "2")]
     pub id: u64,
     /// Worker to register. Required for a `shard_group`. Replaces any worker with the same ID.
@@ -6109,6 +6122,34 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "SetLimit"));
             self.inner.unary(req, path, codec).await
         }
+        /// Deletes the stored limit of a semaphore, so that the next acquisition sets it again. Fails with
+        /// `FAILED_PRECONDITION` and the reason `CONFLICT` while the semaphore has holders or waiters.
+        ///
+        /// POST /v1/semaphore/delete
+        pub async fn delete_semaphore(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteSemaphoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSemaphoreResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/baton.v1.Baton/DeleteSemaphore",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("baton.v1.Baton", "DeleteSemaphore"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Adds a write guard: from now on, a write under the prefix must prove that its client holds the lock or leads the election.
         /// The client either sends its fencing token in the `baton-fencing-token` metadata, or compares the create revision of its key
         /// in the transaction that writes. Other writes fail with `FAILED_PRECONDITION`.
@@ -7723,6 +7764,17 @@ pub mod baton_server {
             request: tonic::Request<super::SetLimitRequest>,
         ) -> std::result::Result<
             tonic::Response<super::SetLimitResponse>,
+            tonic::Status,
+        >;
+        /// Deletes the stored limit of a semaphore, so that the next acquisition sets it again. Fails with
+        /// `FAILED_PRECONDITION` and the reason `CONFLICT` while the semaphore has holders or waiters.
+        ///
+        /// POST /v1/semaphore/delete
+        async fn delete_semaphore(
+            &self,
+            request: tonic::Request<super::DeleteSemaphoreRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSemaphoreResponse>,
             tonic::Status,
         >;
         /// Adds a write guard: from now on, a write under the prefix must prove that its client holds the lock or leads the election.
@@ -11153,6 +11205,51 @@ pub mod baton_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = SetLimitSvc(inner);
+                        let codec = crate::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/baton.v1.Baton/DeleteSemaphore" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSemaphoreSvc<T: Baton>(pub Arc<T>);
+                    impl<
+                        T: Baton,
+                    > tonic::server::UnaryService<super::DeleteSemaphoreRequest>
+                    for DeleteSemaphoreSvc<T> {
+                        type Response = super::DeleteSemaphoreResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSemaphoreRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Baton>::delete_semaphore(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSemaphoreSvc(inner);
                         let codec = crate::codec::Codec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

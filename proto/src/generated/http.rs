@@ -292,6 +292,10 @@
         "/baton.v1.Baton/SetSchedule",
     ),
     (
+        "/v1/semaphore/delete",
+        "/baton.v1.Baton/DeleteSemaphore",
+    ),
+    (
         "/v1/semaphore/limit",
         "/baton.v1.Baton/SetLimit",
     ),

@@ -14,6 +14,7 @@
     "/baton.v1.Baton/Count",
     "/baton.v1.Baton/DeadJobs",
     "/baton.v1.Baton/DeleteSchedule",
+    "/baton.v1.Baton/DeleteSemaphore",
     "/baton.v1.Baton/DeleteShardGroup",
     "/baton.v1.Baton/DescribeGroup",
     "/baton.v1.Baton/DescribeLock",

@@ -66,6 +66,7 @@ const RPC_ROWS: &[(&str, Access, &str)] = &[
     ("/baton.v1.Baton/Count", Owner, r#"{"counter": "$NAME"}"#),
     ("/baton.v1.Baton/DeadJobs", Owner, r#"{"queue": "$NAME"}"#),
     ("/baton.v1.Baton/DeleteSchedule", Owner, r#"{"queue": "$NAME", "name": "a"}"#),
+    ("/baton.v1.Baton/DeleteSemaphore", Owner, r#"{"semaphore": "$NAME"}"#),
     ("/baton.v1.Baton/DeleteShardGroup", Owner, r#"{"group": "$NAME"}"#),
     ("/baton.v1.Baton/DescribeGroup", Owner, r#"{"group": "$NAME"}"#),
     ("/baton.v1.Baton/DescribeLock", Owner, r#"{"lock": "$NAME"}"#),

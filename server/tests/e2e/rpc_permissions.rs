@@ -554,6 +554,11 @@ fn rows() -> Vec<Row> {
         ),
         json("/baton.v1.Baton/GetOnce", Root, r#"{"once": "q"}"#),
         json("/baton.v1.Baton/ForgetOnce", Root, r#"{"once": "q"}"#),
+        json(
+            "/baton.v1.Baton/DeleteSemaphore",
+            Root,
+            r#"{"semaphore": "q"}"#,
+        ),
         json("/baton.v1.Baton/Hold", Root, r#"{"once": "q"}"#),
         // These omit whatever the caller may not read.
         empty("/baton.v1.Baton/ListQueues", Identity),

@@ -285,6 +285,28 @@ async fn a_request_above_the_limit_is_reported_at_once_or_when_the_limit_drops()
 }
 
 #[tokio::test]
+async fn a_semaphore_can_be_deleted_only_while_it_is_unused() {
+    let fixture = Fixture::of(1).await;
+    let session = Session::open(fixture.client()).await;
+    let delete = async || {
+        let semaphore = "s".into();
+        let request = pb::DeleteSemaphoreRequest { semaphore };
+        let response = baton(fixture.client()).delete_semaphore(request).await;
+        response.map(|response| response.into_inner().deleted)
+    };
+    session.holds(permits(1, 1)).await;
+    assert_eq!(reason(delete().await), Reason::Conflict);
+    session.release(1).await;
+    assert!(delete().await.expect("a response"));
+    assert!(!delete().await.expect("a response"));
+    let with_a_new_limit = pb::AcquireRequest {
+        limit: 5,
+        ..permits(2, 5)
+    };
+    session.holds(with_a_new_limit).await;
+}
+
+#[tokio::test]
 async fn a_replaced_registration_is_lost_and_its_release_spares_the_replacement() {
     let fixture = Fixture::of(1).await;
     let (client, session) = (fixture.client(), Session::open(fixture.client()).await);

@@ -24,6 +24,14 @@ pub fn count(txn: &TxnResponse, index: usize) -> u64 {
     }
 }
 
+/// The number of keys that the operation at `index` deleted.
+pub fn deleted(txn: &TxnResponse, index: usize) -> i64 {
+    match at(txn, index) {
+        Some(Response::ResponseDeleteRange(deletion)) => deletion.deleted,
+        _ => 0,
+    }
+}
+
 /// The response to the nested transaction at `index`.
 pub fn nested(txn: &TxnResponse, index: usize) -> Option<&TxnResponse> {
     match at(txn, index)? {

@@ -17,12 +17,13 @@
 //! A `semaphore` parameter is the directory that [`keys::semaphore`] returns.
 
 use baton_proto::etcdserverpb::compare::CompareResult;
-use baton_proto::etcdserverpb::{Compare, RequestOp};
+use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
 use super::keys::{self, LeaseHex};
-use crate::txn::{if_created, nested, over, put, when};
+use super::txn::if_empty;
+use crate::txn::{self, if_created, nested, over, put, response, when};
 
 /// Number of failed conditions after which a try joins the queue unconditionally.
 const CONFLICTS_MAX: u32 = 3;
@@ -125,6 +126,18 @@ pub fn init_limit(semaphore: &str, limit: u32) -> RequestOp {
     let key = limit_key(semaphore);
     let set = put(&key, limit.to_string().into(), 0);
     nested(when(vec![if_created(&key, 0)], vec![set]))
+}
+
+/// Returns the transaction that deletes the limit unless the semaphore has holders or waiters. A
+/// waiter runs [`init_limit`] in the transaction that creates its key, so it always finds a limit.
+pub fn delete(semaphore: &str) -> TxnRequest {
+    let is_unused = if_empty(keys::range(queue(semaphore).as_bytes()));
+    when(vec![is_unused], vec![txn::delete(&limit_key(semaphore))])
+}
+
+/// Returns whether [`delete`] found a limit, or `None` if the semaphore is in use.
+pub fn was_deleted(txn: &TxnResponse) -> Option<bool> {
+    txn.succeeded.then(|| response::deleted(txn, 0) > 0)
 }
 
 /// The next step of a [`Request`].

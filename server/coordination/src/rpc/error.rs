@@ -111,6 +111,7 @@ pub enum RpcError {
         requested: u32,
     },
     TooManyPermits,
+    SemaphoreInUse,
     InvalidStoredLimit,
     /// A foreign key blocks a wait queue. The text names the key and the remedy.
     NameCollision(Arc<str>),
@@ -465,6 +466,10 @@ impl RpcError {
                 "baton: the latch has no count yet: set `count` to the number of participants",
             ),
             Self::LatchCountMismatch { .. } => (FailedPrecondition, "baton: latch count mismatch"),
+            Self::SemaphoreInUse => (
+                FailedPrecondition,
+                "baton: the semaphore has holders or waiters: delete it once they have released it",
+            ),
             Self::TooManyPermits => (
                 FailedPrecondition,
                 "baton: `permits` exceeds the semaphore's limit: request fewer permits, or raise the limit",
@@ -734,6 +739,7 @@ impl RpcError {
             | Self::LatchCountMissing
             | Self::LatchCountMismatch { .. }
             | Self::TooManyPermits
+            | Self::SemaphoreInUse
             | Self::InvalidStoredLimit
             | Self::NameCollision(_)
             | Self::NoSuccessor

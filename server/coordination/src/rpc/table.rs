@@ -216,6 +216,7 @@ table! {
         AskToRelease(pb::AskToReleaseRequest): KeyPermissions, audited, replayed, limits(field_limits::ask_to_release);
         CheckFence(pb::CheckFenceRequest): KeyPermissions, accepts_expired_token;
         SetLimit(pb::SetLimitRequest): KeyPermissions, audited, replayed, limits(field_limits::set_limit);
+        DeleteSemaphore(pb::DeleteSemaphoreRequest): KeyPermissions, audited, deduplicated;
         AddGuard(pb::AddGuardRequest): Root, replayed;
         RemoveGuard(pb::RemoveGuardRequest): Root, replayed;
         ListGuards(pb::ListGuardsRequest): Root, read_only;

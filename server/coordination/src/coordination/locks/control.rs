@@ -14,7 +14,7 @@ use baton_recipes_core::wait_queue::{election, semaphore};
 use super::status::{QueueName, semaphore_directory};
 use super::wait_queue::{self, Actor};
 use crate::coordination::Coordinator;
-use crate::coordination::common::dedup::with_note;
+use crate::coordination::common::dedup::{self, with_note};
 use crate::core::admission::txn_cost;
 use crate::core::scan;
 use crate::rpc::error::RpcError;
@@ -135,6 +135,19 @@ impl Coordinator {
             ..PutRequest::default()
         };
         self.rpc.write(caller, put).await.map(drop)
+    }
+
+    /// The DeleteSemaphore RPC: deletes the limit of a semaphore without holders or waiters.
+    pub async fn delete_semaphore(
+        &self,
+        caller: &Caller,
+        request: pb::DeleteSemaphoreRequest,
+    ) -> Result<pb::DeleteSemaphoreResponse, RpcError> {
+        let txn = semaphore::delete(&semaphore_directory(&request.semaphore)?);
+        let replay = |first| dedup::txn(first).map(|((), response)| response);
+        let written = self.deduplicate_with(caller, replay, self.rpc.write(caller, txn));
+        let deleted = semaphore::was_deleted(&written.await?).ok_or(RpcError::SemaphoreInUse)?;
+        Ok(pb::DeleteSemaphoreResponse { deleted })
     }
 
     /// Changes the value of a holder or waiter. A candidate with a priority is not matched, because its client supplies the

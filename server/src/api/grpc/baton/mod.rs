@@ -132,6 +132,7 @@ dispatch::service! {
     unary ask_to_release(AskToRelease) -> pb::AskToReleaseResponse = locks::ask_to_release;
     unary check_fence(CheckFence) -> pb::CheckFenceResponse = locks::check_fence;
     unary set_limit(SetLimit) -> pb::SetLimitResponse = locks::set_limit;
+    unary delete_semaphore(DeleteSemaphore) -> pb::DeleteSemaphoreResponse = Coordinator::delete_semaphore;
     unary add_guard(AddGuard) -> pb::AddGuardResponse = locks::add_guard;
     unary remove_guard(RemoveGuard) -> pb::RemoveGuardResponse = locks::remove_guard;
     unary list_guards(ListGuards) -> pb::ListGuardsResponse = locks::list_guards;
