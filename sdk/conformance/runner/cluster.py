@@ -10,7 +10,7 @@ from pathlib import Path
 
 from .api import BROKEN, Api, post
 from .clocks import WallClock, at_rate
-from .system import HOST, Process, execute
+from .system import HOST, Process, execute, free_port
 from .tls import Certificates
 from .waiting import PATIENCE, Failure, expect
 
@@ -81,10 +81,13 @@ class Cluster:
                 endpoints, self._control_url = [(await output.readline()).decode().strip() for _ in range(2)]
         expect(self._control_url, f"the cluster did not start; see {self.log}")
         self.ports = [int(url.rpartition(":")[2]) for url in endpoints.split(",")]
-        self.api = Api(self.ports, self.certificates.client_context("http/1.1") if self.certificates else None)
+        self.api = self._api(self.ports)
         self._cleanup.callback(self.api.disconnect)
         if self._password:
             await self._enable_authentication(self._password)
+
+    def _api(self, ports: Sequence[int]) -> Api:
+        return Api(ports, self.certificates.client_context("http/1.1") if self.certificates else None)
 
     async def _enable_authentication(self, password: str) -> None:
         root = {"name": "root", "password": secrets.token_hex(8)}
@@ -105,22 +108,26 @@ class Cluster:
 
     def _flags(self) -> list[str]:
         flags: dict[str, object] = {"members": len(MEMBERS), "bcrypt-cost": 4, "log-level": "info", "log-format": "text"}
-        if files := self.certificates:
-            tls = {"cert-file": files.server, "key-file": files.server_key, "trusted-ca-file": files.ca, "client-cert-auth": "true"}
-            flags |= {side + name: value for side in ("", "peer-") for name, value in tls.items()}
+        flags |= {side + name: value for side in ("", "peer-") for name, value in self._tls_flags().items()}
         if self._options.token_ttl:
             flags["auth-token"] = f"jwt,sign-method=HS256,priv-key={self.directory / 'jwt.key'},ttl={self._options.token_ttl}s"
         return ["--dev", *(f"--{name}={value}" for name, value in flags.items())]
+
+    def _tls_flags(self) -> dict[str, object]:
+        if not (files := self.certificates):
+            return {}
+        return {"cert-file": files.server, "key-file": files.server_key, "trusted-ca-file": files.ca, "client-cert-auth": "true"}
 
     def _clocks(self) -> Mapping[str, str]:
         if self._options.steppable_clock:
             return self.wall_clock.environment()
         return {} if self._options.clock_rate == 1 else at_rate(self._options.clock_rate)
 
-    async def control(self, call: str, members: int | str | None) -> None:
-        """Makes a call of `docs/dev-cluster.md`, such as `pause`, for one member or for a group such as `followers`."""
-        name = f"m{members}" if isinstance(members, int) else members
-        request: dict[str, object] = {"members": [name]} if name else {}
+    async def control(self, call: str, *members: int | str | None) -> None:
+        """Makes a call of `docs/dev-cluster.md`, such as `pause`, for members or for a group such as `followers`."""
+        names = [f"m{each}" if isinstance(each, int) else each for each in members if each is not None]
+        name = " and ".join(names)
+        request: dict[str, object] = {"members": names} if names else {}
         if call == "move-leader" and (root := self.api.credentials):
             request["user"] = f"{root['name']}:{root['password']}"
         try:
@@ -130,6 +137,11 @@ class Cluster:
             raise Failure(f"cannot {call} {name or 'the cluster'}: {error!r}") from None
         expect("error" not in response, f"cannot {call} {name or 'the cluster'}: {response.get('error')}")
         self.api.disconnect()
+
+    async def lose_quorum(self, call: str) -> None:
+        """Makes a call such as `kill` for the leader and one follower."""
+        leader = (await post(f"{self._control_url}/status", {}))["leader"] or "m0"
+        await self.control(call, leader, "m2" if leader == "m1" else "m1")
 
     async def programs(self) -> list[Path]:
         """Returns the executable of each member, through /proc."""
@@ -142,6 +154,27 @@ class Cluster:
         self.api.log_out()
         if self._password:
             await self._enable_authentication(self._password)
+
+    async def back_up(self, directory: Path) -> Path:
+        backup = directory / "backup.db"
+        settings = self.client_settings(self.ports, "BATONCTL") | {"BATONCTL_COMMAND_TIMEOUT": "60s"}
+        if root := self.api.credentials:
+            settings |= {"BATONCTL_USER": root["name"], "BATONCTL_PASSWORD": root["password"]}
+        await execute([self.binaries.batonctl, "snapshot", "save", backup], directory / "restore.log", settings)
+        return backup
+
+    async def restore(self, backup: Path, cleanup: contextlib.ExitStack) -> tuple[int, Api]:
+        """Starts a separate member from a backup, without any safeguard. Returns its port and a client for it."""
+        data, log, port = backup.with_name("restored"), backup.with_name("restore.log"), free_port()
+        await execute([self.binaries.batonctl, "snapshot", "restore", backup, f"--data-dir={data}"], log, {})
+        url = self.urls([port])
+        flags = {"data-dir": data, "listen-client-urls": url, "advertise-client-urls": url, **self._tls_flags()}
+        flags["listen-peer-urls"] = f"http://{HOST}:{free_port()}"
+        cleanup.callback(Process([self.binaries.batond, *(f"--{name}={value}" for name, value in flags.items())], log, {}).close)
+        api = self._api([port])
+        api.credentials = self.api.credentials
+        cleanup.callback(api.disconnect)
+        return port, api
 
     async def aclose(self) -> None:
         """Kills the members and removes their data. Their log stays."""

@@ -39,8 +39,11 @@ class Driver:
         self.process = process
         self._stdin = stdin
         self.spans = spans
+        #: Whether the client has a grace period.
+        self.has_grace = False
+        self.commands: list[Command] = []
+        self.works: list[Work] = []
         self._log = log
-        self._commands: list[Command] = []
         self._ready: Event | None = None
         self._broken: str | None = None
         self._changes = Changes()
@@ -57,7 +60,7 @@ class Driver:
                 if event.kind == "ready":
                     self._ready = event
                 else:
-                    self._commands[fields["id"] - 1].receive(event)
+                    self.commands[fields["id"] - 1].receive(event)
             except (ValueError, LookupError, TypeError) as error:
                 problem = f"violated the protocol with {line!r}: {error!r}"
                 break
@@ -75,8 +78,8 @@ class Driver:
         return self._ready
 
     def send(self, op: str, **fields: object) -> "Command":
-        command = Command(self, len(self._commands) + 1, {"op": op, **fields})
-        self._commands.append(command)
+        command = Command(self, len(self.commands) + 1, {"op": op, **fields})
+        self.commands.append(command)
         line = json.dumps({"id": command.id, **command.fields})
         self._log(f"{self.name} > {line}")
         expect(not self._stdin.is_closing(), f"{self.name} exited; see {self.process.log}")
@@ -116,6 +119,7 @@ class Command:
         self._events.append(event)
         if event.kind == "started":
             self.works.append(Work(self, event))
+            self.driver.works.append(self.works[-1])
             self.on_start(self.works[-1])
         elif event.kind in ("signal", "lost"):
             work = {work.number: work for work in self.works}[event.fields["work"]]
@@ -162,6 +166,7 @@ class Work:
         self.driver = command.driver
         self.number: int = started.fields["work"]
         self.token = int(started.fields["token"])
+        self.started = started.received
         self.payload: str | None = started.fields.get("payload")
         self.attempt: int | None = started.fields.get("attempt")
         self.job: str = started.fields.get("job", "")
@@ -176,8 +181,17 @@ class Work:
             resource = f"{command.fields['group']} shard {self.shard}"
         else:
             resource = command.fields.get("name") or f"job {self.job}"
-        self.span = Span(resource, self.driver.name, self.token, command.sent, started.received)
-        self.driver.spans.append(self.span)
+        self.span: Span = Span(resource, self.driver.name, self.token, command.sent, started.received)
+        if command.works and self._resumes(command.works[-1]):
+            # As one span, the two terms overlap with any holder in between.
+            self.span = command.works[-1].span
+        elif not command.fields.get("shared"):
+            self.driver.spans.append(self.span)
+
+    def _resumes(self, term: "Work") -> bool:
+        """Whether this work may continue the hold of its candidate's previous term."""
+        may_resume = self.command.fields["op"] == "lead" and self.driver.has_grace
+        return may_resume and term.token == self.token and term.ended and not term.span.evicted
 
     def send(self, op: str, **fields: object) -> Command:
         return self.driver.send(op, work=self.number, **fields)
@@ -206,9 +220,23 @@ class Work:
             await asyncio.sleep(0.05)
 
     async def signalled(self) -> Event:
-        await self.command.wait("the loss signal", lambda: self.signal)
+        # A bare hold outlives its command.
+        waiter = self.driver if self.command.fields["op"] == "acquire" else self.command
+        await waiter.wait("the loss signal", lambda: self.signal)
         assert self.signal
         return self.signal
+
+    async def resume(self) -> bool:
+        """Waits for the verdict on signalled work, and returns whether its hold is valid again."""
+        signal, self.signal = self.signal, None
+        command = self.send("resume")
+        result = await command.ends_with(None, "Lost")
+        if result.error:
+            self.signal = signal
+            return False
+        expect(result.fields["token"] == str(self.token), f"{self.span} resumed with token {result.fields['token']}")
+        self.span.confirm(command.sent)
+        return True
 
     def finish(self, outcome: str = "ok", **fields: object) -> Command:
         self.ended = True

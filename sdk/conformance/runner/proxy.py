@@ -48,7 +48,9 @@ class Proxy:
         self.retry_timeout = ""
         #: The bandwidth of each connection in each direction.
         self.bytes_per_second = math.inf
-        self._target = target
+        #: Seconds by which the bytes of each read are delayed.
+        self.latency = 0.0
+        self.target = target
         self._certificates = certificates
         self._socket = self._bind()
         self._server: asyncio.Server | None = None
@@ -136,7 +138,7 @@ class Proxy:
             protocol = link.client.get_extra_info("ssl_object").selected_alpn_protocol()
             context = self._certificates.client_context(protocol or "http/1.1")
         try:
-            responses, link.member = await asyncio.open_connection(HOST, self._target, ssl=context)
+            responses, link.member = await asyncio.open_connection(HOST, self.target, ssl=context)
         except OSError:
             _abort(link)
             return
@@ -145,6 +147,8 @@ class Proxy:
     async def _copy(self, link: _Link, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
             while data := await source.read(1 << 16):
+                if self.latency:
+                    await asyncio.sleep(self.latency)
                 await self._flowing.wait()
                 if link.is_dead:
                     continue

@@ -152,6 +152,7 @@ class Trial:
         process = Process([*wrapper, language.program, *language.arguments], self.directory / f"{name}.log", settings, piped=True)
         self.cleanup.callback(process.close)
         driver = Driver(name, process, await process.input(), self.spans, self.log)
+        driver.has_grace = "BATON_SESSION_GRACE" in settings
         self.background(driver.read_events())
         await driver.ready()
         return driver
@@ -223,6 +224,12 @@ class Trial:
         self.log(f"force-releasing {work.span}")
         work.span.evicted = True
         await self.api.call("/v1/release", {**resource(work.span.resource), "fencing_token": work.token})
+
+    async def keep_alive(self, session: str) -> None:
+        """Renews a session until it is cancelled, so that only the SDK can end the session's holds."""
+        while True:
+            await self.api.call("/v3/lease/keepalive", {"ID": session})
+            await asyncio.sleep(1)
 
     async def jobs(self, queue: str) -> dict[str, int]:
         """Returns the non-zero numbers of jobs by state: free, taken, delayed, behind and dead."""

@@ -1,7 +1,23 @@
 """The scenarios. Importing a module registers its cases."""
 
 from ..case import CASES
-from . import connecting, elections, jobs, locks, loss, nesting, outages, process, recovery, shards, shutdown, time_skew, watches
+from . import (
+    connecting,
+    elections,
+    jobs,
+    locks,
+    loss,
+    names,
+    nesting,
+    outages,
+    process,
+    recovery,
+    shards,
+    shutdown,
+    suspension,
+    time_skew,
+    watches,
+)
 
 __all__ = [
     "ALL_CASES",
@@ -10,12 +26,14 @@ __all__ = [
     "jobs",
     "locks",
     "loss",
+    "names",
     "nesting",
     "outages",
     "process",
     "recovery",
     "shards",
     "shutdown",
+    "suspension",
     "time_skew",
     "watches",
 ]

@@ -118,6 +118,20 @@ async def deadlock_across_processes(t: Trial) -> None:
     await first.leave()
 
 
+@case(2, seconds=3)
+async def many_readers(t: Trial) -> None:
+    """300 concurrent readers of a free lock all acquire it, although the round trips take time."""
+    driver, proxy = await t.proxied()
+    proxy.latency = 0.02
+    async with t.group.turn, t.measuring():
+        readers = [driver.send("lock", name=t.name("lock"), shared=True, timeout_ms=5000) for _ in range(300)]
+        await driver.wait("the readers to start", lambda: all(reader.works or reader.result for reader in readers))
+        for work in (work for reader in readers for work in reader.works):
+            work.finish()
+        for reader in readers:
+            await reader.ends_with(None, *([] if t.group.timed else ["Unavailable"]))
+
+
 @case(3, quick=True, seconds=5)
 async def giving_up(t: Trial) -> None:
     """A try and a timeout fail with Busy. They and a cancellation leave nothing in the wait queue."""

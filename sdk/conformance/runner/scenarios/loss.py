@@ -117,14 +117,7 @@ async def no_release_under_work(t: Trial) -> None:
     work = await driver.hold(name)
     session = (await t.places(name))[0]["session"]
     rival = await t.rival(name)
-
-    async def renew() -> None:
-        while True:
-            await t.api.call("/v3/lease/keepalive", {"ID": session})
-            await asyncio.sleep(1)
-
-    # The runner keeps the lease alive, so only the SDK can end the hold.
-    renewing = t.background(renew())
+    renewing = t.background(t.keep_alive(session))
     t.log("cutting the holder off")
     proxy.cut_off()
     await work.signalled()

@@ -9,7 +9,7 @@ from ..cluster import DATA_PREFIX, ClusterOptions
 from ..proxy import Proxy
 from ..system import HOST, HOST_NAME, free_port
 from ..trial import LONG_TTL, Trial
-from ..waiting import expect
+from ..waiting import expect, now
 
 _COMMAND_TIMEOUT = 5
 _IMPATIENT = {"BATON_COMMAND_TIMEOUT": f"{_COMMAND_TIMEOUT}s"}
@@ -66,6 +66,25 @@ async def idle_in_long_outage(t: Trial) -> None:
     await candidate.started()
     await driver.push(queue, "after")
     await worker.started(2)
+
+
+@case(31, seconds=25)
+async def abandoned_session(t: Trial) -> None:
+    """After a long outage, a candidate leads within 2 s, although the cluster has extended the session that it gave up."""
+    name = t.name("election")
+    driver, proxy = await t.proxied(ttl=t.ttl, env=_IMPATIENT)
+    candidate = driver.send("lead", name=name, value="driver")
+    first = await candidate.started()
+    t.background(t.keep_alive((await t.places(name))[0]["session"]))
+    proxy.cut_off()
+    await first.signalled()
+    if not first.ended:
+        first.finish("stop")
+    await asyncio.sleep(3 * _COMMAND_TIMEOUT)
+    async with t.measuring():
+        proxy.reset()
+        healed = now()
+        t.within(2, (await candidate.started(2)).started - healed, "the next term")
 
 
 @case(32, seconds=15, cluster=ClusterOptions())

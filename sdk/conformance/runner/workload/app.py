@@ -6,9 +6,11 @@ from dataclasses import dataclass, field
 
 from ..driver import Command, Driver, Work
 from ..languages import Language
+from ..proxy import Proxy
 from ..trial import Trial
 from ..waiting import PATIENCE, now
 from .claims import Claim, require
+from .delays import SLACK, Delays
 from .settings import Settings
 
 #: Seconds between two looks at something that no event announces.
@@ -16,6 +18,8 @@ TICK = 0.25
 #: A slot or a shard is idle after this many calls of `App.tick`. On a fast machine, they end before a long poll does, whose end
 #: would hide a lost wake-up.
 IDLE_TICKS = 24
+#: The consecutive calls of a recovery, such as a release, a close, an open, an acquire and a watch.
+_ROUND_TRIPS = 5
 
 
 @dataclass(eq=False)
@@ -24,6 +28,13 @@ class Client:
 
     language: Language
     driver: Driver
+    #: Whether signalled work waits for the verdict, instead of stopping.
+    resumes: bool = False
+    #: Its paths to the members, in a run with partitions.
+    proxies: list[Proxy] = field(default_factory=list)
+    #: The start of the outage or partition that it is in.
+    cut_off_since: float | None = None
+    delays: Delays = field(default_factory=Delays)
     is_closing: bool = False
     is_killed: bool = False
     #: The commands that run until the client is closed.
@@ -40,6 +51,8 @@ class App:
         self.failure: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         #: Whether the busy phase has ended, so that no new work begins.
         self.is_draining = False
+        #: The delays of the runner's own writes.
+        self.write_delays = Delays()
         self._tasks: set[asyncio.Task[None]] = set()
 
     @property
@@ -72,7 +85,15 @@ class App:
     async def tick(self) -> None:
         """Waits for a unit of time that a slow machine stretches, because it includes a write to the cluster."""
         await asyncio.sleep(TICK)
+        await self.write()
+
+    async def write(self) -> None:
         await self.trial.api.call("/v3/kv/put", {"key": "dGljaw=="})
+
+    def tolerance(self, since: float) -> float:
+        """Returns the seconds by which the machine may have delayed work that involves the cluster and any client."""
+        slowest = max(client.delays.longest(since) for client in self.open_clients)
+        return SLACK + _ROUND_TRIPS * (slowest + self.write_delays.longest(since))
 
     def judge_result(self, client: Client, command: Command, *expected: str) -> None:
         """Requires a command to have succeeded, unless it has an `expected` error, a crash or a close excuses it."""

@@ -7,9 +7,11 @@ import random
 from ..api import Refused
 from ..cluster import DATA_PREFIX
 from ..driver import Command, Work
+from .acquisitions import await_acquisition, excuses
 from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
 from .settings import Avoid
+from .suspension import ride_out
 from .values import TEXTS
 from .watches import Put
 
@@ -57,7 +59,7 @@ class Holds:
             command = client.driver.send("lock", name=_LOCKS[index], nests=not limit, **limit)
             inner = (private,) if Avoid.SHARED_INNER_LOCKS in self._app.settings.avoid else _LOCKS[index + 1 :]
             await self._hold(client, command, inner if not limit else (), rng)
-            self._judge_lock(client, command, *(["Busy"] if limit else []))
+            self._judge_lock(client, command, *excuses(command))
             await asyncio.sleep(rng.uniform(0, 1))
 
     def _judge_lock(self, client: Client, command: Command, *expected: str) -> None:
@@ -66,7 +68,7 @@ class Holds:
 
     async def _hold(self, client: Client, command: Command, inner: tuple[str, ...], rng: random.Random) -> None:
         """Runs the block of a lock command, if it starts, and waits for the end of the command."""
-        await client.driver.wait(f"the start or end of {command}", lambda: command.works or command.result)
+        await await_acquisition(client, command)
         for work in command.works:
             await (self._evict(client, work, rng) if rng.random() < 0.15 else self._use(client, work, inner, rng))
             work.finish()
@@ -79,6 +81,7 @@ class Holds:
             await self._hold(client, nested, (), rng)
             self._judge_lock(client, nested)
         await asyncio.sleep(rng.choice((0, 0.05, 0.2)))
+        await ride_out(self._app, client, work, rng)
         await self._app.confirm(work)
 
     async def _evict(self, client: Client, work: Work, rng: random.Random) -> None:
@@ -143,6 +146,7 @@ class Holds:
                     else:
                         is_excused = client.is_closing or not self._app.settings.is_strict
                         require(is_excused, Claim.HOLDS, f"{work.span} has lost {_ELECTION}")
+                    await ride_out(self._app, client, work, rng)
                     work.finish()
             self._app.judge_result(client, command)
 
@@ -172,6 +176,13 @@ class Holds:
             ticks = {shard: ticks.get(shard, 0) + 1 for shard in self._orphans()}
             for shard, count in ticks.items():
                 require(count < IDLE_TICKS, Claim.SHARDS, f"shard {shard} has had no handler for {count * TICK:.0f} s")
+
+    def wanted(self, since: float) -> set[str]:
+        """Returns the resources for which a client has been waiting, without a timeout, since that time."""
+        commands = (command for client in self._app.open_clients for command in client.driver.commands if command.sent < since)
+        waits = (each.fields for each in commands if each.fields["op"] == "lock" and not each.works and not each.result)
+        locks = {fields["name"] for fields in waits if fields.get("nests")}
+        return {_ELECTION, *locks, *(f"{_SHARD_GROUP} shard {shard}" for shard in range(_SHARDS))}
 
     async def await_all_shards(self) -> None:
         await self._app.until("every shard to have a handler", lambda: not self._orphans(), Claim.SHARDS)

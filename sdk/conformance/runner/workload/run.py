@@ -4,20 +4,25 @@ import asyncio
 from collections import Counter
 from collections.abc import Coroutine, Sequence
 
+from ..cluster import MEMBERS
 from ..history import violations
 from ..languages import Language
 from ..trial import Trial
 from . import faults
+from .acquisitions import Probes
 from .app import TICK, App, Client
 from .claims import Claim, require
 from .holds import Holds
 from .jobs import Jobs, result_key
+from .outages import Outages
 from .plan import QUEUES
 from .settings import Faults, Settings
 from .watches import Watches, judge_puts
 
 #: The clients that close during the busy phase, for each unit of `Settings.scale`.
 _CLOSES = 2
+#: The grace periods of the clients, in seconds: none, one that ends during an outage, and one that outlasts it.
+_GRACE_PERIODS = (0, 2, 30, 30)
 
 
 class Run:
@@ -25,6 +30,7 @@ class Run:
         self._app = App(trial, settings)
         self._languages = languages
         self._jobs, self._holds, self._watches = Jobs(self._app), Holds(self._app), Watches(self._app)
+        self._probes = Probes(self._app)
 
     async def perform(self) -> str:
         """Raises the first violation, or returns a summary."""
@@ -37,11 +43,14 @@ class Run:
             app.cancel_tasks()
         jobs, spans = self._jobs.all.values(), app.trial.spans
         holds = sum(not span.resource.startswith("job ") for span in spans)
-        return f"{len(jobs)} jobs, {len(spans) - holds} starts, {holds} holds, {len(app.clients)} clients"
+        verdicts = (each.result for client in app.clients for each in client.driver.commands if each.fields["op"] == "resume")
+        resumed = sum(not verdict.error for verdict in verdicts if verdict)
+        return f"{len(jobs)} jobs, {len(spans) - holds} starts, {holds} holds ({resumed} resumed), {len(app.clients)} clients"
 
     async def _phases(self) -> None:
         app, jobs = self._app, self._jobs
         await jobs.prepare()
+        await self._probes.prepare()
         # All start at once, and join in a fixed order.
         for client in await asyncio.gather(*map(self._start_client, self._languages)):
             self._join(client)
@@ -51,7 +60,10 @@ class Run:
         if app.settings.faults == Faults.NONE:
             app.spawn(self._holds.watch_shards())
         disturbances = [app.spawn(each) for each in self._disturbances()]
-        await asyncio.sleep(app.settings.seconds)
+        busy_phase = [asyncio.sleep(app.settings.seconds)]
+        if app.settings.faults == Faults.OUTAGES:
+            busy_phase.append(Outages(app, self._holds, self._probes).inflict())
+        await asyncio.wait([app.spawn(each) for each in busy_phase])
         app.is_draining = True
         await asyncio.wait(disturbances)
         await jobs.drain()
@@ -61,6 +73,9 @@ class Run:
 
     def _disturbances(self) -> list[Coroutine[None, None, None]]:
         app = self._app
+        if app.settings.faults == Faults.OUTAGES:
+            # A client that closes in an outage leaves its session to expire, which would delay the recovery.
+            return [self._watches.write_transactions()]
         always = [self._watches.write_transactions(), *map(self._close_one, range(_CLOSES * app.settings.scale))]
         if app.settings.faults == Faults.RESTARTS:
             return [*always, faults.restart_members(app)]
@@ -69,15 +84,25 @@ class Run:
         return always
 
     async def _start_client(self, language: Language) -> Client:
+        trial, settings = self._app.trial, self._app.settings
+        rng = settings.random(f"client {language.name} {len(self._app.clients)}")
         env = {"BATON_ENDPOINT_ORDER": "random"}
-        driver = await self._app.trial.spawn(ttl=self._app.settings.ttl, env=env, language=language)
-        return Client(language, driver)
+        if not settings.is_strict and (grace := rng.choice(_GRACE_PERIODS)):
+            env["BATON_SESSION_GRACE"] = f"{grace}s"
+        proxies = [trial.closed_port(member=member) for member in MEMBERS if settings.faults == Faults.OUTAGES]
+        for proxy in proxies:
+            await proxy.listen()
+        driver = await trial.spawn(ttl=settings.ttl, via=[proxy.port for proxy in proxies], env=env, language=language)
+        trial.log(f"{driver.name} has the settings {env}")
+        return Client(language, driver, rng.random() < 0.7, proxies)
 
     def _join(self, client: Client) -> None:
         self._app.clients.append(client)
         self._jobs.start_workers(client)
         self._holds.start(client)
         self._watches.start(client)
+        if self._app.settings.faults != Faults.NONE:
+            self._probes.start(client)
 
     async def _supervise(self) -> None:
         while True:
@@ -134,6 +159,7 @@ class Run:
     async def _judge(self) -> None:
         await self._jobs.judge()
         await self._holds.await_idle()
+        await self._probes.await_idle()
         history = await self._watches.history()
         await self._watches.judge(history)
         await asyncio.gather(*map(self._close_inside_block, self._app.open_clients))

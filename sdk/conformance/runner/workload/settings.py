@@ -11,6 +11,9 @@ class Faults(enum.StrEnum):
     RESTARTS = "restarts"
     #: Crashes, pauses and partitions of members and clients, which can cost sessions.
     CRASHES = "crashes"
+    #: Outages of the cluster and partitions of clients that outlast the TTL. They come one at a
+    #: time, so the recovery from each can be judged.
+    OUTAGES = "outages"
 
 
 class Avoid(enum.StrEnum):
@@ -38,12 +41,12 @@ class Settings:
     @property
     def is_strict(self) -> bool:
         """Whether nothing excuses a repeated job, a lost hold or a failed call."""
-        return self.faults != Faults.CRASHES
+        return self.faults in (Faults.NONE, Faults.RESTARTS)
 
     @property
     def seconds(self) -> float:
-        """Duration of the busy phase."""
-        return 12.0 * self.scale
+        """Minimum duration of the busy phase."""
+        return (18.0 if self.faults == Faults.OUTAGES else 12.0) * self.scale
 
     @property
     def ttl(self) -> int:
