@@ -9,12 +9,8 @@ import (
 	"time"
 )
 
-const (
-	// requestTimeMin is the time that an acquisition with a short timeout still has for reaching the cluster.
-	requestTimeMin = 2 * time.Second
-	// withdrawTimeout limits the wait for the release of an acquisition that has failed.
-	withdrawTimeout = 2 * time.Second
-)
+// allowance is the time beyond its timeout that an acquisition has for the cluster's responses.
+const allowance = time.Second
 
 // errRejoin means that the acquisition needs a new hold ID or a new session.
 var errRejoin = errors.New("rejoin the wait queue")
@@ -22,12 +18,16 @@ var errRejoin = errors.New("rejoin the wait queue")
 // errOvertaken means that a hold with a higher ID has ended first, so the acquisition needs a new ID.
 var errOvertaken = errors.New("overtaken by a later hold")
 
+// errTimedOut means that the timeout has passed in the wait queue.
+var errTimedOut = errors.New("timed out in the wait queue")
+
 // An AcquireOption configures the acquisition of a lock, a leadership or permits. An option that does not apply to the
 // resource fails with [ErrInvalid].
 type AcquireOption func(*acquisition)
 
-// Timeout limits the wait, after which the acquisition fails with [ErrBusy]. Unlike a deadline of the context, it does not
-// limit the work of [Client.WithLock]. A timeout of zero or less tries once. Default: no limit.
+// Timeout limits the wait, after which the acquisition fails with [ErrBusy], or with [ErrUnavailable]
+// if the cluster does not respond within one more second. Unlike a deadline of the context, it does
+// not limit the work of [Client.WithLock]. A timeout of zero or less tries once. Default: no limit.
 func Timeout(d time.Duration) AcquireOption { return func(a *acquisition) { a.timeout = &d } }
 
 // Shared acquires a lock in shared (read) mode. Default: exclusive.
@@ -65,9 +65,11 @@ type acquisition struct {
 	kind, name string
 	fields     object
 	timeout    *time.Duration
-	maxHold    time.Duration
-	invalid    error
-	enclosing  enclosure
+	// due is the end of a positive timeout.
+	due       time.Time
+	maxHold   time.Duration
+	invalid   error
+	enclosing enclosure
 	// queued is set once the server has put the request into the wait queue.
 	queued bool
 }
@@ -77,12 +79,17 @@ func (c *Client) acquisition(kind, name string, options ...AcquireOption) *acqui
 	for _, option := range options {
 		option(a)
 	}
+	if a.timeout != nil && !a.isTry() {
+		// The min guards against an overflow.
+		a.due = time.Now().Add(min(*a.timeout, 1<<62))
+	}
 	return a
 }
 
 // try makes the acquisition fail instead of waiting.
 func (a *acquisition) try() *acquisition {
 	Timeout(0)(a)
+	a.due = time.Time{}
 	return a
 }
 
@@ -109,7 +116,7 @@ func (a *acquisition) begin(ctx, scope context.Context, goroutine string, bare b
 	h, err := a.admit(ctx, scope, goroutine, bare)
 	observed.end(outcomeOf(err), err)
 	if err == nil {
-		h.observe(ctx, a.c)
+		h.observe(ctx)
 	}
 	return h, err
 }
@@ -145,7 +152,7 @@ func (a *acquisition) admit(ctx, scope context.Context, goroutine string, bare b
 		err = closedError()
 	}
 	if err != nil {
-		_ = h.release(withdrawTimeout)
+		_ = h.release(0)
 		return nil, err
 	}
 	h.endActivity = func() { c.activities.end(work) }
@@ -155,58 +162,64 @@ func (a *acquisition) admit(ctx, scope context.Context, goroutine string, bare b
 	return h, nil
 }
 
+// bound returns a child of ctx that ends this long after the timeout, if there is one.
+func (a *acquisition) bound(ctx context.Context, extra time.Duration) (context.Context, context.CancelFunc) {
+	if a.due.IsZero() {
+		return ctx, func() {}
+	}
+	return context.WithDeadline(ctx, a.due.Add(extra))
+}
+
 // acquire waits until ctx ends. The hold's context is a child of scope.
 func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
 	if a.invalid != nil {
 		return nil, a.invalid
 	}
-	sending, waiting := ctx, ctx
-	if a.timeout != nil && !a.isTry() {
-		var stopSending, stopWaiting context.CancelFunc
-		sending, stopSending = context.WithTimeout(ctx, max(*a.timeout, requestTimeMin))
-		defer stopSending()
-		waiting, stopWaiting = context.WithTimeout(ctx, *a.timeout)
-		defer stopWaiting()
-	}
-	for outages, limit := 0, now().add(a.c.t.timeout); ; {
-		h, err := a.attempt(sending, waiting, scope)
+	sending, stopSending := a.bound(ctx, allowance)
+	defer stopSending()
+	waiting, stopWaiting := a.bound(ctx, 0)
+	defer stopWaiting()
+	for outages, limit := 0, time.Now().Add(a.c.t.timeout); ; {
+		var h *Hold
+		s, err := a.session(sending, limit)
+		if err == nil {
+			h, err = a.attempt(s, sending, waiting, scope)
+		}
 		switch {
 		case err == nil:
 			return h, nil
 		case err == errOvertaken:
 			// The cluster is serving this session, however long the call has waited behind others.
-			limit = now().add(a.c.t.timeout)
-		case err == errRejoin && (a.queued || limit.remaining() > 0):
+			limit = time.Now().Add(a.c.t.timeout)
 		case err == errRejoin:
-			return nil, newError(ErrUnavailable, "could not request %s %q in time: %s", a.kind, a.name, a.c.t.endpoints.describe())
-		case !a.queued && detailsOf(err).Kind != nil:
-			return nil, err
-		case errors.Is(err, ErrUnavailable) && sleep(waiting, backoff(outages)):
+		case !a.queued || !errors.Is(err, ErrUnavailable):
+			return nil, a.c.t.outageError(err)
+		case sleep(waiting, backoff(outages)):
 			outages++
-		case errors.Is(err, ErrUnavailable):
-			return nil, a.timedOut(contextError(waiting))
 		default:
-			return nil, a.timedOut(err)
+			return nil, a.c.t.outageError(contextError(waiting))
 		}
 	}
 }
 
-func (a *acquisition) timedOut(err error) error {
-	return waitError(err, "%s %q was not acquired in time", a.kind, a.name)
-}
-
-// attempt acquires with one hold ID.
-func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, error) {
-	if err := contextError(sending); err != nil {
+// session waits for a live session. Only a request that has been queued waits beyond limit.
+func (a *acquisition) session(ctx context.Context, limit time.Time) (*session, error) {
+	if !a.queued {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, limit)
+		defer cancel()
+	}
+	if err := contextError(ctx); err != nil {
 		return nil, err
 	}
 	if loss := a.enclosing.loss(); loss != nil {
 		return nil, loss
 	}
-	s, err := a.c.session(sending)
-	if err != nil {
-		return nil, err
-	}
+	return a.c.session(ctx)
+}
+
+// attempt acquires with one hold ID.
+func (a *acquisition) attempt(s *session, sending, waiting, scope context.Context) (*Hold, error) {
 	// The server refuses a candidate with a priority until the session's previous candidacy has been released.
 	if a.fields["priority"] != nil && s.isResigning(a.name) {
 		sleep(sending, backoff(0))
@@ -216,35 +229,35 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	if h == nil {
 		return nil, errRejoin
 	}
+	h.c = a.c
 	h.also, _ = a.fields["also"].([]string)
 	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
 	maps.Copy(body, a.fields)
 	var status holdStatus
-	var sent bool
-	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil, sent: &sent}
-	if _, err = s.call(sending, req, &status); err == nil {
-		if err = a.await(waiting, h, status); err == nil {
+	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil}
+	_, err := s.call(sending, req, &status)
+	if err == nil {
+		if err = a.await(waiting, h, &req, status); err == nil {
 			return h, nil
 		}
 	}
 
 	e, alive := detailsOf(err), s.alive()
 	switch {
-	case e.Reason == reasonBusy, e.Reason == reasonStaleHoldID, !alive:
+	case e.Reason == reasonBusy, e.Reason == reasonStaleHoldID:
 		h.forget()
-	case !sent:
-		// A release would make the IDs of all calls that are still queued stale.
-		h.forget()
-	case e.Kind == ErrUnavailable:
-		s.releaseLater(h)
-		h.forget()
+	case err == errTimedOut:
+		return nil, a.withdraw(h, waiting)
+	case e.Kind == nil, e.Kind == ErrUnavailable:
+		// The caller has given up, or the cluster does not respond.
+		_ = h.release(0)
 	default:
-		_ = h.release(withdrawTimeout)
+		_ = h.release(a.withdrawalTime())
 	}
 	if e.Reason == reasonStaleHoldID && !h.isNewest() {
 		return nil, errOvertaken
 	}
-	if e.Reason == reasonStaleHoldID || !alive {
+	if e.Reason == reasonStaleHoldID || !alive || err == errRejoin {
 		return nil, errRejoin
 	}
 	if e.Kind == ErrInvalid && strings.Contains(e.Message, `unknown field "priority"`) {
@@ -253,8 +266,28 @@ func (a *acquisition) attempt(sending, waiting, scope context.Context) (*Hold, e
 	return nil, err
 }
 
-// await waits for the grant of a hold, whose Acquire call has returned status.
-func (a *acquisition) await(ctx context.Context, h *Hold, status holdStatus) error {
+// withdrawalTime returns how long a failed acquisition may wait for its release.
+func (a *acquisition) withdrawalTime() time.Duration {
+	if a.due.IsZero() {
+		return allowance
+	}
+	return min(allowance, time.Until(a.due.Add(allowance)))
+}
+
+// withdraw releases a waiter whose timeout has passed, and returns the acquisition's error. The
+// resource may have become free without the client hearing of it, unless the cluster still responds.
+func (a *acquisition) withdraw(h *Hold, waiting context.Context) error {
+	deadline, _ := waiting.Deadline()
+	timedOut := uptime() - time.Since(deadline)
+	_ = h.release(a.withdrawalTime())
+	if time.Duration(a.c.t.responded.Load()) < timedOut {
+		return a.c.t.outageError(context.DeadlineExceeded)
+	}
+	return waitError(context.DeadlineExceeded, "%s %q was not acquired in time", a.kind, a.name)
+}
+
+// await waits for the grant of a hold, whose Acquire call req has returned status.
+func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status holdStatus) error {
 	if status.ID != h.id {
 		return newError(ErrUnavailable, "the response to /v1/session/acquire is for hold %d instead of %d", status.ID, h.id)
 	}
@@ -265,15 +298,34 @@ func (a *acquisition) await(ctx context.Context, h *Hold, status holdStatus) err
 	}
 	h.applyLocked(status)
 	h.s.unlock()
-	for {
+	for isStale := false; ; {
 		h.s.lock()
 		loss, held, exceedsLimit := h.errLocked(), h.held, h.exceedsLimit
+		var confirmed <-chan struct{}
+		if a.hasWaitQueue() && h.s.period.Err() != nil {
+			confirmed, isStale = h.s.confirmed, held
+		} else if a.hasWaitQueue() && held && !isStale {
+			h.grantedBy = req
+		}
 		h.s.unlock()
 		switch {
 		case loss != nil:
 			return loss
-		case held:
+		case held && !isStale:
 			return nil
+		case held && confirmed == nil:
+			// The stream may have missed a forced release during the suspension.
+			if _, err := h.s.call(ctx, *req, &status); err != nil {
+				return err
+			}
+			h.s.lock()
+			h.applyLocked(status)
+			h.s.unlock()
+			isStale = false
+			continue
+		case held && !a.queued:
+			// A new request waits for the verdict without a hold, and within its limits.
+			return errRejoin
 		case exceedsLimit:
 			return newError(ErrConflict, "the limit of semaphore %q has been lowered below the requested permits", a.name)
 		case a.isTry():
@@ -282,9 +334,18 @@ func (a *acquisition) await(ctx context.Context, h *Hold, status holdStatus) err
 		a.queued = true
 		select {
 		case <-h.changed:
+		case <-confirmed:
 		case <-h.s.ctx.Done():
 		case <-ctx.Done():
+			if ctx.Err() == context.DeadlineExceeded && !held {
+				return errTimedOut
+			}
 			return contextError(ctx)
 		}
 	}
+}
+
+// hasWaitQueue reports whether the request is for more than a registration.
+func (a *acquisition) hasWaitQueue() bool {
+	return a.kind == "lock" || a.kind == "election" || a.kind == "semaphore"
 }

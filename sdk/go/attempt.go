@@ -97,7 +97,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 	})
 	defer leave()
 
-	a.observed = w.c.observe(a.ctx, Operation{OperationJob, "queue", a.id.Queue, job.Token, job.ID})
+	a.observed = w.c.observe(a.ctx(), Operation{OperationJob, "queue", a.id.Queue, job.Token, job.ID})
 	// This result remains if the handler calls runtime.Goexit.
 	result := errors.New("the handler exited its goroutine")
 	defer func() {
@@ -127,7 +127,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 	if job.Headers == nil {
 		job.Headers = map[string]string{}
 	}
-	result = a.source.handler(a.ctx, &Job[[]byte]{
+	result = a.source.handler(a.ctx(), &Job[[]byte]{
 		Payload: job.content(), Queue: a.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
 		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(a.source), a.source.policy.Load().Attempts),
 		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), headers: &job.Headers, claim: a.claim,
@@ -138,7 +138,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 // when the handler returns.
 func (a *attempt) watchForHang() (stop func()) {
 	returned := make(chan struct{})
-	unwatch := context.AfterFunc(a.ctx, func() {
+	unwatch := context.AfterFunc(a.ctx(), func() {
 		for {
 			select {
 			case <-returned:
@@ -160,7 +160,7 @@ func (a *attempt) watchForHang() (stop func()) {
 
 // isolate waits until a suspect may run, and starts its attempt. It reports whether the handler may run.
 func (a *attempt) isolate(stopping context.Context) bool {
-	ctx, cancel := alsoUntil(stopping, a.ctx)
+	ctx, cancel := alsoUntil(stopping, a.ctx())
 	defer cancel()
 	for {
 		// An exclusive attempt is the oldest, because it has started alone.

@@ -2,6 +2,7 @@ package baton
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -9,7 +10,7 @@ import (
 
 // Candidate campaigns in the background, and again after each loss, resignation or handover.
 type Candidate struct {
-	election string
+	election *Election
 	cancel   context.CancelCauseFunc
 	changes  *listener[termChange]
 	// notifying is the ID of the goroutine that runs, or last ran, onChange.
@@ -20,6 +21,8 @@ type Candidate struct {
 
 	mu   sync.Mutex
 	term *Hold
+	// latest is the hold of the current or last term, which may be suspended.
+	latest *Hold
 	// elected is closed and replaced when a term begins.
 	elected chan struct{}
 	// released is closed once the latest term has been released.
@@ -34,6 +37,7 @@ type termChange struct {
 
 // Candidate starts a background candidate, which ends like [Election.Lead] or with [Candidate.Close]. Unless onChange is nil,
 // it receives the start (true) and the end (false) of each term, in order and in its own goroutine.
+// A suspension ends a term, and the next one can have the same token.
 //
 // The candidate releases a term only after onChange(false) has returned, so stop the leader's work in that call. [Client.Close]
 // waits for it up to [Options.CloseTimeout], and then leaves the term to expire. [Hold.Release], [Hold.HandOver] and
@@ -43,7 +47,7 @@ func (e *Election) Candidate(ctx context.Context, value string, onChange func(is
 		onChange = func(bool) {}
 	}
 	log := e.c.t.log
-	c := &Candidate{election: e.name, ended: make(chan struct{}), elected: make(chan struct{})}
+	c := &Candidate{election: e, ended: make(chan struct{}), elected: make(chan struct{})}
 	c.changes = &listener[termChange]{log: log, receive: func(change termChange) {
 		defer close(change.handled)
 		// As an activity, onChange can call Client.Close without waiting for itself.
@@ -70,24 +74,33 @@ func (e *Election) Candidate(ctx context.Context, value string, onChange func(is
 	return c
 }
 
-// serve returns when the term has ended.
+// serve returns when the hold has ended.
 func (c *Candidate) serve(stopping context.Context, h *Hold) error {
 	released := make(chan struct{})
 	defer close(released)
-	c.setTerm(h, released)
-	<-h.ctx.Done()
-	handled := c.setTerm(nil, released)
-	// The server still counts the hold, and the application's work needs the margin to stop.
-	if code := detailsOf(h.Check()).Code; code == LossRenewalFailed || code == LossTimeLimit {
-		sleep(stopping, h.s.stopMargin)
+	for term := h.ctx(); ; {
+		c.setTerm(h, released)
+		<-term.Done()
+		handled := c.setTerm(nil, released)
+		// The server still counts the hold, and the application's work needs the margin to stop.
+		if code := detailsOf(h.Check()).Code; code == LossRenewalFailed || code == LossSuspended || code == LossTimeLimit {
+			sleep(stopping, h.s.stopMargin)
+		}
+		<-handled
+		if detailsOf(context.Cause(term)).Code != LossSuspended {
+			break
+		}
+		var err error
+		if term, err = h.Resume(); err != nil {
+			break
+		}
 	}
-	<-handled
 	outcome, err := OutcomeOK, contextError(stopping)
 	if err != nil {
 		outcome = OutcomeCancelled
 	}
 	// Lead gets the same result from its own release.
-	_ = h.releaseAs(h.ctx, outcome, err)
+	_ = h.releaseAs(h.ctx(), outcome, err)
 	return err
 }
 
@@ -97,6 +110,7 @@ func (c *Candidate) setTerm(h *Hold, released chan struct{}) (handled <-chan str
 	change := termChange{h != nil, make(chan struct{})}
 	c.changes.send(change)
 	if c.term, c.released = h, released; h != nil {
+		c.latest = h
 		close(c.elected)
 		c.elected = make(chan struct{})
 	}
@@ -106,7 +120,7 @@ func (c *Candidate) setTerm(h *Hold, released chan struct{}) (handled <-chan str
 func (c *Candidate) insideOnChange() bool { return c.notifying.Load() == goroutineID() }
 
 // isCurrent also reads the context, because a term that is ending stays held while onChange runs.
-func isCurrent(term *Hold) bool { return term.Check() == nil && term.ctx.Err() == nil }
+func isCurrent(term *Hold) bool { return term.Check() == nil && term.ctx().Err() == nil }
 
 func (c *Candidate) state() (term *Hold, elected <-chan struct{}) {
 	c.mu.Lock()
@@ -125,8 +139,8 @@ func (c *Candidate) Leadership() *Hold {
 // IsLeader reports whether the candidate has a [Candidate.Leadership].
 func (c *Candidate) IsLeader() bool { return c.Leadership() != nil }
 
-// WaitForLeadership returns the current or next term. It fails with [ErrBusy] at the deadline of ctx, or with the error that
-// has ended the campaign.
+// WaitForLeadership returns the current or next term. It fails with the error that has ended the
+// campaign, or at the deadline of ctx: as after a [Timeout].
 func (c *Candidate) WaitForLeadership(ctx context.Context) (*Hold, error) {
 	for {
 		h, elected := c.state()
@@ -144,24 +158,47 @@ func (c *Candidate) WaitForLeadership(ctx context.Context) (*Hold, error) {
 		case <-c.ended:
 			return nil, c.err
 		case <-ctx.Done():
-			return nil, waitError(contextError(ctx), "election %q was not won in time", c.election)
+			return nil, c.timedOut(contextError(ctx))
 		}
 	}
 }
 
-// Resign ends the current term, if any, and waits for its release until ctx ends. The candidate then campaigns again.
+// timedOut returns the error of a wait whose context has ended. Only the cluster can tell a
+// deadline behind another leader from one in an outage.
+func (c *Candidate) timedOut(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		ctx, cancel := context.WithTimeout(context.Background(), allowance)
+		defer cancel()
+		if _, failure := c.election.Status(ctx); failure != nil {
+			return c.election.c.t.outageError(err)
+		}
+	}
+	return waitError(err, "election %q was not won in time", c.election.name)
+}
+
+// Resign ends the current or suspended term, if any, and waits for its release until ctx ends. The
+// candidate then campaigns again.
 func (c *Candidate) Resign(ctx context.Context) {
 	c.mu.Lock()
-	h, released := c.term, c.released
+	h, released := c.latest, c.released
 	c.mu.Unlock()
 	if h != nil {
-		h.cancel(nil)
+		h.resign()
 	}
 	if released != nil && !c.insideOnChange() {
 		select {
 		case <-released:
 		case <-ctx.Done():
 		}
+	}
+}
+
+// resign tells the leader's work to stop, and keeps a suspended term from resuming.
+func (h *Hold) resign() {
+	h.lock()
+	defer h.s.unlock()
+	if h.cancel(nil); h.suspension != nil {
+		h.loseLocked(h.suspension.loss)
 	}
 }
 

@@ -65,7 +65,7 @@ func (s *session) newClaim(ctx context.Context, id claimID, terms claimTerms) *c
 	c.initLocked(ctx, s, enclosing)
 	s.claims[id] = c
 	s.users++
-	if loss, ended := context.Cause(s.ctx).(*Error); ended {
+	if loss, ended := context.Cause(s.period).(*Error); ended {
 		c.loseLocked(loss)
 	}
 	return c
@@ -132,7 +132,7 @@ func (s *session) returnStrays() {
 			s.unlock()
 			if !registered {
 				// The call is refused if a worker has finished the job in the meantime.
-				_ = s.deliver(id.outcomeRequest("return", object{}), nil)
+				_ = s.deliver(s.ctx, id.outcomeRequest("return", object{}), nil)
 			}
 		}
 	}

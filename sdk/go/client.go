@@ -2,7 +2,6 @@ package baton
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,6 +12,7 @@ import (
 type Client struct {
 	t                             *transport
 	ttl, stopMargin, closeTimeout time.Duration
+	sessionGrace                  time.Duration
 	label                         string
 	hooks                         []Hook
 	pushMiddleware                []PushMiddleware
@@ -57,6 +57,7 @@ func New(options Options) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{t: t, ttl: options.TTL, stopMargin: options.StopMargin, closeTimeout: options.CloseTimeout, label: options.Label}
+	c.sessionGrace = options.SessionGrace
 	c.hooks, c.pushMiddleware = slices.Clone(options.Hooks), slices.Clone(options.PushMiddleware)
 	c.states = stateTracker{log: t.log, state: StateIdle, listeners: map[*listener[State]]bool{}}
 	for _, hook := range c.hooks {
@@ -150,27 +151,22 @@ func (c *Client) beginLoop(ctx context.Context, loop *activity) (_ context.Conte
 	}, nil
 }
 
-// session returns the current session, or opens one. The session may end at any time after the call.
+// session returns the current session once it is not suspended, or opens one. The session may end
+// at any time after the call.
 func (c *Client) session(ctx context.Context) (*session, error) {
 	for {
-		s, pending := c.sessionOrOpening()
-		switch {
+		switch s, pending := c.sessionOrOpening(); {
 		case s != nil:
-			return s, nil
+			if s.awaitVerdict(ctx).Err() == nil {
+				return s, nil
+			}
 		case pending == nil:
 			return nil, closedError()
+		case await(ctx, pending.done) && pending.err != nil:
+			return nil, pending.err
 		}
-		select {
-		case <-pending.done:
-			if pending.err != nil {
-				return nil, pending.err
-			}
-		case <-ctx.Done():
-			err := contextError(ctx)
-			if errors.Is(err, context.DeadlineExceeded) {
-				err = &Error{Kind: ErrUnavailable, Message: c.t.endpoints.describe(), cause: err}
-			}
-			return nil, err
+		if err := contextError(ctx); err != nil {
+			return nil, c.t.outageError(err)
 		}
 	}
 }
@@ -194,7 +190,7 @@ func (c *Client) sessionOrOpening() (*session, *opening) {
 
 func (c *Client) open(pending *opening) {
 	defer close(pending.done)
-	s, err := openSession(c.t, &c.background, c.ttl, c.stopMargin, c.label)
+	s, err := c.openSession()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.opening, pending.err = nil, err

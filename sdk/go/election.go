@@ -11,7 +11,9 @@ import (
 //
 // If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work has returned. Lead outlasts
 // outages, so it also resigns and campaigns again if work fails with [ErrUnavailable] or [ErrOutcomeUnknown]. If work
-// returns anything else while it still leads, Lead resigns and returns the result.
+// returns anything else while it still leads, Lead resigns and returns the result. If work returns
+// during a suspension, Lead calls [Hold.Resume], and then calls work again with the same token.
+// Work that calls Resume itself must continue with the new context.
 //
 // Lead also ends with ctx, with [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
 func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {
@@ -30,7 +32,7 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 		h, err := e.acquisition(value, options).begin(ctx, ctx, goroutineID(), false)
 		again := isOutage(err) || errors.Is(err, ErrLost)
 		if err == nil {
-			err = h.run(work)
+			err = h.run(resuming(work))
 			again, failures = h.Release(ctx) != nil, 0
 			if isOutage(err) {
 				// The work may fail again at once, for example on a call to another cluster, so pause for 200 to 400 ms.
@@ -45,6 +47,22 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 		}
 		e.c.t.log.Warn("baton: campaigning again", "election", e.name, "error", err)
 		sleep(ctx, backoff(failures))
+	}
+}
+
+// resuming returns a function that calls work again each time the term outlasts a suspension.
+func resuming(work func(context.Context, *Hold) error) func(context.Context, *Hold) error {
+	return func(ctx context.Context, h *Hold) error {
+		for {
+			result := work(ctx, h)
+			if !h.isSuspended() {
+				return result
+			}
+			var err error
+			if ctx, err = h.Resume(); err != nil {
+				return result
+			}
+		}
 	}
 }
 

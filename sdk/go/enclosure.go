@@ -44,7 +44,8 @@ func (e enclosure) loss() *Error {
 func (e enclosure) watch(onLoss func(*Error)) (stop func()) {
 	stops := make([]func() bool, len(e))
 	for i, o := range e {
-		stops[i] = context.AfterFunc(o.forfeited, func() { onLoss(context.Cause(o.forfeited).(*Error)) })
+		forfeited := o.forfeited()
+		stops[i] = context.AfterFunc(forfeited, func() { onLoss(context.Cause(forfeited).(*Error)) })
 	}
 	return func() {
 		for _, stop := range stops {

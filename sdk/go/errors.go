@@ -9,7 +9,8 @@ import (
 
 // The kinds of [Error]. Test for them with [errors.Is].
 var (
-	// ErrBusy means that the resource was not available in time.
+	// ErrBusy means that the resource was not available in time. An acquisition that meets an outage
+	// fails with [ErrUnavailable] instead.
 	ErrBusy = errors.New("busy")
 	// ErrLost means that a hold or a job's claim has ended. [Error.Code] has the cause.
 	ErrLost = errors.New("lost")
@@ -46,6 +47,7 @@ type LossCode string
 const (
 	LossSessionExpired   LossCode = "SESSION_EXPIRED"   // The session has expired, or was closed or revoked.
 	LossRenewalFailed    LossCode = "RENEWAL_FAILED"    // The session was not renewed before its deadline.
+	LossSuspended        LossCode = "SUSPENDED"         // The session is suspended; see [Hold.Resume].
 	LossReleased         LossCode = "RELEASED"          // The hold was released, by its holder or by another client.
 	LossReplaced         LossCode = "REPLACED"          // Another client has replaced or removed the registration.
 	LossTimeLimit        LossCode = "TIME_LIMIT"        // The job has reached its time limit, or the hold its [MaxHold].
@@ -135,9 +137,10 @@ func contextError(ctx context.Context) error {
 	return fmt.Errorf("%w: %w", err, cause)
 }
 
-// waitError converts the error of a wait that has reached its context's deadline into [ErrBusy].
+// waitError converts the error of a wait that has reached its context's deadline into [ErrBusy],
+// unless the wait has met an outage.
 func waitError(err error, format string, args ...any) error {
-	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || isOutage(err) {
 		return err
 	}
 	return &Error{Kind: ErrBusy, Message: fmt.Sprintf(format, args...), cause: context.DeadlineExceeded}

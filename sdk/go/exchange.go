@@ -43,8 +43,6 @@ type request struct {
 	optional bool
 	// mayBlock keeps the call out of batches, which it could delay.
 	mayBlock bool
-	// sent, if not nil, is set if any attempt may have reached a server.
-	sent *bool
 	// onConnect, if set, runs once the request has a connection, before any of it is sent.
 	onConnect func()
 	// onBreak, if set, receives the failure of each stream that had opened.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"math"
-	"slices"
 )
 
 // CandidatePriority ranks a candidate in an election, from 0 (elected first) to 65535. Candidates without a priority are
@@ -22,15 +21,19 @@ func CandidatePriority(priority int) AcquireOption {
 
 // isResigning reports whether the release of a candidacy in the election is unconfirmed.
 func (s *session) isResigning(election string) bool {
-	inElection := func(h *Hold) bool { return h.kind == "election" && h.name == election }
 	s.lock()
 	defer s.unlock()
 	for _, h := range s.holds {
-		if h.finished && inElection(h) {
+		if h.finished && h.kind == "election" && h.name == election {
 			return true
 		}
 	}
-	return slices.ContainsFunc(s.unreleased, inElection)
+	for call := range s.cleanups {
+		if call.election == election {
+			return true
+		}
+	}
+	return false
 }
 
 // HandOver transfers a leadership to a waiting candidate that has a [CandidatePriority]. The successor is a waiter from

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // Hold is an acquired lock, leadership or set of permits. It lasts until it is released or lost.
 type Hold struct {
 	ownership
+	c          *Client
 	id         uint64
 	kind, name string
 	// also has the further locks that were acquired together with name.
@@ -26,7 +28,7 @@ type Hold struct {
 	endActivity func()
 	// stopLimit is nil without a maximum hold time.
 	stopLimit   func()
-	observation *observation
+	observation atomic.Pointer[observation]
 
 	// The session's mutex guards these fields. The token and the key do not change after the grant.
 	held, exceedsLimit, draining bool
@@ -35,6 +37,9 @@ type Hold struct {
 	key                          []byte
 	releaseReason                *string
 	withheld                     *Error // a loss that was streamed during a surrender
+	// grantedBy is the Acquire call, once it has given the application the hold. A registration
+	// has none, because it excludes nothing and needs no suspension.
+	grantedBy *request
 
 	// warning is the latest one from the wait queue. Only the watch task uses it.
 	warning string
@@ -123,11 +128,11 @@ func (h *Hold) Name() string { return h.name }
 func (h *Hold) Token() int64 { return h.token }
 
 // Context returns a context that is cancelled when the hold is lost or released. After a loss, [context.Cause] returns an
-// error that matches [ErrLost].
+// error that matches [ErrLost]. A suspension cancels it too; see [Hold.Resume].
 //
 // The context carries the hold. An acquisition that uses it is nested in this hold, so a cycle fails with [ErrDeadlock]
 // instead of hanging. If this hold is lost, nested acquisitions, holds, candidates and workers end with [ErrLost].
-func (h *Hold) Context() context.Context { return h.ctx }
+func (h *Hold) Context() context.Context { return h.ctx() }
 
 // Check returns an error that matches [ErrLost] if the hold is lost or released. It reads the clock, so it also fails
 // right after a pause of the process, before the context has been cancelled. It does no IO.
@@ -154,37 +159,42 @@ func (h *Hold) ReleaseReason() string {
 // [ErrLost] if the hold was lost at any time, and otherwise nil. Further calls return the same result.
 //
 // Release also works with a context that has ended, so it is safe to defer. It waits for the cluster until a future
-// deadline of ctx or [Options.Timeout], and then leaves the release to a background retry.
+// deadline of ctx or [Options.Timeout], or for 1 s if ctx has ended, and then leaves the release to a
+// background retry.
 func (h *Hold) Release(ctx context.Context) error { return h.releaseAs(ctx, OutcomeOK, nil) }
 
 // releaseAs releases the hold, and gives the hooks the outcome of its work unless it was lost.
 func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) error {
 	h.releaseOnce.Do(func() {
 		timeout := h.s.t.timeout
-		if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
+		if ctx.Err() != nil {
+			timeout = allowance
+		} else if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
 			timeout = time.Until(deadline)
 		}
 		if h.releaseErr = h.release(timeout); h.releaseErr != nil {
 			outcome, result = outcomeOf(h.releaseErr), h.releaseErr
 		}
-		h.observation.end(outcome, result)
+		h.observation.Load().end(outcome, result)
 	})
 	return h.releaseErr
 }
 
+// release waits for the cluster for at most timeout, and not at all while the session is suspended
+// or lost.
 func (h *Hold) release(timeout time.Duration) error {
 	loss := h.finish(lostError(LossReleased, "the hold has been released"))
 	defer h.forget()
 	h.s.mu.Lock()
-	surrendered := h.surrendered
+	surrendered, period := h.surrendered, h.s.period
 	h.s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(period, timeout)
 	defer cancel()
 	var response struct{ Lost *wireLoss }
-	_, err := h.s.call(ctx, h.s.releaseRequest(h.id), &response)
-	if err != nil && h.s.alive() {
-		h.s.t.log.Debug("baton: retrying a release in the background", h.kind, h.name, "error", err)
-		h.s.releaseLater(h)
+	call := h.releaseCall()
+	_, err := h.s.call(ctx, call.request, &response)
+	if err != nil {
+		h.s.cleanUp(call)
 	}
 	switch {
 	case loss != nil, surrendered:
@@ -226,14 +236,14 @@ func (h *Hold) run(work func(context.Context, *Hold) error) (err error) {
 	err = errNoReturn
 	defer func() {
 		outcome := OutcomeOK
-		if h.ctx.Err() == context.Canceled && (err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed)) {
+		if h.ctx().Err() == context.Canceled && (err == nil || errors.Is(err, context.Canceled) || errors.Is(err, ErrClosed)) {
 			outcome = OutcomeCancelled
 		} else if err != nil {
 			outcome = OutcomeError
 		}
-		err = withLoss(err, h.releaseAs(h.ctx, outcome, err))
+		err = withLoss(err, h.releaseAs(h.ctx(), outcome, err))
 	}()
-	return work(h.ctx, h)
+	return work(h.ctx(), h)
 }
 
 // Proclaim changes the value that other clients see for this hold, such as the address of an election's leader.

@@ -109,13 +109,17 @@ func (o *observation) end(outcome Outcome, err error) {
 	}
 }
 
-// observe reports a granted hold. A loss ends the operation at once, because a lost hold may never be released.
-func (h *Hold) observe(ctx context.Context, c *Client) {
-	h.observation = c.observe(ctx, Operation{Kind: OperationHold, Resource: h.kind, Name: h.name, Token: h.token})
-	if h.observation != nil {
-		context.AfterFunc(h.forfeited, func() {
-			loss := context.Cause(h.forfeited)
-			h.observation.end(outcomeOf(loss), loss)
-		})
+// observe reports a granted or resumed hold. A loss or a suspension ends the operation at once,
+// because the hold may never be released.
+func (h *Hold) observe(ctx context.Context) {
+	observed := h.c.observe(ctx, Operation{Kind: OperationHold, Resource: h.kind, Name: h.name, Token: h.token})
+	if observed == nil {
+		return
 	}
+	h.observation.Store(observed)
+	forfeited := h.forfeited()
+	context.AfterFunc(forfeited, func() {
+		loss := context.Cause(forfeited)
+		observed.end(outcomeOf(loss), loss)
+	})
 }

@@ -131,6 +131,7 @@ func TestSecretsAreNeverPrinted(t *testing.T) {
 func detachedHold() *Hold {
 	s := &session{deadline: now().add(time.Hour), holds: map[uint64]*Hold{}}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.period, s.endPeriod = context.WithCancelCause(s.ctx)
 	h, _ := s.newHold(context.Background(), nil, "lock", "a")
 	return h
 }

@@ -12,7 +12,7 @@ func (c *Client) WithLock(ctx context.Context, name string, work func(context.Co
 }
 
 // Lock waits for a lock in FIFO order. The caller must call [Hold.Release]. The context limits only the wait: at its
-// deadline, Lock fails with [ErrBusy].
+// deadline, Lock fails as after a [Timeout]. A cancellation returns at once.
 //
 // Locks are not reentrant, and goroutines that share a client exclude each other.
 func (c *Client) Lock(ctx context.Context, name string, options ...AcquireOption) (*Hold, error) {
@@ -62,4 +62,12 @@ func (s *Semaphore) TryAcquire(ctx context.Context, options ...AcquireOption) (*
 // SetLimit changes the total number of permits. Lowering it does not revoke permits that are held.
 func (s *Semaphore) SetLimit(ctx context.Context, limit int) error {
 	return s.c.t.write(ctx, "/v1/semaphore/limit", object{"semaphore": s.name, "limit": limit}, nil)
+}
+
+// Delete deletes the stored limit, which otherwise lasts forever, and reports whether there was one.
+// It fails with [ErrConflict] while the semaphore has holders or waiters.
+func (s *Semaphore) Delete(ctx context.Context) (bool, error) {
+	var response struct{ Deleted bool }
+	err := s.c.t.write(ctx, "/v1/semaphore/delete", object{"semaphore": s.name}, &response)
+	return response.Deleted, err
 }

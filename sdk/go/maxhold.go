@@ -20,7 +20,7 @@ func MaxHold(d time.Duration) AcquireOption {
 func (h *Hold) limitTo(limit time.Duration) {
 	s := h.s
 	loss := lostError(LossTimeLimit, fmt.Sprintf("%s %q exceeded its maximum hold time of %v", h.kind, h.name, limit))
-	ctx, cancel := context.WithCancel(s.ctx)
+	ctx, cancel := context.WithCancel(s.lease)
 	s.lock()
 	h.stopLimit = cancel
 	h.limitLocked(limit, loss)
@@ -33,7 +33,7 @@ func (h *Hold) limitTo(limit time.Duration) {
 		s.t.log.Warn("baton: a hold exceeded its maximum hold time, and is released after the stop margin", h.kind, h.name)
 		// The ownership remains, so that nested work keeps failing until the application ends the hold.
 		if sleepUntil(ctx, now().add(s.stopMargin)) {
-			s.releaseLater(h)
+			s.cleanUp(h.releaseCall())
 		}
 	})
 }

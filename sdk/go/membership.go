@@ -63,7 +63,7 @@ func (m *Membership) maintain() {
 			u.result <- m.apply(u)
 		case <-m.hold.changed:
 			m.mirrorDrain()
-		case <-m.hold.ctx.Done():
+		case <-m.hold.ctx().Done():
 			err := m.restore()
 			if err == nil || m.ctx.Err() != nil {
 				failures = 0
@@ -124,7 +124,7 @@ func (m *Membership) publish(ctx context.Context, instance *Instance) error {
 	m.hold, m.instance, m.inDoubt = h, instance, false
 	m.mirrorDrain()
 	if old != nil {
-		_ = old.release(withdrawTimeout)
+		_ = old.release(allowance)
 	}
 	return nil
 }

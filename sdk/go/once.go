@@ -27,9 +27,11 @@ func (o *Once) Run(ctx context.Context, task func(context.Context, *Hold) ([]byt
 	if len(a.fields) > 1 {
 		return nil, newError(ErrInvalid, "task %q accepts only the options Timeout and MaxHold", o.name)
 	}
-	result, began, err := o.read(ctx)
+	reading, cancel := a.bound(ctx, allowance)
+	defer cancel()
+	result, began, err := o.read(reading)
 	if !errors.Is(err, ErrNotFound) {
-		return result, err
+		return result, o.c.t.outageError(err)
 	}
 	completed := false
 	var unconfirmed error

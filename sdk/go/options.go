@@ -38,6 +38,9 @@ type Options struct {
 	// BATON_STOP_MARGIN). It must be at most half of the TTL. The default, and the least that takes effect, is the
 	// server's margin: a tenth of the TTL.
 	StopMargin time.Duration
+	// SessionGrace is how long the session is suspended, instead of lost, once its deadline has
+	// passed (only BATON_SESSION_GRACE). See [Hold.Resume]. Default: 0, which disables suspension.
+	SessionGrace time.Duration
 	// Label describes the process to operators (only BATON_LABEL). Default: "user@host pid 4711: program".
 	Label string
 	// Timeout limits a call and its retries, but not the wait for a resource or behind calls that are being served
@@ -121,6 +124,11 @@ func (o Options) resolve() (Options, error) {
 	}
 	if err := o.resolveStopMargin(); err != nil {
 		return o, err
+	}
+	if o.SessionGrace != 0 || !o.isZero("BATON_SESSION_GRACE") {
+		if o.SessionGrace, err = o.resolveDuration("SessionGrace", o.SessionGrace, "BATON_SESSION_GRACE", 0); err != nil {
+			return o, err
+		}
 	}
 	if err := o.resolveCloseTimeout(); err != nil {
 		return o, err

@@ -3,18 +3,28 @@ package baton
 import (
 	"cmp"
 	"context"
+	"sync/atomic"
 	"time"
 )
+
+// signals tells the work of an ownership to stop.
+type signals struct {
+	// ctx carries the ownership and its enclosure.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+	// forfeited ends only with a loss or a suspension, and not with a dismissal, a release or the
+	// caller's context.
+	forfeited context.Context
+	forfeit   context.CancelCauseFunc
+}
 
 // ownership is the loss signal of a hold, a job's claim or a shard. The session's mutex guards its state.
 type ownership struct {
 	s *session
-	// ctx carries the ownership and its enclosure.
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	// forfeited ends only with a loss, and not with a dismissal, a release or the caller's context.
-	forfeited context.Context
-	forfeit   context.CancelCauseFunc
+	// scope is the parent of the signals' ctx.
+	scope context.Context
+	// signals is replaced when a hold is resumed.
+	signals atomic.Pointer[signals]
 
 	enclosing enclosure
 	unwatch   func()
@@ -26,6 +36,8 @@ type ownership struct {
 
 	// ended is the loss, the dismissal or the release, whichever came first.
 	ended *Error
+	// suspension is nil unless the ownership is a hold that is or has ended suspended.
+	suspension *suspension
 	// finished is set once the work is over, after which a loss does not count.
 	finished bool
 	// surrendered is set while a call of this client ends the hold, and after it has. The server reports that as a loss.
@@ -34,11 +46,23 @@ type ownership struct {
 
 // initLocked nests the ownership in an enclosure, which the caller reads before locking. The caller must call finish.
 func (o *ownership) initLocked(ctx context.Context, s *session, enclosing enclosure) {
-	o.s, o.enclosing = s, enclosing
-	o.ctx, o.cancel = context.WithCancelCause(enclosing.with(ctx, o))
-	o.forfeited, o.forfeit = context.WithCancelCause(context.Background())
+	o.s, o.enclosing, o.scope = s, enclosing, enclosing.with(ctx, o)
+	o.arm()
 	o.unwatch = enclosing.watch(o.lose)
 }
+
+// arm gives the ownership signals that have not fired.
+func (o *ownership) arm() {
+	var fresh signals
+	fresh.ctx, fresh.cancel = context.WithCancelCause(o.scope)
+	fresh.forfeited, fresh.forfeit = context.WithCancelCause(context.Background())
+	o.signals.Store(&fresh)
+}
+
+func (o *ownership) ctx() context.Context       { return o.signals.Load().ctx }
+func (o *ownership) cancel(cause error)         { o.signals.Load().cancel(cause) }
+func (o *ownership) forfeited() context.Context { return o.signals.Load().forfeited }
+func (o *ownership) forfeit(cause error)        { o.signals.Load().forfeit(cause) }
 
 // limitLocked makes the ownership expire with loss. The caller must signal the loss on time.
 func (o *ownership) limitLocked(limit time.Duration, loss *Error) {
@@ -94,6 +118,9 @@ func (o *ownership) dismissLocked(signal *Error) {
 		o.ended = signal
 		o.cancel(signal)
 	}
+	if o.suspension != nil {
+		o.suspension.end()
+	}
 }
 
 // lock locks the session, and applies each loss that has happened but may not have been signalled yet.
@@ -118,7 +145,7 @@ func (o *ownership) lockOwn() {
 func (o *ownership) state() (loss *Error, finished bool) {
 	o.lockOwn()
 	defer o.s.unlock()
-	loss, _ = context.Cause(o.forfeited).(*Error)
+	loss, _ = context.Cause(o.forfeited()).(*Error)
 	return loss, o.finished
 }
 
@@ -132,6 +159,8 @@ func (o *ownership) errLocked() error {
 	switch {
 	case o.ended != nil:
 		return o.ended
+	case o.suspension != nil:
+		return o.suspension.loss
 	case o.surrendered:
 		return lostError(LossReleased, "the hold is being released")
 	}
@@ -142,6 +171,9 @@ func (o *ownership) errLocked() error {
 func (o *ownership) finish(end *Error) (loss error) {
 	o.lock()
 	defer o.s.unlock()
+	if o.suspension != nil {
+		o.loseLocked(o.suspension.loss)
+	}
 	if o.ended == nil {
 		o.ended = end
 	} else {

@@ -49,7 +49,7 @@ func (c *claim) sendProgress() {
 		if !isOutage(err) {
 			progress = nil
 		}
-		sleep(c.ctx, jobProgressInterval)
+		sleep(c.ctx(), jobProgressInterval)
 		progress = c.nextProgress(progress)
 	}
 }
@@ -58,7 +58,7 @@ func (c *claim) sendProgress() {
 func (c *claim) nextProgress(undelivered *JobProgress) (next *JobProgress) {
 	c.s.lock()
 	defer c.s.unlock()
-	if c.ctx.Err() == nil {
+	if c.ctx().Err() == nil {
 		next = cmp.Or(c.progress.pending, undelivered)
 	}
 	c.progress = progressReport{sending: next != nil}

@@ -1,17 +1,12 @@
 package baton
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
 )
-
-// cleanupTimeout limits the last calls of a session. If they fail, the session expires instead.
-const cleanupTimeout = 5 * time.Second
 
 // watchDeferral limits how long the session's stream waits for a renewal after a failover. If all clients of a failed member
 // reopened their streams at once, the TLS handshakes would make their renewals time out.
@@ -25,16 +20,26 @@ type session struct {
 	ttl        time.Duration
 	// stopMargin is the time between the deadline and the earliest expiry on the server.
 	stopMargin, renewalInterval time.Duration
+	// grace is how long the session can be suspended.
+	grace time.Duration
+	// incarnation identifies the creation of the cluster in which the session was opened.
+	incarnation string
 
 	ctx    context.Context // ends with the session; the cause is the loss
 	cancel context.CancelCauseFunc
+	// lease ends once the server no longer has the session, or the client is closed.
+	lease    context.Context
+	endLease context.CancelFunc
 
-	releaseDue, straysFound chan struct{}
-	closeOnce               sync.Once
-	closeErr                error
+	straysFound chan struct{}
 
 	mu               sync.Mutex
 	deadline, atRisk instant
+	// period is a child of ctx that also ends with a suspension. When the cluster confirms the
+	// session, a new period begins and confirmed is closed.
+	period    context.Context
+	endPeriod context.CancelCauseFunc
+	confirmed chan struct{}
 	// states is set while this is the client's live session.
 	states *stateTracker
 	lastID uint64
@@ -46,20 +51,27 @@ type session struct {
 	strays []claimID
 	// users counts the holds and claims that the application has not finished with.
 	users int
-	// unreleased lists the holds whose release has yet to be delivered.
-	unreleased []*Hold
+	// cleanups has the calls that have yet to be delivered.
+	cleanups map[*cleanup]bool
+}
+
+// renewal is the message RenewSessionResponse.
+type renewal struct {
+	Safe        int64  `json:"safe_ms"`
+	Incarnation string `json:"cluster_incarnation"`
 }
 
 // renewalTimeout is short enough for several attempts before the deadline.
 func renewalTimeout(ttl time.Duration) time.Duration { return min(ttl/5, firstAttemptTimeout) }
 
-func openSession(t *transport, background *taskGroup, ttl, stopMargin time.Duration, label string) (*session, error) {
+func (c *Client) openSession() (*session, error) {
+	t := c.t
 	var response struct {
 		Session int64 `json:",string"`
 		TTL     int64 `json:"ttl_ms"`
-		Safe    int64 `json:"safe_ms"`
+		renewal
 	}
-	body := object{"ttl_ms": millis(ttl), "label": label}
+	body := object{"ttl_ms": millis(c.ttl), "label": c.label}
 	sent, err := t.call(t.ctx, request{path: "/v1/session/open", body: body, lane: laneRenewal}, &response)
 	if err != nil {
 		return nil, err
@@ -69,24 +81,30 @@ func openSession(t *transport, background *taskGroup, ttl, stopMargin time.Durat
 	}
 	s := &session{
 		t:           t,
-		background:  background,
+		background:  &c.background,
+		grace:       c.sessionGrace,
 		id:          strconv.FormatInt(response.Session, 10),
 		ttl:         fromMillis(response.TTL),
-		releaseDue:  make(chan struct{}, 1),
+		cleanups:    map[*cleanup]bool{},
 		straysFound: make(chan struct{}, 1),
 		polls:       map[chan struct{}]bool{},
 		holds:       map[uint64]*Hold{},
 		claims:      map[claimID]*claim{},
 	}
+	if s.incarnation = response.Incarnation; s.grace > 0 && s.incarnation == "" {
+		t.log.Warn("baton: ignoring SessionGrace, because the server does not support it; upgrade the cluster")
+		s.grace = 0
+	}
 	safe := fromMillis(response.Safe)
-	s.stopMargin = max(stopMargin, s.ttl-safe)
+	s.stopMargin = max(c.stopMargin, s.ttl-safe)
 	s.renewalInterval = time.Duration(float64(s.ttl/3) * (float64(s.ttl-s.stopMargin) / float64(safe)))
-	s.extendLocked(sent, safe)
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
+	s.period, s.endPeriod = context.WithCancelCause(s.ctx)
+	s.lease, s.endLease = context.WithCancel(t.ctx)
+	s.extendLocked(sent, safe)
 	s.supervise("renewal", func() { s.renew(sent) }, 0)
 	s.supervise("deadline", s.enforceDeadline, 0)
 	s.supervise("watch", s.watch, 0)
-	s.supervise("release", s.retryReleases, 0)
 	s.supervise("stray job", s.returnStrays, 0)
 	return s, nil
 }
@@ -95,15 +113,19 @@ func openSession(t *transport, background *taskGroup, ttl, stopMargin time.Durat
 func (s *session) extendLocked(sent instant, safe time.Duration) {
 	safe = min(safe, s.ttl-s.stopMargin)
 	s.deadline, s.atRisk = max(s.deadline, sent.add(safe)), sent.add(safe/2)
+	if s.period.Err() != nil && s.ctx.Err() == nil && s.deadline.remaining() > 0 {
+		s.period, s.endPeriod = context.WithCancelCause(s.ctx)
+		close(s.confirmed)
+	}
 	s.reportLocked()
 }
 
-// lock locks the session and ends it if its deadline has passed. All state is therefore as current as the clock.
+// lock locks the session and applies its deadline. All state is therefore as current as the clock.
 // Reading the clock is a system call, so hot paths that do not depend on the deadline lock mu directly.
 func (s *session) lock() {
 	s.mu.Lock()
 	if s.deadline.remaining() <= 0 && s.ctx.Err() == nil {
-		s.endLocked(lostError(LossRenewalFailed, "the session was not renewed before its deadline"))
+		s.expireLocked()
 	}
 }
 
@@ -129,7 +151,7 @@ func (s *session) endLocked(loss *Error) {
 	s.cancel(loss)
 	s.reportLocked()
 	// Anything but a claim has to expire once its loss is signalled.
-	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.unreleased) == 0 {
+	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.cleanups) == 0 {
 		s.background.start(s.renewForHandlers)
 	}
 	for _, h := range s.holds {
@@ -139,62 +161,6 @@ func (s *session) endLocked(loss *Error) {
 		c.loseLocked(loss)
 	}
 	s.closeIfUnusedLocked()
-}
-
-// leaveLocked ends one use of the session.
-func (s *session) leaveLocked() {
-	s.users--
-	s.closeIfUnusedLocked()
-}
-
-// closeIfUnusedLocked closes an ended session once no work relies on it. Closing earlier would release under running work.
-func (s *session) closeIfUnusedLocked() {
-	if s.users == 0 && s.ctx.Err() != nil {
-		s.background.start(func() { _ = s.close() })
-	}
-}
-
-func (s *session) close() error {
-	s.closeOnce.Do(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
-		defer cancel()
-		req := request{path: "/v1/session/close", body: object{"session": s.id}, lane: laneRenewal}
-		_, s.closeErr = s.t.call(ctx, req, nil)
-	})
-	return s.closeErr
-}
-
-// abandon ends the session without closing it, and releases the holds that are not running.
-func (s *session) abandon(running map[*ownership]*activity) error {
-	s.lock()
-	holds := slices.Clone(s.unreleased)
-	for _, h := range s.holds {
-		if running[&h.ownership] == nil {
-			holds = append(holds, h)
-		}
-	}
-	s.endLocked(closedLoss())
-	s.unlock()
-	for o := range running {
-		o.lose(closedLoss())
-	}
-
-	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
-	defer cancel()
-	results := make(chan error)
-	for _, h := range holds {
-		go func() {
-			_, err := s.t.call(ctx, s.releaseRequest(h.id), nil)
-			results <- err
-		}()
-	}
-	var failure error
-	for range holds {
-		if err := <-results; reasonOf(err) != reasonSessionExpired {
-			failure = cmp.Or(failure, err)
-		}
-	}
-	return failure
 }
 
 // call sends a call that is pointless after the session has ended, and ends the session if the server no longer has it.
@@ -208,24 +174,8 @@ func (s *session) call(ctx context.Context, req request, out any) (instant, erro
 
 func (s *session) endIfExpired(err error) {
 	if e := detailsOf(err); e.Reason == reasonSessionExpired {
+		s.endLease()
 		s.end(&e)
-	}
-}
-
-// deliver retries a call for as long as the session lives, unless the server rejects it for good.
-func (s *session) deliver(req request, out any) error {
-	req.persistent = true
-	for retries := 0; ; retries++ {
-		_, err := s.call(s.ctx, req, out)
-		switch {
-		case err == nil:
-			return nil
-		case !s.alive():
-			return context.Cause(s.ctx)
-		case !isRetriable(err):
-			return err
-		}
-		sleep(s.ctx, backoff(retries))
 	}
 }
 
@@ -262,16 +212,24 @@ func (s *session) renew(sent instant) {
 		if !sleepUntil(s.ctx, sent.add(s.renewalInterval)) || !s.alive() {
 			return nil
 		}
-		var response struct {
-			Safe int64 `json:"safe_ms"`
+		ctx := s.currentPeriod()
+		if ctx.Err() != nil {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(s.ctx, retryRound)
+			defer cancel()
 		}
-		renewed, err := s.call(s.ctx, req, &response)
+		var response renewal
+		renewed, err := s.call(ctx, req, &response)
 		if err != nil {
 			return err
 		}
 		sent = renewed
 		s.lock()
 		defer s.unlock()
+		// A backup can contain a session that has since expired.
+		if s.period.Err() != nil && response.Incarnation != s.incarnation {
+			s.endLocked(lostError(LossSessionExpired, "the cluster was reset or restored"))
+		}
 		s.extendLocked(sent, fromMillis(response.Safe))
 		return nil
 	})
@@ -308,15 +266,24 @@ func (s *session) hasHandlers() bool {
 
 // enforceDeadline signals the risk and the loss on time, even while a renewal is blocked.
 func (s *session) enforceDeadline() {
-	for s.ctx.Err() == nil {
+	for wasSuspended := false; s.ctx.Err() == nil; {
 		s.lock()
-		wake := s.atRisk
+		wake, limit, suspended := s.atRisk, s.deadline, s.period.Err() != nil
+		if suspended {
+			limit = limit.add(s.grace)
+		}
 		if wake.remaining() <= 0 {
 			// After a late renewal, the next risk can begin before this deadline.
-			wake = min(s.deadline, now().add(s.ttl/50))
+			wake = min(limit, now().add(s.ttl/50))
 		}
 		s.reportLocked()
 		s.unlock()
+		if suspended && !wasSuspended && s.ctx.Err() == nil {
+			s.t.log.Warn("baton: the session is suspended, and its holds are not valid", "session", s.id)
+		} else if wasSuspended && !suspended {
+			s.t.log.Info("baton: the cluster has confirmed the suspended session", "session", s.id)
+		}
+		wasSuspended = suspended
 		sleepUntil(s.ctx, wake)
 	}
 	if loss := context.Cause(s.ctx); !errors.Is(loss, ErrClosed) {
@@ -365,42 +332,4 @@ func (s *session) apply(update sessionUpdate) (warned []*Hold) {
 		s.reconcileClaimsLocked(*update.Claims)
 	}
 	return warned
-}
-
-func (s *session) releaseRequest(id uint64) request {
-	return request{path: "/v1/session/release", body: object{"session": s.id, "id": id}}
-}
-
-// releaseLater hands a release to the background. Without it, the hold would last as long as the session is renewed.
-func (s *session) releaseLater(h *Hold) {
-	s.lock()
-	defer s.unlock()
-	s.unreleased = append(s.unreleased, h)
-	notify(s.releaseDue)
-}
-
-// retryReleases keeps each hold listed until its release is delivered, so that a restart of the task loses none.
-func (s *session) retryReleases() {
-	s.keepTrying("baton: cannot release a hold", func() error {
-		s.lock()
-		holds := slices.Clone(s.unreleased)
-		s.unlock()
-		if len(holds) == 0 {
-			select {
-			case <-s.ctx.Done():
-			case <-s.releaseDue:
-			}
-		}
-		var failure error
-		for _, h := range holds {
-			if err := s.deliver(s.releaseRequest(h.id), nil); err != nil {
-				failure = err
-				continue
-			}
-			s.lock()
-			s.unreleased = slices.DeleteFunc(s.unreleased, func(each *Hold) bool { return each == h })
-			s.unlock()
-		}
-		return failure
-	})
 }

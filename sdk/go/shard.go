@@ -23,6 +23,8 @@ type Shard struct {
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	released sync.Once
+	// period is the session's period at the grant. A shard does not outlive a suspension.
+	period context.Context
 
 	// The session's mutex guards the remaining fields.
 	// syncedUntil is the deadline from the last sync.
@@ -44,10 +46,10 @@ type listedShard struct {
 
 func newShardLocked(ctx context.Context, s *session, enclosing enclosure, listed listedShard, deadline instant) *Shard {
 	hold := &Hold{name: listed.Shard, token: listed.Token, key: listed.Key}
-	shard := &Shard{hold: hold, syncedUntil: deadline}
+	shard := &Shard{hold: hold, period: s.period, syncedUntil: deadline}
 	hold.hold, hold.expiry, hold.expireLocked = hold, deadline, shard.expireLocked
 	hold.initLocked(ctx, s, enclosing)
-	shard.ctx, shard.cancel = context.WithCancelCause(hold.ctx)
+	shard.ctx, shard.cancel = context.WithCancelCause(hold.ctx())
 	return shard
 }
 
@@ -59,7 +61,7 @@ func (s *Shard) Token() int64 { return s.hold.token }
 
 // Ownership returns a context that, unlike the handler's, survives a handoff request and ends only with the ownership. Use
 // it for the work that must finish before the shard moves.
-func (s *Shard) Ownership() context.Context { return s.hold.ctx }
+func (s *Shard) Ownership() context.Context { return s.hold.ctx() }
 
 // Check returns an error that matches [ErrLost] if the ownership is unsafe, or [ErrHandoff] if the shard must move. It
 // reads the clock and does no IO.
@@ -91,9 +93,9 @@ func (s *Shard) Delete(ctx context.Context, key string) error { return s.Write(c
 // Write is a fenced write, like [Hold.Write]. During a handoff, pass [Shard.Ownership] as the context.
 func (s *Shard) Write(ctx context.Context, ops ...Op) error { return s.hold.Write(ctx, ops...) }
 
-// expireLocked loses the ownership if its session has ended or one of its deadlines has passed.
+// expireLocked loses the ownership if its period has ended or one of its deadlines has passed.
 func (s *Shard) expireLocked() {
-	switch loss, ended := context.Cause(s.hold.s.ctx).(*Error); {
+	switch loss, ended := context.Cause(s.period).(*Error); {
 	case ended:
 		s.hold.loseLocked(loss)
 	case s.hold.ended != nil, s.hold.expiry.remaining() > 0:
@@ -147,7 +149,7 @@ func (s *Shard) enforceStallTimeout() {
 		s.hold.lockOwn()
 		stallsAt := s.stallsAt
 		s.hold.s.unlock()
-		if stallsAt == 0 || !sleepUntil(s.hold.ctx, stallsAt) {
+		if stallsAt == 0 || !sleepUntil(s.hold.ctx(), stallsAt) {
 			return
 		}
 	}

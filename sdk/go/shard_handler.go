@@ -21,6 +21,8 @@ const (
 func (t *shardTerm) own(shard *Shard) {
 	var failure string
 	defer func() { t.release(shard, failure) }()
+	// The check signals a suspension.
+	defer context.AfterFunc(shard.period, func() { _ = shard.Check() })()
 	waiting, cancel := context.WithTimeout(shard.ctx, handlerWait)
 	defer cancel()
 	for previous := t.w.occupy(shard); previous != nil; previous = t.w.occupy(shard) {
@@ -90,7 +92,7 @@ func (t *shardTerm) watchForHang(shard *Shard) (stop func()) {
 		go shard.enforceStallTimeout()
 	}
 	running, cancel := context.WithCancel(context.Background())
-	unwatch := context.AfterFunc(shard.hold.forfeited, func() {
+	unwatch := context.AfterFunc(shard.hold.forfeited(), func() {
 		if fault := shard.ownFault(); fault != "" && sleep(running, handlerWait) {
 			t.giveUp(shard, fault)
 		}

@@ -89,13 +89,13 @@ func (t *shardTerm) leave() {
 	select {
 	case <-t.syncing.Done():
 	case <-t.w.ctx.Done():
-	case <-t.membership.ctx.Done():
+	case <-t.membership.ctx().Done():
 	}
 	if loss := t.membership.Check(); detailsOf(loss).Code == LossReplaced {
 		t.w.stop(loss)
 	}
 	// Leaving first keeps the released shards from being granted to this worker again.
-	_ = t.membership.release(withdrawTimeout)
+	_ = t.membership.release(allowance)
 	t.s.lock()
 	defer t.s.unlock()
 	t.leaving = true
@@ -222,7 +222,8 @@ func (t *shardTerm) release(shard *Shard, failure string) {
 	})
 }
 
-// sendRelease retries for as long as the session lives. Concurrent releases with the same failure share a call.
+// sendRelease waits for the cluster until the session is suspended or lost.
+// Concurrent releases with the same failure share a call.
 func (t *shardTerm) sendRelease(shard *Shard, failure string) {
 	t.s.lock()
 	t.unreleased[failure] = append(t.unreleased[failure], object{"shard": shard.ID(), "fencing_token": shard.Token()})
@@ -237,16 +238,16 @@ func (t *shardTerm) sendRelease(shard *Shard, failure string) {
 		delete(t.unreleased, failure)
 	}
 	t.s.unlock()
+	if size == 0 {
+		return
+	}
 	req := request{path: "/v1/shards/release", body: object{"group": t.w.g.name, "session": t.s.id, "shards": pending[:size]}}
 	if failure != "" {
 		req.body["error"] = failure
 	}
-	for failures := 0; size > 0 && t.s.alive(); failures++ {
-		err := t.s.deliver(req, nil)
-		if err == nil || !t.s.alive() {
-			return
-		}
-		t.w.log.Warn("baton: cannot release shards; retrying", "error", err)
-		sleep(t.s.ctx, backoff(failures))
+	if t.s.deliver(shard.period, req, nil) != nil {
+		// An outage is not the worker's failure, and must not make the server delay the shard.
+		delete(req.body, "error")
+		t.s.cleanUp(&cleanup{request: req})
 	}
 }

@@ -19,6 +19,7 @@ const (
 	StateIdle      State = "idle"      // The client has not opened a session yet.
 	StateConnected State = "connected" // The session is renewed on time.
 	StateAtRisk    State = "at_risk"   // Half of the session's safe time has passed without a renewal.
+	StateSuspended State = "suspended" // The deadline has passed, but not [Options.SessionGrace].
 	StateLost      State = "lost"      // The session has ended, and no new one has opened yet.
 	StateClosed    State = "closed"    // Close has stopped waiting for running work.
 )
@@ -57,6 +58,8 @@ func (s *session) reportLocked() {
 	case s.ctx.Err() != nil:
 		s.states.moveTo(StateLost)
 		s.states = nil
+	case s.period.Err() != nil:
+		s.states.moveTo(StateSuspended)
 	case s.atRisk.remaining() <= 0:
 		s.states.moveTo(StateAtRisk)
 	default:
@@ -140,7 +143,7 @@ func (c *Client) Health(ctx context.Context) Health {
 		defer cancel()
 	}
 	var err error
-	if c.stopping.Err() == nil {
+	if c.stopping.Err() == nil && c.State() != StateSuspended {
 		_, err = c.session(ctx)
 	}
 	state, left := c.stateAndTimeLeft()

@@ -1,6 +1,9 @@
 package baton
 
-import "context"
+import (
+	"context"
+	"strings"
+)
 
 // Participant is a holder or waiter.
 type Participant struct {
@@ -18,6 +21,19 @@ type Participant struct {
 	Priority *int
 }
 
+// Blocker is a foreign key: a key under a name that blocks it without holding it or waiting for it,
+// such as the holder of a nested name.
+type Blocker struct {
+	// Key has invalid UTF-8 replaced.
+	Key string
+	// Token is the key's create revision. The key blocks the waiters that have a greater token.
+	Token int64
+	// Session is the ID of the key's lease. A key without one (0) blocks until it is deleted.
+	Session int64
+	// Label describes the session's process.
+	Label string
+}
+
 // LockStatus is the state of a lock, semaphore or election.
 type LockStatus struct {
 	Holders []Participant
@@ -25,6 +41,8 @@ type LockStatus struct {
 	Waiters []Participant
 	// Limit is a semaphore's total number of permits, or 0 if it has none yet.
 	Limit int
+	// Blockers are in order of creation. The server may list only the oldest.
+	Blockers []Blocker
 }
 
 // LockStatus returns the holders and waiters of a lock.
@@ -58,6 +76,8 @@ func (c *Client) status(ctx context.Context, kind, name string) (LockStatus, err
 	for _, place := range append(line.Places, line.Candidates...) {
 		switch {
 		case len(place.ForeignKey) > 0:
+			key := strings.ToValidUTF8(string(place.ForeignKey), "\uFFFD")
+			status.Blockers = append(status.Blockers, Blocker{key, place.Token, place.Session, place.Label})
 		case place.Holds:
 			status.Holders = append(status.Holders, place.Participant)
 		default:

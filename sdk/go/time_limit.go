@@ -49,7 +49,7 @@ func (c *claim) extendedExpiry() instant {
 	if !c.serverEnforces {
 		return 0
 	}
-	ctx, cancel := context.WithTimeout(c.forfeited, extensionTimeout)
+	ctx, cancel := context.WithTimeout(c.forfeited(), extensionTimeout)
 	defer cancel()
 	var info struct {
 		Job      claimID

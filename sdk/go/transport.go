@@ -234,9 +234,6 @@ func (t *transport) send(ctx, limit context.Context, req request, payload []byte
 
 // assess records whether an attempt may have taken effect, and returns its error.
 func (r *retrier) assess(d delivery) error {
-	if d.sends > 0 && r.req.sent != nil {
-		*r.req.sent = true
-	}
 	if d.err == nil || d.sends == 0 {
 		return d.err
 	}
@@ -317,6 +314,15 @@ func (r *retrier) hopeless() error {
 		}
 	}
 	return cmp.Or(unsupported, r.giveUp(nil))
+}
+
+// outageError converts the error of a context whose deadline has passed before the cluster
+// responded into [ErrUnavailable].
+func (t *transport) outageError(err error) error {
+	if detailsOf(err).Kind != nil || !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
+		return err
+	}
+	return &Error{Kind: ErrUnavailable, Message: "the cluster did not respond in time: " + t.endpoints.describe(), cause: err}
 }
 
 // giveUp returns the error of a call that got no final response. cause is the error of its context, if that has ended.

@@ -78,7 +78,7 @@ func (c *Client) grantLease(ctx context.Context, ttl time.Duration) (string, err
 
 // revokeLease ignores a failure, after which the lease expires.
 func (c *Client) revokeLease(lease string) {
-	ctx, cancel := context.WithTimeout(context.Background(), withdrawTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), allowance)
 	defer cancel()
 	_ = c.t.read(ctx, "/v1/session/close", object{"session": lease}, nil)
 }

@@ -168,7 +168,7 @@ func (w *worker) claimFrom(ctx context.Context, src *source, most int, wait time
 		}
 		// The poll may have claimed jobs, which would stay claimed for as long as the session lives.
 		req.body["abandon"], req.wait, response = true, 0, pollResponse{}
-		if failure := s.deliver(req, &response); failure != nil {
+		if failure := s.deliver(s.currentPeriod(), req, &response); failure != nil {
 			w.report(src.name, fmt.Errorf("cannot abandon a poll: %w", failure))
 			return 0, err
 		}

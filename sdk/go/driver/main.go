@@ -26,6 +26,9 @@ type command struct {
 	Group, Worker, Address, Run, Prefix, Message   string
 	ID, Work, Target, Concurrency, Count, Attempts int
 	Revision                                       int64
+	Shared, Election, Watch                        bool
+	Priority                                       *int
+	Parts                                          []string
 	Try, Blind, Linger, Replace, Echo              bool
 	Timeout                                        *int `json:"timeout_ms"`
 	Stall                                          int  `json:"stall_ms"`
@@ -36,12 +39,17 @@ type event map[string]any
 
 // work is the body of a lock block, a leader's function, a job handler or a shard handler.
 type work struct {
-	ctx    context.Context
-	hold   *baton.Hold        // nil for a job or a shard
-	shard  *baton.Shard       // nil for any other work
-	job    *baton.Job[[]byte] // nil for any other work
-	check  func() error
-	finish chan command
+	// command and number identify the work in events.
+	command, number int
+	ctx             context.Context
+	hold            *baton.Hold        // nil for a job or a shard
+	shard           *baton.Shard       // nil for any other work
+	job             *baton.Job[[]byte] // nil for any other work
+	check           func() error
+	isBare          bool
+	finish          chan command
+	// resumed has the context of a hold that has been resumed.
+	resumed chan context.Context
 	// nested has the commands to execute in the work's goroutine.
 	nested chan func()
 	// putErr is the error of the last failed put.
@@ -145,13 +153,16 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 		} else if c.Timeout != nil {
 			options = append(options, baton.Timeout(milliseconds(*c.Timeout)))
 		}
+		if c.Shared {
+			options = append(options, baton.Shared())
+		}
 		return d.client.WithLock(ctx, c.Name, holdWork, options...)
 	case "acquire":
-		h, err := d.client.Lock(ctx, c.Name)
-		if err == nil {
-			d.start(c, &work{hold: h, check: h.Check}, h.Token(), event{})
-		}
-		return err
+		return d.acquire(ctx, c)
+	case "resume":
+		return d.resume(d.work(c.Work), done)
+	case "name":
+		done["name"] = baton.Name(c.Parts...)
 	case "release":
 		return d.work(c.Work).hold.Release(ctx)
 	case "finish":
@@ -220,6 +231,45 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 	return nil
 }
 
+func (d *driver) acquire(ctx context.Context, c command) (err error) {
+	var h *baton.Hold
+	switch {
+	case c.Priority != nil:
+		h, err = d.client.Election(c.Name).Campaign(ctx, c.Value, baton.CandidatePriority(*c.Priority))
+	case c.Election:
+		h, err = d.client.Election(c.Name).Campaign(ctx, c.Value)
+	default:
+		h, err = d.client.Lock(ctx, c.Name)
+	}
+	if err != nil {
+		return err
+	}
+	w := &work{hold: h, check: h.Check, isBare: true}
+	d.start(c, w, h.Token(), event{})
+	if c.Watch {
+		d.signalAfter(h.Context(), w)
+	}
+	return nil
+}
+
+func (d *driver) signalAfter(ctx context.Context, w *work) {
+	context.AfterFunc(ctx, func() { d.emit(event{"id": w.command, "event": "signal", "work": w.number}) })
+}
+
+func (d *driver) resume(w *work, done event) error {
+	ctx, err := w.hold.Resume()
+	if err != nil {
+		return err
+	}
+	done["token"] = strconv.FormatInt(w.hold.Token(), 10)
+	if w.isBare {
+		d.signalAfter(ctx, w)
+	} else {
+		w.resumed <- ctx
+	}
+	return nil
+}
+
 func (w *work) put(ctx context.Context, c command) (err error) {
 	if w.shard != nil {
 		err = w.shard.Put(ctx, c.Key, []byte(c.Value))
@@ -265,10 +315,11 @@ func (d *driver) observe(ctx context.Context, c command) error {
 
 // start numbers a work and announces it.
 func (d *driver) start(c command, w *work, token int64, started event) int {
-	w.finish, w.nested = make(chan command, 1), make(chan func())
+	w.finish, w.nested, w.resumed = make(chan command, 1), make(chan func()), make(chan context.Context)
 	d.mu.Lock()
 	d.works = append(d.works, w)
 	number := len(d.works)
+	w.command, w.number = c.ID, number
 	d.mu.Unlock()
 	started["id"], started["event"], started["work"], started["token"] = c.ID, "started", number, strconv.FormatInt(token, 10)
 	d.emit(started)
@@ -293,6 +344,8 @@ func (d *driver) run(c command, w *work, token int64, started event) error {
 		case <-lost:
 			d.emit(event{"id": c.ID, "event": "lost", "work": number})
 			lost = nil
+		case w.ctx = <-w.resumed:
+			signal = w.ctx.Done()
 		case execute := <-w.nested:
 			execute()
 		case finish := <-w.finish:
