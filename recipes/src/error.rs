@@ -156,6 +156,12 @@ pub enum Error {
     /// A request failed.
     #[error(transparent)]
     Client(#[from] baton_client::Error),
+    /// A semaphore with holders or waiters cannot be deleted. The call had no effect.
+    #[error("semaphore {name:?} has holders or waiters: delete it once they have released it")]
+    SemaphoreInUse {
+        /// Name of the semaphore.
+        name: String,
+    },
 }
 
 impl From<shards::Invalid> for Error {

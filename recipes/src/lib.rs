@@ -111,7 +111,7 @@ pub use hold::{Acquire, Grant, Hold, Position};
 pub use latch::CountdownLatch;
 pub use multi_lock::{MultiGuard, MultiLock};
 pub use mutex::{LockInfo, Mutex, MutexGuard, Waiter};
-pub use name::Name;
+pub use name::{Name, name};
 pub use presence::Listing;
 pub use queue::{ActiveJob, Handling, Settled, Stop, Verdict, Worker};
 pub use queue::{BulkChange, JobInfo, JobPage, JobQuery, JobState, QueuePolicy, QueueStatus};

@@ -65,6 +65,18 @@ impl Name {
     }
 }
 
+/// Builds a name from arbitrary strings or bytes, such as a URL. The name is valid for every
+/// recipe, and is the same in all of Baton's clients. Different parts give independent names,
+/// whereas a holder of the lock `docs/intro` blocks the lock `docs`.
+///
+/// ```
+/// let name = baton_recipes::name(["page", "https://example.com/docs"]);
+/// assert_eq!(name, "page:https%3A%2F%2Fexample.com%2Fdocs");
+/// ```
+pub fn name(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
+    name::of_parts(parts)
+}
+
 /// Validates a name that becomes one segment of a key. `what` describes the name in the error.
 pub(crate) fn check_segment(what: &str, name: &str) -> Result<(), Error> {
     name::check_segment(name).map_err(|error| {

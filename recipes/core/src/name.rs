@@ -138,9 +138,42 @@ pub fn unescape(segment: &str) -> String {
     segment.replace("%2F", "/").replace("%25", "%")
 }
 
+/// Builds a name that is valid for every recipe. Different `parts` give independent names.
+pub fn of_parts(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
+    let parts = Vec::from_iter(parts.into_iter().map(|it| escape_part(it.as_ref())));
+    let name = parts.join(":");
+    match is_reserved(name.as_bytes()) {
+        true => name.replace('.', "%2E"),
+        false => name,
+    }
+}
+
+fn escape_part(part: &[u8]) -> String {
+    let encode = |byte: &u8| format!("%{byte:02X}");
+    let mut escaped = String::from(if part.is_empty() { "%" } else { "" });
+    for chunk in part.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match u8::try_from(character) {
+                Ok(byte @ (..b' ' | b'%' | b'/' | b':' | b'+')) => escaped += &encode(&byte),
+                _ => escaped.push(character),
+            }
+        }
+        escaped.extend(chunk.invalid().iter().map(encode));
+    }
+    escaped
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn parts_are_escaped_and_joined() {
+        assert_eq!(of_parts(["page", "a://b/"]), "page:a%3A%2F%2Fb%2F");
+        assert_eq!(of_parts(["", "%+\n größe"]), "%:%25%2B%0A größe");
+        assert_eq!(of_parts([b"a\xff"]), "a%FF");
+        assert_eq!(of_parts(["baton.recipes"]), "baton%2Erecipes");
+    }
 
     #[test]
     fn only_the_reserved_directory_and_names_under_it_are_reserved() {

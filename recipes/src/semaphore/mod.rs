@@ -130,6 +130,22 @@ impl Semaphore {
         Ok(())
     }
 
+    /// Deletes the stored limit, which is all that an idle semaphore leaves behind. Returns whether
+    /// there was one. The next request sets the limit again.
+    ///
+    /// If the future is dropped early, the outcome is unknown. The call is idempotent.
+    ///
+    /// # Errors
+    /// [`Error::SemaphoreInUse`] if it has holders or waiters, [`Error::Client`] if there is no
+    /// response or the outcome is unknown.
+    pub async fn delete(&self) -> Result<bool, Error> {
+        let request = semaphore::delete(self.directory.as_str());
+        let response = self.session.client().txn(Txn { request }).await?;
+        semaphore::was_deleted(&response).ok_or_else(|| Error::SemaphoreInUse {
+            name: self.name.clone(),
+        })
+    }
+
     /// Returns the holders and the waiters, in order, as of one revision.
     ///
     /// # Errors

@@ -19,6 +19,16 @@ async fn slots(permit: &Permit) -> Vec<u32> {
 }
 
 on_both! {
+    async fn only_an_idle_semaphore_is_deleted(server: Server) {
+        let semaphore = semaphore(&server.session().await, 2);
+        let permit = semaphore.acquire().await.unwrap();
+        assert!(matches!(semaphore.delete().await, Err(Error::SemaphoreInUse { .. })));
+        permit.release().await.unwrap();
+        assert!(semaphore.delete().await.unwrap());
+        assert_eq!(server.count("baton.recipes/semaphore/").await, 0);
+        assert!(!semaphore.delete().await.unwrap());
+    }
+
     async fn two_requests_for_all_permits_do_not_deadlock(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let inside = Arc::new(AtomicUsize::new(0));
