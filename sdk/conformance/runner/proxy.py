@@ -48,8 +48,9 @@ class Proxy:
         self.retry_timeout = ""
         #: The bandwidth of each connection in each direction.
         self.bytes_per_second = math.inf
-        #: Seconds by which the bytes of each read are delayed.
+        #: Seconds by which the bytes of a read are delayed, if they contain the pattern `delayed`.
         self.latency = 0.0
+        self.delayed = b""
         self.target = target
         self._certificates = certificates
         self._socket = self._bind()
@@ -147,7 +148,7 @@ class Proxy:
     async def _copy(self, link: _Link, source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError):
             while data := await source.read(1 << 16):
-                if self.latency:
+                if self.latency and re.search(self.delayed, data):
                     await asyncio.sleep(self.latency)
                 await self._flowing.wait()
                 if link.is_dead:

@@ -87,6 +87,44 @@ async def abandoned_session(t: Trial) -> None:
         t.within(2, (await candidate.started(2)).started - healed, "the next term")
 
 
+async def _try_across_outage(t: Trial, env: dict[str, str]) -> None:
+    name = t.name("lock")
+    driver, proxy = await t.proxied(ttl=t.ttl, env=env, terminate_tls=True)
+    witness = await driver.hold(t.name("lock", "witness"))
+    t.background(t.keep_alive((await t.places(witness.span.resource))[0]["session"]))
+
+    async def is_acquired() -> bool:
+        if has_hold := bool(await t.tokens(name)):
+            # Takes effect after the proxy's reset, and holds the retry back.
+            asyncio.get_running_loop().call_soon(proxy.cut_off)
+        return has_hold
+
+    proxy.swallow_response(is_acquired)
+    attempt = driver.send("lock", name=name, **{"try": True})
+    await witness.signalled()
+    witness.finish()
+    # Lets a second attempt overtake the clean-up of the first.
+    proxy.latency, proxy.delayed = 0.5, rb"/v1/session/(release|close|renew)"
+    proxy.reset()
+    await driver.wait(f"the start or end of {attempt}", lambda: attempt.works or attempt.result)
+    for work in attempt.works:
+        work.finish()
+    await attempt.ends_with(None, "Unavailable", "Lost")
+    await t.queued(name, 0)
+
+
+@case(31, seconds=12)
+async def try_across_loss(t: Trial) -> None:
+    """A try-lock whose session is lost before the response arrives does not report its own first attempt as Busy."""
+    await _try_across_outage(t, {})
+
+
+@case(31, seconds=12)
+async def try_across_suspension(t: Trial) -> None:
+    """A try-lock whose session is suspended before the response arrives does not report its own first attempt as Busy."""
+    await _try_across_outage(t, {"BATON_SESSION_GRACE": "60s"})
+
+
 @case(32, seconds=15, cluster=ClusterOptions())
 async def cluster_reset(t: Trial) -> None:
     """A config view and a leader observer reload after a cluster reset, whether the new revision is lower or higher."""

@@ -22,7 +22,7 @@ from .watches import Watches, judge_puts
 #: The clients that close during the busy phase, for each unit of `Settings.scale`.
 _CLOSES = 2
 #: The grace periods of the clients, in seconds: none, one that ends during an outage, and one that outlasts it.
-_GRACE_PERIODS = (0, 2, 30, 30)
+_GRACE_PERIODS = (0, 2, 30, 30, 30)
 
 
 class Run:
@@ -94,7 +94,7 @@ class Run:
             await proxy.listen()
         driver = await trial.spawn(ttl=settings.ttl, via=[proxy.port for proxy in proxies], env=env, language=language)
         trial.log(f"{driver.name} has the settings {env}")
-        return Client(language, driver, rng.random() < 0.7, proxies)
+        return Client(language, driver, rng.random() < 0.8, proxies)
 
     def _join(self, client: Client) -> None:
         self._app.clients.append(client)
