@@ -1,7 +1,6 @@
 //! The holds of a client-renewed session: their records, and the transactions that begin and end them.
 //!
 //! ```text
-//! baton.recipes/lanes/<lease>/ended                  the highest ID of a hold that has ended
 //! baton.recipes/lanes/<lease>/holds/<id>             a `HoldRecord`, created together with the hold's keys
 //! baton.recipes/lanes/<lease>/links/<parent>-<id>    created together with a hold that has a parent
 //! baton.recipes/lanes/<lease>/registrations/<key>    rewritten by each hold that registers <key>
@@ -12,8 +11,9 @@
 //! These keys are among the session's lanes, so permissions on session keys cover them.
 //!
 //! A record stays until the client ends its hold, even if another client deletes the hold's keys. A retry therefore finds the
-//! record, and cannot acquire again. After that, `ended` rejects an acquisition that was delayed in the network, which would
-//! otherwise hold the resource for as long as the session lives.
+//! record, and cannot acquire again. After that, the ID is [retired](crate::hold_ids).
+//! An acquisition that was delayed in the network would otherwise hold the resource for as long as
+//! the session lives.
 //!
 //! Links let deadlock detection find a hold's children by key prefix, and its parent by create revision, without reading all
 //! records of the session.
@@ -21,7 +21,6 @@
 //! The record of a candidate with a priority names only the candidate's key. Other holds of the session may use the same leader
 //! key at other times, so the hold's [`Stage`] identifies its leader key by create revision.
 
-use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::{Compare, RequestOp, TxnRequest, TxnResponse};
 use baton_proto::log::HoldRecord;
 use baton_proto::log::hold_record::Kind;
@@ -29,6 +28,7 @@ use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::hold_ids::{if_usable, set_watermark};
 use crate::txn::{delete, get, if_attached, if_created, if_modified, nested, put, response, when};
 use crate::wait_queue::lock::MULTI_LOCK_MAX;
 use crate::wait_queue::{Plan, Position, election, keys};
@@ -36,7 +36,8 @@ use crate::wait_queue::{Plan, Position, election, keys};
 /// Maximum size of a session's label.
 pub const LABEL_BYTES_MAX: usize = 1024;
 
-/// Returns the key that stores the highest ended ID. A lease is a client-renewed session if this key is attached to it.
+/// Returns the key of the [watermark](crate::hold_ids). A lease is a client-renewed session if this
+/// key is attached to it.
 pub fn ended_key(lease: i64) -> Bytes {
     (keys::lanes(lease) + "/ended").into()
 }
@@ -102,7 +103,7 @@ pub fn term_token(key: &[u8], created: i64) -> Option<i64> {
 }
 
 /// Formats an ID so that byte order is numeric order.
-fn sortable(id: u64) -> String {
+pub(crate) fn sortable(id: u64) -> String {
     // Each call of a session builds several keys, and `format!` pads slowly.
     let digit = |at: u32| char::from(b"0123456789abcdef"[(id >> (4 * at)) as usize % 16]);
     (0..16).rev().map(digit).collect()
@@ -111,22 +112,7 @@ fn sortable(id: u64) -> String {
 /// Turns a new lease into a session.
 pub fn open(lease: i64, label: Bytes) -> TxnRequest {
     let label = put(&keys::session(lease).into(), label, lease);
-    when(Vec::new(), vec![label, set_ended(lease, 0)])
-}
-
-fn set_ended(lease: i64, id: u64) -> RequestOp {
-    put(&ended_key(lease), sortable(id).into(), lease)
-}
-
-/// Condition that the session exists, and that all holds that have ended have a lower ID.
-fn if_unused(lease: i64, id: u64) -> Compare {
-    Compare {
-        result: CompareResult::Less.into(),
-        target: CompareTarget::Value.into(),
-        key: ended_key(lease),
-        target_union: Some(TargetUnion::Value(sortable(id).into())),
-        ..Compare::default()
-    }
+    when(Vec::new(), vec![label, set_watermark(lease, 0)])
 }
 
 /// The progress of a hold that began as a candidate with a priority. It only moves forward.
@@ -310,7 +296,7 @@ pub enum Entered {
     Found(StoredHold),
     /// The plan's conditions failed.
     Refused,
-    /// A hold with this or a higher ID has ended.
+    /// The ID is retired.
     Stale,
     /// The lease has ended or is not a session.
     NoSession,
@@ -329,8 +315,9 @@ impl Attempt {
         }
     }
 
-    /// Returns the transaction that creates the hold unless its ID has been used.
-    pub fn txn(&self, lease: i64, id: u64) -> TxnRequest {
+    /// Returns the transaction that creates the hold unless its ID has been used. `refused` runs if
+    /// the plan's conditions fail, and must retire the ID in the [last](Self::is_last) attempt.
+    pub fn txn(&self, lease: i64, id: u64, refused: Vec<RequestOp>) -> TxnRequest {
         let key = record_key(lease, id);
         let store = |is_immediate| {
             let record = HoldRecord {
@@ -355,10 +342,11 @@ impl Attempt {
         let create = TxnRequest {
             compare: self.plan.conditions.clone(),
             success: writes.collect(),
-            failure: Vec::from_iter(self.is_last.then(|| set_ended(lease, id))),
+            failure: refused,
         };
+        let has_no_record = [if_created(&key, 0)].into_iter();
         TxnRequest {
-            compare: vec![if_created(&key, 0), if_unused(lease, id)],
+            compare: has_no_record.chain(if_usable(lease, id)).collect(),
             success: vec![nested(create)],
             failure: vec![get(&key), get(&ended_key(lease))],
         }
@@ -391,20 +379,20 @@ impl Attempt {
 }
 
 /// Returns the transaction that ends a hold. `record` is the hold's record as the caller has read it, and `hold` is parsed from
-/// it. The transaction fails if either is outdated.
+/// it. The transaction fails if either is outdated. `retire` [retires](crate::hold_ids) the ID.
 pub fn end(
     lease: i64,
     id: u64,
     record: Option<&KeyValue>,
     hold: Option<&StoredHold>,
+    retire: Vec<RequestOp>,
 ) -> TxnRequest {
     let key = record_key(lease, id);
     let mut ops = hold.map(StoredHold::delete_keys).unwrap_or_default();
     let link = hold.and_then(|hold| link_key(lease, id, &hold.record));
     ops.extend(link.iter().map(delete));
     ops.extend(record.map(|_| delete(&key)));
-    let retire = when(vec![if_unused(lease, id)], vec![set_ended(lease, id)]);
-    ops.push(nested(retire));
+    ops.extend(retire);
     let created = record.map_or(0, |record| record.create_revision);
     let mut conditions = vec![if_created(&key, created)];
     conditions.extend(hold.and_then(StoredHold::if_same_stage));

@@ -59,7 +59,9 @@ pub use applied::{
 };
 pub use archive::Archive;
 pub use arena::Arena;
-pub use auth::{Access, Auth, Permissions, RECIPE_RULES_LEVEL, ROOT, has_no_password};
+pub use auth::{
+    Access, Auth, HOLD_TOMBSTONES_LEVEL, Permissions, RECIPE_RULES_LEVEL, ROOT, has_no_password,
+};
 pub use bump::REVISION_BUMP_KEY;
 pub use compaction::{CompactCursor, rows_before};
 pub use dedup::SCOPED_REQUEST_IDS_LEVEL;

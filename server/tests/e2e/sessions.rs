@@ -97,6 +97,21 @@ async fn an_acquisition_that_arrives_after_its_release_has_no_effect() {
 }
 
 #[tokio::test]
+async fn an_id_stays_usable_while_later_holds_end() {
+    let fixture = Fixture::of(1).await;
+    let session = Session::open(fixture.client()).await;
+    session.holds(lock(2, "a")).await;
+    let busy = session.acquire(no_wait(lock(3, "a"))).await;
+    assert_eq!(reason(busy), Reason::Busy);
+    session.release(2).await;
+    session.holds(lock(1, "a")).await;
+    for id in [2, 3] {
+        let delayed = session.acquire(lock(id, "b")).await;
+        assert_eq!(reason(delayed), Reason::StaleHoldId);
+    }
+}
+
+#[tokio::test]
 async fn a_release_leaves_no_key_of_the_hold() {
     let fixture = Fixture::of(1).await;
     let session = Session::open(fixture.client()).await;

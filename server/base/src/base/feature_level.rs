@@ -11,12 +11,13 @@ use std::io;
 
 use baton_proto::log::Command;
 use baton_proto::log::command::Op;
+use baton_recipes_core::hold_ids;
 use baton_state_machine::{State, v2};
 use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 17;
+pub const LEVEL: u32 = 18;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -63,6 +64,8 @@ pub const WITH_AUTOPILOT: u32 = 16;
 pub const WITH_QUEUE_RULES: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
 /// First feature level at which several commands can share a log entry.
 pub const WITH_BATCHES: u32 = 17;
+/// First feature level at which a hold ID can have a tombstone. Older releases would accept the ID.
+pub const WITH_HOLD_TOMBSTONES: u32 = baton_state_machine::HOLD_TOMBSTONES_LEVEL;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -100,6 +103,7 @@ pub fn of_cluster(state: &State) -> u32 {
 /// Returns the minimum level that can apply `op`.
 pub fn needed_by(op: &Op) -> u32 {
     match op {
+        Op::Txn(txn) if hold_ids::changes_tombstones(txn) => WITH_HOLD_TOMBSTONES,
         Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)

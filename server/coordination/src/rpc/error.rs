@@ -138,7 +138,7 @@ pub enum RpcError {
     ShardNotFound(Arc<str>),
     ShardGroupInUse,
     TooManyWorkers,
-    /// The session has ended a hold with this ID or a higher one.
+    /// The session has retired this hold ID.
     StaleHoldId(u64),
     /// The session's hold with this ID is for another resource.
     HoldIdInUse(u64),

@@ -10,6 +10,8 @@ use crate::{ApplyError, KeyRange};
 
 /// First feature level whose commands are authorized with the [rules for recipe keys](Permissions::has_recipe_rules).
 pub const RECIPE_RULES_LEVEL: u32 = 10;
+/// First feature level at which the permission on session keys covers a range of tombstones.
+pub const HOLD_TOMBSTONES_LEVEL: u32 = 18;
 
 /// The kind of access to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,34 +27,32 @@ pub enum Access {
 pub struct Permissions<'a> {
     /// The caller's role names and the role table, or `None` if the caller is unrestricted.
     limits: Option<(&'a [String], &'a BTreeMap<String, Role>)>,
-    has_recipe_rules: bool,
+    /// The feature level that selects the rules.
+    pub(super) level: u32,
 }
 
 impl<'a> Permissions<'a> {
     pub(super) const EVERYTHING: Self = Self {
         limits: None,
-        has_recipe_rules: true,
+        level: u32::MAX,
     };
 
     pub(super) fn of(user: &'a User, roles: &'a BTreeMap<String, Role>) -> Self {
         Self {
             limits: Some((&user.roles, roles)),
-            has_recipe_rules: true,
+            level: u32::MAX,
         }
     }
 
     /// Returns the rights for a command of this feature level. Every member, whatever its release, must reach the same verdict
     /// on a command, now and when it replays the log. So the level in the command selects the rules, not that of the cluster.
     pub(super) fn at_level(self, level: u32) -> Self {
-        Self {
-            has_recipe_rules: level >= RECIPE_RULES_LEVEL,
-            ..self
-        }
+        Self { level, ..self }
     }
 
     /// Whether [reserved keys](crate::reserved) have rules of their own. Otherwise they are checked like any other key.
     pub fn has_recipe_rules(&self) -> bool {
-        self.has_recipe_rules
+        self.level >= RECIPE_RULES_LEVEL
     }
 
     /// Whether the caller is unrestricted.

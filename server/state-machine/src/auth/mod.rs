@@ -11,7 +11,7 @@ use baton_proto::authpb::{Permission, User, UserAddOptions};
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{AssignToken, Caller, StoredAuth};
 
-pub use grants::{Access, Permissions, RECIPE_RULES_LEVEL};
+pub use grants::{Access, HOLD_TOMBSTONES_LEVEL, Permissions, RECIPE_RULES_LEVEL};
 pub(crate) use grants::{Role, is_range};
 
 use crate::applied::Changes;

@@ -274,7 +274,7 @@ fn may_affect_hold(permissions: &Permissions<'_>, key: &[u8]) -> Result<(), Appl
     }
 }
 
-/// Checks access to a range, which may be a single [session key](session_keys).
+/// Checks access to a range, which may be a single [session key](session_keys) or some tombstones.
 fn may_access(
     permissions: &Permissions<'_>,
     leases: LeaseCheck<'_>,
@@ -283,7 +283,8 @@ fn may_access(
 ) -> Result<(), ApplyError> {
     permissions.check(access, range).or_else(|denied| {
         let lease = session_keys::lease_of(permissions, access, range.start());
-        leases(lease.filter(|_| range.is_single()).ok_or(denied)?)
+        let is_within = range.is_single() || session_keys::is_tombstone_range(permissions, range);
+        leases(lease.filter(|_| is_within).ok_or(denied)?)
     })
 }
 

@@ -4,10 +4,11 @@
 //! Their names contain only a lease ID, so no key range separates one team's sessions from another's. Instead, a permission on
 //! the key [`OWN_SESSIONS`] applies to the session keys of every lease that the user may renew.
 
+use baton_recipes_core::hold_ids::is_tombstone;
 use baton_recipes_core::wait_queue::keys;
 use bytes::Bytes;
 
-use super::grants::{Access, Permissions};
+use super::grants::{Access, HOLD_TOMBSTONES_LEVEL, Permissions};
 use crate::KeyRange;
 
 /// The prefix of session labels without its trailing slash.
@@ -18,4 +19,13 @@ pub(super) fn lease_of(permissions: &Permissions<'_>, access: Access, key: &[u8]
     let lease = keys::session_lease(key)?;
     let own = KeyRange::new(OWN_SESSIONS, Bytes::new());
     (permissions.has_recipe_rules() && permissions.check(access, &own).is_ok()).then_some(lease)
+}
+
+/// Whether `range` is among the tombstones of one session, and so is authorized like its start.
+pub(super) fn is_tombstone_range(permissions: &Permissions<'_>, range: &KeyRange) -> bool {
+    permissions.level >= HOLD_TOMBSTONES_LEVEL
+        && is_tombstone(range.start())
+        && range
+            .end()
+            .is_some_and(|end| end.starts_with(range.start()))
 }

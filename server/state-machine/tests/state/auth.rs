@@ -4,7 +4,7 @@ use baton_proto::authpb::Permission;
 use baton_proto::authpb::permission::Type::{self, Read, Readwrite, Write};
 use baton_proto::etcdserverpb::{self as pb, Compare};
 use baton_proto::log::{AssignToken, Caller};
-use baton_state_machine::{Access, ApplyError, Effect, RECIPE_RULES_LEVEL};
+use baton_state_machine::{Access, ApplyError, Effect, HOLD_TOMBSTONES_LEVEL, RECIPE_RULES_LEVEL};
 
 use crate::world::{
     IntoOp, Request, World, bytes, compact, delete, delete_range, get, grant, leased, put, range,
@@ -410,6 +410,23 @@ fn with_sessions() -> World {
         allowed(&mut world, leased(key, "", 1));
     }
     world
+}
+
+#[test]
+fn the_only_range_of_session_keys_is_among_the_tombstones_of_an_own_session() {
+    let mut world = with_sessions();
+    let lanes = |start: &str, end: &str| {
+        let key = |rest| format!("baton.recipes/lanes/{rest}");
+        delete_range(&key(start), &key(end))
+    };
+    let tombstones = lanes("1/tombstones/", "1/tombstones/5");
+    denied(&mut world, tombstones.clone());
+    world.level = HOLD_TOMBSTONES_LEVEL;
+    allowed(&mut world, tombstones.clone());
+    denied(&mut world, lanes("1/tombstones/", "2/tombstones/5"));
+    denied(&mut world, lanes("1/", "1/tombstones/5"));
+    world.caller = caller("bob");
+    denied(&mut world, tombstones);
 }
 
 #[test]

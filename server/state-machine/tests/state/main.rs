@@ -8,6 +8,7 @@ mod counters;
 mod dedup;
 mod guards;
 mod hash;
+mod hold_ids;
 mod holds;
 mod leases;
 mod loading;

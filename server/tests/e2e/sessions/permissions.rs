@@ -65,6 +65,18 @@ async fn a_narrow_role_can_use_every_kind_of_hold_on_its_own_names_only() {
 }
 
 #[tokio::test]
+async fn a_narrow_role_can_end_its_holds_out_of_order() {
+    let server = AuthServer::start(&[]).await;
+    grant_sessions(&server, "both", &[]).await;
+    let session = open(&server).await;
+    session.release(2).await;
+    session.holds(no_wait(lock(1, "k/a"))).await;
+    session.release(1).await;
+    let delayed = session.acquire(lock(2, "k/a")).await;
+    assert_eq!(reason(delayed), Reason::StaleHoldId);
+}
+
+#[tokio::test]
 async fn the_error_for_a_missing_session_permission_explains_how_to_get_it() {
     let server = AuthServer::start(&[]).await;
     let opened = Session::open_with(&server.client, Some(&server.user), LONG_TTL_MS).await;

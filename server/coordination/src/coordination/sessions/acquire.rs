@@ -17,7 +17,7 @@ use bytes::Bytes;
 
 use super::status::Tracked;
 use super::target::{Options, Target};
-use super::{check_id, supports};
+use super::{check_id, retire, supports};
 use crate::base::feature_level::WITH_SESSION_PRIORITIES;
 use crate::coordination::common::lease::check_session;
 use crate::coordination::discovery::presence::Presence;
@@ -141,7 +141,11 @@ impl<'a> Acquisition<'a> {
                 target if target.has_priority() => Box::pin(self.candidate(conflicts)).await?,
                 _ => self.waiter(conflicts).await?,
             };
-            let (txn, is_last) = (attempt.txn(lease, id), attempt.is_last);
+            let refused = match attempt.is_last {
+                true => retire(self.coordinator, lease, id).await?,
+                false => Vec::new(),
+            };
+            let (txn, is_last) = (attempt.txn(lease, id, refused), attempt.is_last);
             let (rpc, cost) = (&self.coordinator.rpc, txn_cost(&txn));
             let written = rpc.write_planned(self.caller, txn, Priority::Acquire, cost);
             let committed = written.await?;

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use baton_proto::etcdserverpb::LeaseRevokeRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use baton_recipes_core::hold_ids::is_tombstone;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::ended_key;
 use baton_recipes_core::txn::{delete, if_attached, nested, when};
@@ -70,7 +71,8 @@ fn is_large_session(state: &State, lease: i64) -> bool {
 }
 
 /// Deletes a session's keys in light entries, so that the locks of other clients commit in between. The keys of the holds go
-/// first: while a hold's record exists, a late retry cannot acquire it again.
+/// first: while a hold's record exists, a late retry cannot acquire it again. The keys that
+/// retire IDs stay until the revocation.
 async fn delete_in_parts(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -83,7 +85,8 @@ async fn delete_in_parts(
             let mut keys = next_part(&coordinator.core().state().read(), lease, after);
             let Some(last) = keys.last() else { break };
             after = Bound::Excluded(last.clone());
-            keys.retain(|key| *key != ended && session_lease(key).is_some() == deletes_records);
+            keys.retain(|key| *key != ended && !is_tombstone(key));
+            keys.retain(|key| session_lease(key).is_some() == deletes_records);
             if keys.is_empty() {
                 tokio::task::consume_budget().await;
                 continue;

@@ -15,18 +15,21 @@ mod watch;
 
 use std::time::Duration;
 
+use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{BindSession, Caller};
 use baton_proto::v1 as pb;
+use baton_recipes_core::hold_ids;
 use baton_recipes_core::priority::Priority;
-use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX};
-use baton_state_machine::Access;
+use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX, ended_key};
+use baton_state_machine::{Access, KeyRange};
 use bytes::Bytes;
 
 use super::Coordinator;
 use super::common::lease::{Session, check_session, millis, safe_after_renewal};
 use crate::base::client_capacity::{self, Demand};
-use crate::base::feature_level::WITH_SESSIONS;
+use crate::base::feature_level::{WITH_HOLD_TOMBSTONES, WITH_SESSIONS};
 use crate::core::admission::txn_cost;
+use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 pub use acquire::acquire;
@@ -104,6 +107,28 @@ async fn supports(coordinator: &Coordinator, level: u32) -> Result<bool, RpcErro
         coordinator.core().read_barrier().await?;
     }
     Ok(coordinator.has_level(level))
+}
+
+/// Plans the retirement of a hold's ID from this member's state, which may be outdated.
+async fn retire(
+    coordinator: &Coordinator,
+    lease: i64,
+    id: u64,
+) -> Result<Vec<RequestOp>, RpcError> {
+    if !coordinator.has_level(WITH_HOLD_TOMBSTONES) {
+        return Ok(vec![hold_ids::retire_up_to(lease, id)]);
+    }
+    let stored = scan::pair(coordinator.core(), &ended_key(lease)).await?;
+    let watermark = stored.map_or(0, |pair| hold_ids::parse_watermark(&pair.value));
+    let state = coordinator.core().state().read();
+    let count = |(start, end)| state.count_keys(&KeyRange::new(start, end)) as u64;
+    Ok(hold_ids::retire(
+        lease,
+        id,
+        watermark,
+        hold_ids::WINDOW,
+        count,
+    ))
 }
 
 fn check_id(id: u64) -> Result<u64, RpcError> {

@@ -9,8 +9,8 @@ use baton_recipes_core::session_holds::{self, StoredHold, record_key};
 use baton_recipes_core::txn::delete;
 use bytes::Bytes;
 
-use super::check_id;
 use super::status::{Tracked, session_expired};
+use super::{check_id, retire};
 use crate::coordination::Coordinator;
 use crate::coordination::common::lease::check_session;
 use crate::core::scan;
@@ -40,7 +40,9 @@ pub async fn release(
                 .write_planned(caller, txn, Priority::Release, 0)
         };
         let stored = hold.as_ref().map(|hold| &hold.stored);
-        let ended = write(session_holds::end(lease, id, record.as_ref(), stored)).await;
+        let retire = retire(coordinator, lease, id).await?;
+        let end = session_holds::end(lease, id, record.as_ref(), stored, retire);
+        let ended = write(end).await;
         let committed = match (ended, &hold) {
             // Retiring the ID takes a put. The record also keeps the ID from being used again, and ends with the session.
             (Err(RpcError::NoSpace), Some(hold)) => Box::pin(write(hold.stored.abandon())).await?,
