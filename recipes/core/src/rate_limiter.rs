@@ -8,11 +8,13 @@
 //! [`Waiter`] therefore reserves nothing until its first permit is almost valid, so it has nothing to refund if it gives up or
 //! dies. A reservation of several permits stays the latest one until it is almost valid.
 //!
+//! A missing key is a full bucket, so the Raft leader deletes the key once it [is idle](is_idle).
+//!
 //! The state machine runs [`Rate`] and [`Bucket`] for the rate limit of a job queue, so a change to them needs a new feature level.
 
 use std::time::Duration;
 
-use baton_proto::etcdserverpb::TxnRequest;
+use baton_proto::etcdserverpb::{TxnRequest, request_op};
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
@@ -20,6 +22,11 @@ use crate::{parse_decimal, txn};
 
 /// Prefix of all rate limiters.
 pub const PREFIX: &str = "baton.recipes/rate/";
+/// How long a limiter must be full and unchanged before its key is deleted.
+///
+/// A [commit](Bucket::commit) that takes longer may find the key absent again, although others have
+/// taken permits since the quote. Its permits must not be used.
+pub const IDLE: Duration = Duration::from_secs(10);
 /// How long before its first permit is valid a waiter reserves. It hides the commit latency, which would lower the rate.
 const LOOKAHEAD: Duration = Duration::from_millis(50);
 /// Longest wait for which a client reserves permits in advance.
@@ -37,6 +44,21 @@ const BURST_TIME_MAX: Duration = Duration::from_secs(100 * 365 * 86400);
 /// Returns the key of a rate limiter.
 pub fn key(name: &str) -> Bytes {
     format!("{PREFIX}{name}").into()
+}
+
+/// Whether a limiter's key can be deleted at the Unix time `now`. `unchanged_for` protects a
+/// limiter that is in use, however slow the clocks of its clients are.
+pub fn is_idle(value: &[u8], now: Duration, unchanged_for: Duration) -> bool {
+    let tat = parse_decimal(value).map_or(Duration::ZERO, Duration::from_nanos);
+    unchanged_for.min(now.saturating_sub(tat)) >= IDLE
+}
+
+/// Whether a transaction writes a limiter's key, as a commit or a refund does.
+pub fn is_written_by(txn: &TxnRequest) -> bool {
+    txn.success.iter().any(|op| match &op.request {
+        Some(request_op::Request::RequestPut(put)) => put.key.starts_with(PREFIX.as_bytes()),
+        _ => false,
+    })
 }
 
 /// An invalid rate or request.

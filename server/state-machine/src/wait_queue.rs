@@ -61,6 +61,13 @@ impl State {
         Some(self.index.get(key)?.0.main)
     }
 
+    /// Returns the revision of a key's last put, even if the key is deleted but not yet compacted.
+    pub fn last_put(&self, key: &[u8]) -> Option<i64> {
+        let changes = self.index.find(key)?.changes();
+        let puts = changes.filter(|(change, _)| !change.is_tombstone());
+        puts.last().map(|(change, _)| change.main)
+    }
+
     /// Returns the newest key of `directory` that is older than `create_revision`.
     pub fn predecessor(&self, directory: &KeyRange, create_revision: i64) -> Option<&[u8]> {
         let older = self.created(directory, 0, create_revision - 1);

@@ -131,6 +131,23 @@ async fn keys_that_pass_for_locks_cannot_exhaust_the_memory() {
 }
 
 #[tokio::test]
+async fn rate_limiters_leave_most_of_the_reserve_to_locks() {
+    let cluster = start(&[]).await;
+    let member = &cluster.members[0];
+    for user in 0.. {
+        let limiter = format!("{user:04000}");
+        let request = json!({"limiter": limiter, "limit": 1, "period_ms": 3_600_000});
+        let page = post(member, "/v1/rate/acquire", "", &request.to_string()).await;
+        if !page.body.contains("acquired") {
+            assert!(page.body.contains(NO_SPACE), "{}", page.body);
+            break;
+        }
+    }
+    let lease = grant(&member.client(), 600).await;
+    acquire(&member.client(), "lock", lease).await;
+}
+
+#[tokio::test]
 async fn locks_use_a_bounded_reserve_while_puts_are_refused() {
     let cluster = start(&[KEEP_ALL]).await;
     let (member, client) = (&cluster.members[0], cluster.members[0].client());

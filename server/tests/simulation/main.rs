@@ -5,6 +5,7 @@ mod costs;
 mod feature_levels;
 mod health;
 mod holds;
+mod idle_keys;
 mod key_memory;
 mod leader_outage;
 mod leadership;

@@ -306,12 +306,8 @@ impl Actor {
             let left = response.map(|response| {
                 let keys = response.keys.into_iter();
                 let keys = keys.map(|key| String::from_utf8_lossy(&key).into_owned());
-                // These last as long as the lease. A retry's marker does because the call that it supersedes can arrive at any time.
-                let of_session = [
-                    "baton.recipes/sessions/",
-                    "baton.recipes/lanes/",
-                    "baton.recipes/taken-over/",
-                ];
+                // These last as long as the lease.
+                let of_session = ["baton.recipes/sessions/", "baton.recipes/lanes/"];
                 keys.filter(|key| !of_session.iter().any(|own| key.starts_with(own)))
                     .collect::<Vec<_>>()
             });

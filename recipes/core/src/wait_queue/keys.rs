@@ -31,7 +31,8 @@ pub const SEMAPHORES: &str = "baton.recipes/semaphore/";
 pub const SESSIONS: &str = "baton.recipes/sessions/";
 /// Prefix of deduplication lanes.
 const LANES: &str = "baton.recipes/lanes/";
-const TAKEN_OVER: &str = "baton.recipes/taken-over/";
+/// Prefix of [`taken_over`] markers.
+pub const TAKEN_OVER: &str = "baton.recipes/taken-over/";
 
 /// Length of the longest [`LeaseHex`]: a sign and 16 digits.
 const LEASE_HEX_MAX: usize = 17;

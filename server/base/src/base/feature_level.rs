@@ -66,6 +66,8 @@ pub const WITH_QUEUE_RULES: u32 = baton_recipes_core::job_queue::step::RULES_LEV
 pub const WITH_BATCHES: u32 = 17;
 /// First feature level at which a hold ID can have a tombstone. Older releases would accept the ID.
 pub const WITH_HOLD_TOMBSTONES: u32 = baton_state_machine::HOLD_TOMBSTONES_LEVEL;
+/// First feature level at which taken-over markers are deleted. Older releases could miss one.
+pub const WITH_MARKER_EXPIRY: u32 = 18;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";

@@ -7,6 +7,7 @@ pub mod config;
 pub mod counter;
 pub mod discovery;
 pub mod elections;
+mod idle_keys;
 pub mod inspect;
 pub mod job_queue;
 pub mod locks;
@@ -71,8 +72,9 @@ impl Coordinator {
         let retention = job_queue::manage::sweep(coordinator.clone());
         let schedules = schedule::run(coordinator.clone());
         let shards = shards::controller::run(coordinator.core().clone());
+        let idle_keys = idle_keys::run(coordinator.clone());
         let work = async {
-            join_loops!(work, schedules, retention, shards);
+            join_loops!(work, schedules, retention, shards, idle_keys);
         };
         (coordinator, Box::pin(work))
     }

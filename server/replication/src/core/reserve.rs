@@ -8,6 +8,7 @@ use baton_proto::etcdserverpb::AlarmType;
 use baton_proto::log::Command;
 use baton_proto::log::command::Op;
 use baton_recipes_core::priority::Priority;
+use baton_recipes_core::rate_limiter;
 use baton_state_machine::State;
 use bytes::Bytes;
 use metrics::counter;
@@ -20,11 +21,13 @@ use crate::base::feature_level::{self, WITH_QUOTAS};
 const RESERVE_BYTES_MIN: u64 = 16 << 20;
 
 /// Returns the size of the store from which writes of this priority are refused. Acquisitions stop before releases do, so a worker
-/// can finish the jobs that it has claimed.
-fn limit(quota: u64, priority: Priority) -> u64 {
+/// can finish the jobs that it has claimed. Rate limiters stop first: a worker may need one to
+/// drain a queue, but their keys have no lease, and must not displace the locks.
+fn limit(quota: u64, priority: Priority, is_limiter: bool) -> u64 {
     let reserve = (quota / 10).max(RESERVE_BYTES_MIN.min(quota / 2));
     quota.saturating_add(match priority {
         Priority::Renewal | Priority::Release => reserve,
+        Priority::Acquire if is_limiter => reserve / 8,
         Priority::Acquire => reserve / 4 * 3,
         Priority::Bulk => 0,
     })
@@ -59,7 +62,10 @@ impl Core {
         let state = self.state().read();
         let (_, is_raised_by_operator) = self.nospace_alarms(&state);
         let quota = self.identity().quota_bytes;
-        let is_used_up = quota.is_some_and(|quota| state.size_bytes() >= limit(quota, priority));
+        let is_limiter =
+            matches!(&command.op, Some(Op::Txn(txn)) if rate_limiter::is_written_by(txn));
+        let limit = quota.map(|quota| limit(quota, priority, is_limiter));
+        let is_used_up = limit.is_some_and(|limit| state.size_bytes() >= limit);
         if is_raised_by_operator || is_used_up || feature_level::of_cluster(&state) < WITH_QUOTAS {
             return None;
         }

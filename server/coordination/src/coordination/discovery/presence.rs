@@ -284,10 +284,12 @@ impl Registration {
         self.key_ref.entered(self.claim);
     }
 
-    /// Returns the key's mod revision if the key is still attached to the lease.
+    /// Returns the key's mod revision if the key is still attached to the lease, and has not been
+    /// created again.
     fn changed(&self, state: &State) -> Option<i64> {
         let lease = state.lease(self.lease)?;
-        let is_own = lease.keys.contains(&self.key);
+        let is_own = lease.keys.contains(&self.key)
+            && state.create_revision(&self.key) <= Some(self.claim.create_revision);
         is_own.then(|| state.mod_revision(&self.key)).flatten()
     }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::log::Caller;
-use baton_recipes_core::rate_limiter::{Bucket, Request, Reservation, Waiter};
+use baton_recipes_core::rate_limiter::{Bucket, IDLE, Request, Reservation, Waiter};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -204,7 +204,7 @@ impl Dispatcher {
         let (first, _) = &due[0];
         let rpc = &self.coordinator.rpc;
         match rpc.write(&first.caller, bucket.commit(&self.key)).await {
-            Ok(response) if response.succeeded => {}
+            Ok(response) if response.succeeded && quoted_at.elapsed() < IDLE => {}
             Ok(_) => {
                 self.calls
                     .splice(..0, due.into_iter().map(|(call, _)| call));
