@@ -3,6 +3,7 @@
 mod deadlocks;
 mod fixture;
 mod full_member;
+mod idle_names;
 mod limits;
 mod numbered_writers;
 mod permissions;
