@@ -15,7 +15,7 @@ use crate::commands::{
     alarm, auth, barrier, check, cluster, completion, counter, debug, elect, endpoint, follow,
     group, guard, history, input, inspect, kv, latch, lease, lock, maintenance, man, member,
     mirror, once, queue, quota, rate, run, schedule, semaphore, service, shard, snapshot, txn,
-    version, watch, why,
+    verbs, version, watch, why,
 };
 use crate::context::Context;
 use crate::error::{BAD_ARGUMENTS, Failure, Result};
@@ -389,6 +389,11 @@ fn explain(
         }
     };
     let path = path(command, arguments);
+    // `rate` requires a flag, so `rate list` never gets to run.
+    if path == "batonctl rate" {
+        let words = arguments.split(|word| word == "rate").nth(1);
+        verbs::warn(inspect::Kind::Rate, words.unwrap_or_default(), &[]);
+    }
     let takes_command = [
         "lock",
         "semaphore",

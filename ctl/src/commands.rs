@@ -45,6 +45,7 @@ mod stray;
 mod terminations;
 mod timeout;
 pub mod txn;
+pub mod verbs;
 pub mod version;
 pub mod watch;
 pub mod why;

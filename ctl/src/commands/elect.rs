@@ -15,9 +15,10 @@ use futures_util::StreamExt;
 
 use super::hold::blockers::{describe_waiter, session_of};
 use super::hold::{HAND_OVER, Holding, Wording};
+use super::inspect::Kind;
 use super::session::{Options, TEMPORARY_TTL, close};
 use super::timeout::within;
-use super::{stray, text};
+use super::{stray, text, verbs};
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::output::{self, Column, Reply, json_line, print_stderr, table_or_columns, word};
@@ -132,6 +133,7 @@ impl Elect {
             };
             return self.hand_over(context, name, value).await;
         }
+        verbs::warn(Kind::Election, &self.arguments, &self.command);
         if value.is_none() && self.command.is_empty() {
             return Err(Failure::arguments("no proposal argument but -l not set"));
         }

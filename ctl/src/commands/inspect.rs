@@ -2,10 +2,13 @@
 
 mod describe;
 mod format;
+mod kind;
 mod list;
 mod status;
+mod stored;
 
 pub use describe::Describe;
+pub use kind::Kind;
 pub use list::List;
 pub use status::Status;
 

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use baton_client::Get;
 use baton_proto::v1::ResetLatchRequest;
 use baton_recipes::CountdownLatch;
+use baton_recipes_core::latch;
 use clap::{Args, Subcommand};
 
 use super::timeout::{seconds, within};
@@ -80,6 +82,20 @@ impl LatchArgs {
             0 => format!("Latch {} is open", self.name),
             missing => format!("Latch {} waits for {missing} more", self.name),
         })
+    }
+}
+
+/// Shows a latch like `latch status`, with the count that its first arrival has stored.
+pub async fn describe(context: &Context, name: String) -> Result<()> {
+    let key = Get::key(latch::Latch(&name).count_key());
+    let stored = context.client.get(key).await?.kvs.pop();
+    if let Some(count) = stored.and_then(|it| str::from_utf8(&it.value).ok()?.parse().ok()) {
+        let which = LatchArgs { name, count };
+        return Latch::Status { which }.run(context).await;
+    }
+    match context.output.is_json() {
+        true => json_line(|json| json.object(|json| json.field("name").text(&name))),
+        false => output::print_line(format!("Latch {name} has no arrivals")),
     }
 }
 

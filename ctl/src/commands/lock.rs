@@ -1,7 +1,6 @@
 //! `batonctl lock`: runs a command under a lock, and lists, shows and force-releases locks.
 
-use std::ffi::{OsStr, OsString};
-use std::path::Path;
+use std::ffi::OsString;
 
 use baton_proto::v1 as pb;
 use baton_proto::v1::ask_to_release_request::Of;
@@ -13,9 +12,10 @@ use futures_util::{StreamExt, stream};
 use super::hold::blockers::{and_more, describe_waiter, session_of};
 use super::hold::nesting::Wanted;
 use super::hold::{Holding, Wording};
+use super::inspect::Kind;
 use super::session::Options;
-use super::{stray, text};
-use crate::arguments::{Program, name_and_command};
+use super::{stray, text, verbs};
+use crate::arguments::name_and_command;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::help::is_typo;
@@ -194,27 +194,14 @@ fn reject_typo(name: &str, command: &[OsString]) -> Result<()> {
         return Ok(());
     };
     let [program, ..] = command else {
-        if Program::current() == Program::Batonctl {
-            print_stderr(format_args!(
-                "Warning: acquiring a lock named {name:?}. Did you mean `batonctl lock {meant}`?"
-            ));
-        }
         return Ok(());
     };
-    if is_program(program) {
+    if verbs::is_program(program) {
         return Ok(());
     }
     Err(Failure::arguments(format!(
         "program {program:?} not found, so it cannot run under the lock {name:?}; did you mean `batonctl lock {meant}`?"
     )))
-}
-
-fn is_program(name: &OsStr) -> bool {
-    if name.as_encoded_bytes().contains(&b'/') {
-        return Path::new(name).exists();
-    }
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|directory| directory.join(name).exists())
 }
 
 impl Run {
@@ -229,6 +216,7 @@ impl Run {
         if self.command.is_empty() {
             reject_typo(name, command)?;
         }
+        verbs::warn(Kind::Lock, &self.arguments, &self.command);
         let mut signals = Signals::new(!command.is_empty())?;
         let mut holding =
             Holding::open(context, &self.options, name, WORDING, command, &mut signals).await?;

@@ -17,8 +17,9 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::hold::nesting::{self, Wanted};
+use super::inspect::Kind;
 use super::session::{Options, close, with_session};
-use super::text;
+use super::{text, verbs};
 use crate::arguments::name_and_command;
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
@@ -112,7 +113,7 @@ impl Once {
     }
 }
 
-async fn status(context: &Context, name: &str) -> Result<()> {
+pub async fn status(context: &Context, name: &str) -> Result<()> {
     let result = with_session(context, async |session| {
         session.run_once(name)?.result().await
     });
@@ -143,6 +144,7 @@ impl Run {
         let [name, command @ ..] = &words[..] else {
             return Err(Failure::arguments("once takes a name and a command"));
         };
+        verbs::warn(Kind::Once, &self.arguments, &self.command);
         if command.is_empty() {
             return Err(Failure::arguments("once requires a command after --"));
         }

@@ -16,6 +16,7 @@ use super::session::with_session;
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::{self, Column, json_line, table_or_columns};
+pub use manage::list_queues;
 
 /// Push and process jobs in a queue with at-least-once delivery
 #[derive(Debug, Subcommand)]
@@ -86,7 +87,7 @@ impl Queue {
             Self::Progress(progress) => progress.run(context).await,
             Self::Wait(wait) => wait.run(context).await,
             Self::List { name: Some(name) } => list(context, &name).await,
-            Self::List { name: None } => manage::list_queues(context).await,
+            Self::List { name: None } => list_queues(context, &|_| true).await,
             Self::Manage(manage) => manage.run(context).await,
             Self::Dead { name } => dead(context, &name).await,
             Self::Revive(Revive { name, jobs }) => {

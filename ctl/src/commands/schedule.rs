@@ -128,13 +128,7 @@ impl Schedule {
                     false => output::print_line(done),
                 };
             }
-            Self::List { queue } => {
-                return match baton_recipes::list_schedules(client, queue.as_deref()).await {
-                    Ok(schedules) => print_list(context, schedules),
-                    Err(baton_recipes::Error::Client(error)) => Err(explain(error)),
-                    Err(error) => Err(error.into()),
-                };
-            }
+            Self::List { queue } => return list(context, queue.as_deref(), &|_| true).await,
         };
         let info = info.map_err(explain)?;
         match context.output.format() {
@@ -168,7 +162,17 @@ fn explain(error: baton_client::Error) -> Failure {
     }
 }
 
-fn print_list(context: &Context, schedules: Vec<ScheduleInfo>) -> Result<()> {
+/// Prints the schedules and cron jobs whose names `is_wanted` accepts.
+pub async fn list(
+    context: &Context,
+    queue: Option<&str>,
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> Result<()> {
+    let mut schedules = match baton_recipes::list_schedules(&context.client, queue).await {
+        Err(baton_recipes::Error::Client(error)) => return Err(explain(error)),
+        schedules => schedules?,
+    };
+    schedules.retain(|info| info.schedule.as_ref().is_some_and(|it| is_wanted(&it.name)));
     match context.output.format() {
         Format::Json => json_line(|json| json.array(&schedules, write_json)),
         Format::Protobuf => output::print_data(

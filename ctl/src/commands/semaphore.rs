@@ -9,8 +9,9 @@ use clap::{Args, Subcommand};
 use super::hold::blockers::DIAGNOSTICS_TIMEOUT;
 use super::hold::nesting::Wanted;
 use super::hold::{Held, Holding, Wording};
+use super::inspect::Kind;
 use super::session::{Options, TEMPORARY_TTL};
-use super::text;
+use super::{text, verbs};
 use crate::arguments::name_and_command;
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -163,6 +164,7 @@ impl Run {
             ));
         };
         let name = text(name)?;
+        verbs::warn(Kind::Semaphore, &self.arguments, &self.command);
         let mut signals = Signals::new(!command.is_empty())?;
         let mut holding =
             Holding::open(context, &self.options, name, WORDING, command, &mut signals).await?;

@@ -11,6 +11,7 @@ use clap::{Args, Subcommand};
 
 use crate::context::Context;
 use crate::error::{Failure, LOST, Result};
+pub use show::{Show, list};
 
 /// Distribute shards across workers, with one owner per shard
 #[derive(Debug, Subcommand)]
@@ -25,7 +26,7 @@ Examples:
   batonctl shard owner orders customer/42")]
 pub enum Shard {
     Work(work::Work),
-    Show(show::Show),
+    Show(Show),
     /// List the shard groups
     List,
     Owner(show::Owner),
@@ -45,7 +46,7 @@ impl Shard {
         match self {
             Self::Work(work) => work.run(context).await,
             Self::Show(show) => show.run(context).await,
-            Self::List => show::list(context).await,
+            Self::List => list(context, &|_| true).await,
             Self::Owner(owner) => owner.run(context).await,
             Self::Set(set) => set.run(context).await,
             Self::Drain(drain) => drain.run(context).await,

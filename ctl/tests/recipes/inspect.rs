@@ -36,6 +36,65 @@ async fn a_held_lock_is_listed_and_described_with_its_session() {
 }
 
 #[tokio::test]
+async fn every_kind_of_recipe_is_listed_and_described() {
+    let server = Server::start().await;
+    let mut leader = Background::start(&server.address, &["elect", "my-election", "host"]);
+    leader.line().await;
+    for line in [
+        "semaphore limit my-semaphore 3",
+        "shard set my-shards --count=2",
+        "queue push my-queue job",
+        "schedule set my-queue my-cron --cron=@yearly",
+        "once my-once -- true",
+        "rate my-rate --limit=1 --per=1h",
+        "latch arrive my-latch a --count=3",
+        "counter add my-counter 7",
+        "put my-config/workers 8",
+    ] {
+        server.ok(line).await;
+    }
+    for (kind, plural, detail) in [
+        ("election", "elections", "holds"),
+        ("semaphore", "semaphores", "No holders"),
+        ("shards", "shard-groups", "2 shards"),
+        ("queue", "queues", "1"),
+        ("cron", "schedules", "@yearly"),
+        ("once", "tasks", "is done"),
+        ("rate", "rate-limiters", "refilled at"),
+        ("latch", "latches", "2 more"),
+        ("counter", "counters", "7"),
+        ("config", "configs", "workers"),
+    ] {
+        let name = format!("my-{kind}");
+        let listed = server.ok(&format!("list {plural}")).await;
+        assert!(listed.out.contains(&name), "{kind}: {listed}");
+        assert_eq!(listed.out.lines().count(), 2, "{kind}: {listed}");
+        let filtered = server.ok(&format!("list {kind} other")).await;
+        assert!(!filtered.out.contains(&name), "{kind}: {filtered}");
+        let described = server.ok(&format!("describe {kind} {name}")).await;
+        assert!(described.out.contains(detail), "{kind}: {described}");
+    }
+}
+
+#[tokio::test]
+async fn a_verb_in_place_of_a_name_is_acquired_with_a_suggestion() {
+    let server = Server::start().await;
+    for (arguments, meant) in [
+        (&["semaphore", "list"][..], "list semaphores"),
+        (&["lock", "status"], "list locks"),
+        (&["elect", "show", "main"], "describe election main"),
+    ] {
+        let mut holder = Background::start(&server.address, arguments);
+        holder.wait_for_stderr(&format!("`batonctl {meant}`")).await;
+        assert!(holder.line().await.contains(&format!("{}/", arguments[1])));
+    }
+    for (line, meant) in [("once ls", "list tasks"), ("rate ls", "list rate-limiters")] {
+        let refused = server.ctl(line).await;
+        assert!(refused.err.contains(meant), "{refused}");
+    }
+}
+
+#[tokio::test]
 async fn bidirectional_controls_in_names_and_labels_are_escaped() {
     let server = Server::start().await;
     let arguments = ["lock", "a\u{202e}b", "--label=c\u{2066}d"];

@@ -187,6 +187,14 @@ mod tests {
     }
 
     #[test]
+    fn list_and_describe_accept_every_kind() {
+        for kind in Kind::value_variants().iter().filter(|it| **it != Kind::All) {
+            let found = crate::commands::inspect::Kind::from_str(&kind.name(), false);
+            assert!(found.is_ok(), "{kind:?}");
+        }
+    }
+
+    #[test]
     fn a_short_prefix_does_not_cover_the_reserved_keys() {
         assert!(covers(Kind::Lock, "ba", true, "backup/1f"));
         assert!(covers(Kind::Lock, "ba", true, "bazaar/1f"));

@@ -1,52 +1,76 @@
 //! `batonctl describe`: one resource in detail.
 
+use baton_client::Get;
 use baton_proto::v1 as pb;
 use baton_proto::v1::describe_lock_request::Of;
-use clap::{Args, ValueEnum};
+use baton_recipes_core::double_barrier;
+use clap::Args;
 
-use super::explain;
 use super::format::{self, print_graph, print_json, print_rows};
-use super::list::all_pages;
+use super::list::{all_pages, barriers};
+use super::{Kind, explain, stored};
+use crate::commands::barrier::Barrier;
+use crate::commands::counter::Counter;
+use crate::commands::queue::Queue;
+use crate::commands::{latch, once, schedule, shard};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::Column::{Number, Text};
 use crate::output::{self, on_one_line};
 
-/// Show a lock, semaphore, session, service or group, with the state of each client's lease
+/// Show one lock, election, queue, session or other resource in detail
 #[derive(Args, Debug)]
 #[command(after_help = "\
-With -w json, prints the same JSON as the HTTP API, with all result pages merged.
+With -w json, prints a lock, election, semaphore, session, service or group like the HTTP API, with
+all result pages merged. A kind that has its own command for this, such as `queue list NAME` or
+`shard show`, is printed as by that command.
 
 Examples:
   batonctl describe lock deploy
   batonctl describe session 694d7b1c03af2e01")]
 pub struct Describe {
-    /// Type of the resource
+    /// Kind of the resource, singular or plural
     kind: Kind,
     /// Name of the resource, or the hexadecimal ID of a session
     name: String,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Kind {
-    #[value(alias = "election")]
-    Lock,
-    Semaphore,
-    Session,
-    Service,
-    Group,
-}
-
 impl Describe {
     pub async fn run(self, context: &Context) -> Result<()> {
-        match self.kind {
-            Kind::Lock => lock(context, Of::Lock(self.name)).await,
-            Kind::Semaphore => lock(context, Of::Semaphore(self.name)).await,
-            Kind::Session => session(context, &self.name).await,
-            Kind::Service => service(context, self.name).await,
-            Kind::Group => group(context, self.name).await,
+        let Self { kind, name } = self;
+        match kind {
+            Kind::Lock | Kind::Election | Kind::Waits => lock(context, Of::Lock(name)).await,
+            Kind::Semaphore => lock(context, Of::Semaphore(name)).await,
+            Kind::ShardGroup => shard::Show::workers_of(name).run(context).await,
+            Kind::Queue => Queue::List { name: Some(name) }.run(context).await,
+            Kind::Schedule => schedule::list(context, None, &|it| it == name).await,
+            Kind::Once => once::status(context, &name).await,
+            Kind::Rate => stored::rate_limiter(context, &name).await,
+            Kind::Barrier if !is_double_barrier(context, &name).await => {
+                Barrier::Status { name }.run(context).await
+            }
+            Kind::Barrier | Kind::DoubleBarrier => {
+                let request = pb::ListRequest {
+                    filter: name.clone(),
+                    ..Default::default()
+                };
+                barriers(context, request, &|it| it == name).await
+            }
+            Kind::Latch => latch::describe(context, name).await,
+            Kind::Counter => Counter::Get { name }.run(context).await,
+            Kind::Service => service(context, name).await,
+            Kind::Group => group(context, name).await,
+            Kind::Config => stored::config(context, &name).await,
+            Kind::Session => session(context, &name).await,
         }
     }
+}
+
+/// Whether `list barriers` shows this name. The user of a plain barrier may not read these keys.
+async fn is_double_barrier(context: &Context, name: &str) -> bool {
+    let members = Get::prefix(double_barrier::Layout::new(name).member(""));
+    let found = context.client.get(members.keys_only().limit(1)).await;
+    found.is_ok_and(|found| !found.kvs.is_empty())
 }
 
 async fn lock(context: &Context, of: Of) -> Result<()> {

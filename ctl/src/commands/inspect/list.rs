@@ -1,10 +1,13 @@
 //! `batonctl list`: all resources of one kind.
 
 use baton_proto::v1 as pb;
-use clap::{Args, ValueEnum};
+use baton_recipes_core::{counter, latch, rate_limiter, run_once};
+use clap::Args;
 
-use super::explain;
 use super::format::{self, print_graph, print_json, print_rows};
+use super::stored::{self, Layout};
+use super::{Kind, explain};
+use crate::commands::{queue, schedule, shard};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::output::Column::{Number, Text};
@@ -12,43 +15,29 @@ use crate::output::Column::{Number, Text};
 /// Number of entries to request at once.
 pub(super) const PAGE: u32 = 500;
 
-/// List all locks, sessions, services, groups or double barriers, or the wait-for graph
+/// List the locks, elections, queues, sessions or other resources of one kind
 #[derive(Args, Debug)]
 #[command(after_help = "\
-With -w json, prints the same JSON as the HTTP API, with all result pages merged. For other
-resources, use `batonctl queue list`, `batonctl schedule list` and `batonctl shard list`.
+With -w json, prints locks, elections, semaphores, sessions, services, groups, barriers and waits
+like the HTTP API, with all result pages merged. Queues, schedules and shard groups are printed as
+by their own `list` commands, and the other kinds as an array of names.
 
 Examples:
   batonctl list locks
   batonctl list sessions web-7      # the sessions on the host web-7
   batonctl list waits")]
 pub struct List {
-    /// Type of the resources
+    /// Kind of the resources, singular or plural
     kind: Kind,
     /// List only entries that contain this text in their name or, for locks and sessions, in a client's label
     #[arg(default_value = "", hide_default_value = true)]
     filter: String,
 }
 
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Kind {
-    /// Locks, elections and semaphores
-    Locks,
-    /// Leases, with what they hold and wait for
-    Sessions,
-    /// Services, with their instance counts
-    Services,
-    /// Groups, with their member counts
-    Groups,
-    /// Double barriers that have a participant
-    Barriers,
-    /// The wait-for graph and its deadlocks
-    Waits,
-}
-
 /// Calls a paginated RPC until its last page, and evaluates to the first response with the `$entries` of all pages.
+/// `$is_wanted` filters the entries.
 macro_rules! all_pages {
-    ($context:expr, $call:ident, $request:expr, $entries:ident) => {{
+    ($context:expr, $call:ident, $request:expr, $entries:ident $(, $is_wanted:expr)?) => {{
         let mut request = $request;
         request.most = $crate::commands::inspect::list::PAGE;
         let mut all = $context
@@ -66,6 +55,10 @@ macro_rules! all_pages {
             all.$entries.extend(page.$entries);
             all.next = page.next;
         }
+        $(
+            all.$entries.retain($is_wanted);
+            all.total = all.$entries.len() as u64;
+        )?
         if $context.output.is_json() {
             return print_json(&all);
         }
@@ -76,16 +69,29 @@ pub(super) use all_pages;
 
 impl List {
     pub async fn run(self, context: &Context) -> Result<()> {
+        let filter = self.filter.to_lowercase();
+        let is_wanted = &|name: &str| name.to_lowercase().contains(&filter);
+        let stored = |layout| stored::list(context, layout, is_wanted);
         let request = pb::ListRequest {
             filter: self.filter,
             ..Default::default()
         };
         match self.kind {
-            Kind::Locks => locks(context, request.filter).await,
-            Kind::Sessions => sessions(context, request.filter).await,
-            Kind::Services => services(context, request).await,
-            Kind::Groups => groups(context, request).await,
-            Kind::Barriers => barriers(context, request).await,
+            Kind::Lock | Kind::Election | Kind::Semaphore => {
+                locks(context, self.kind, request.filter).await
+            }
+            Kind::ShardGroup => shard::list(context, is_wanted).await,
+            Kind::Queue => queue::list_queues(context, is_wanted).await,
+            Kind::Schedule => schedule::list(context, None, is_wanted).await,
+            Kind::Once => stored(Layout::Directory(run_once::PREFIX)).await,
+            Kind::Rate => stored(Layout::Key(rate_limiter::PREFIX)).await,
+            Kind::Barrier | Kind::DoubleBarrier => barriers(context, request, &|_| true).await,
+            Kind::Latch => stored(Layout::Directory(latch::PREFIX)).await,
+            Kind::Counter => stored(Layout::Key(counter::PREFIX)).await,
+            Kind::Service => services(context, request).await,
+            Kind::Group => groups(context, request).await,
+            Kind::Config => stored(Layout::Config).await,
+            Kind::Session => sessions(context, request.filter).await,
             Kind::Waits if request.filter.is_empty() => waits(context).await,
             Kind::Waits => Err(Failure::arguments(
                 "`list waits` takes no filter: use `batonctl describe lock NAME`",
@@ -94,12 +100,17 @@ impl List {
     }
 }
 
-async fn locks(context: &Context, filter: String) -> Result<()> {
+async fn locks(context: &Context, kind: Kind, filter: String) -> Result<()> {
     let request = pb::ListLocksRequest {
         filter,
         ..Default::default()
     };
-    let all = all_pages!(context, list_locks, request, locks);
+    let is_wanted = |lock: &pb::LockInfo| match (kind, &lock.resource) {
+        (Kind::Election, _) => lock.election,
+        (Kind::Semaphore, Some(it)) => it.kind() == pb::resource::Kind::Semaphore,
+        _ => true,
+    };
+    let all = all_pages!(context, list_locks, request, locks, is_wanted);
     let row = |lock: pb::LockInfo| {
         let (resource, holder) = (lock.resource.unwrap_or_default(), lock.holder.as_ref());
         let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
@@ -129,7 +140,7 @@ async fn locks(context: &Context, filter: String) -> Result<()> {
         context,
         &columns,
         all.locks.into_iter().map(row),
-        "No locks",
+        &format!("No {}s", kind.noun()),
     )
 }
 
@@ -196,8 +207,13 @@ async fn groups(context: &Context, request: pb::ListRequest) -> Result<()> {
     )
 }
 
-async fn barriers(context: &Context, request: pb::ListRequest) -> Result<()> {
-    let all = all_pages!(context, list_double_barriers, request, barriers);
+pub(super) async fn barriers(
+    context: &Context,
+    request: pb::ListRequest,
+    is_wanted: &dyn Fn(&str) -> bool,
+) -> Result<()> {
+    let is_wanted = |it: &pb::DoubleBarrierInfo| is_wanted(&it.barrier);
+    let all = all_pages!(context, list_double_barriers, request, barriers, is_wanted);
     let row = |it: pb::DoubleBarrierInfo| {
         let state = if it.ready { "all arrived" } else { "waiting" };
         vec![

@@ -47,6 +47,11 @@ pub struct Owner {
 }
 
 impl Show {
+    pub fn workers_of(group: String) -> Self {
+        let owners = false;
+        Self { group, owners }
+    }
+
     pub async fn run(self, context: &Context) -> Result<()> {
         let group = ShardGroup::new(&context.client, &self.group)?;
         let mut info = group.info().await.map_err(explain)?;
@@ -102,8 +107,9 @@ impl Owner {
     }
 }
 
-pub async fn list(context: &Context) -> Result<()> {
-    let names = ShardGroup::list(&context.client).await.map_err(explain)?;
+pub async fn list(context: &Context, is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
+    let mut names = ShardGroup::list(&context.client).await.map_err(explain)?;
+    names.retain(|name| is_wanted(name));
     if context.output.is_json() {
         return json_line(|json| json.array(&names, |json, name| json.text(name)));
     }

@@ -20,9 +20,10 @@ fn counts(queue: &QueueStatus) -> [(&'static str, u64); 6] {
     ]
 }
 
-/// Prints all queues with their job counts.
-pub async fn list_queues(context: &Context) -> Result<()> {
-    let queues = QueueView::list(&context.client).await?;
+/// Prints the queues whose names `is_wanted` accepts, with their job counts.
+pub async fn list_queues(context: &Context, is_wanted: &dyn Fn(&str) -> bool) -> Result<()> {
+    let mut queues = QueueView::list(&context.client).await?;
+    queues.retain(|queue| is_wanted(&queue.name));
     if context.output.is_json() {
         return json_line(|json| {
             json.array(&queues, |json, queue| {
