@@ -28,14 +28,18 @@ class Driver:
         self.client = client
         self.holds: dict[int, Any] = {}
         self.inboxes: dict[int, asyncio.Queue[Command]] = {}
+        self.blocks: set[int] = set()
         self.tasks: dict[int, asyncio.Task[None]] = {}
+        # The `acquire` command and the reporting task of each watched bare hold.
+        self.watchers: dict[int, tuple[Command, asyncio.Task[None]]] = {}
 
     async def serve(self) -> None:
         reader = asyncio.StreamReader(limit=1 << 20)
         await asyncio.get_running_loop().connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
         async for line in reader:
             command = json.loads(line)
-            if command["op"] == "nest":
+            # A block resumes its hold in its own task.
+            if command["op"] == "nest" or (command["op"] == "resume" and command["work"] in self.blocks):
                 self.inboxes[command["work"]].put_nowait(command)
             else:
                 self.tasks[command["id"]] = asyncio.create_task(self.execute(command))
@@ -54,20 +58,31 @@ class Driver:
 
     async def work(self, command: Command, held: baton.aio.Hold | baton.aio.Job) -> None:
         number = self.begin(command, held)
-        signalled = False
-        while True:
-            try:
-                return protocol.conclude(await self.await_finish(number), held)
-            except asyncio.CancelledError:
-                if command.get("blind") or not held.lost.is_set():
-                    raise
-                if not signalled:
-                    emit(command, "signal", work=number)
-                signalled = True
+        signalled = None
+        self.blocks.add(number)
+        try:
+            while True:
+                try:
+                    return protocol.conclude(await self.await_finish(number), held)
+                except asyncio.CancelledError:
+                    if command.get("blind") or not held.lost.is_set():
+                        raise
+                    if signalled is not held.lost:
+                        emit(command, "signal", work=number)
+                    signalled = held.lost
+        finally:
+            self.blocks.remove(number)
+
+    def watch(self, command: Command, number: int) -> None:
+        async def report(lost: baton.aio.Signal) -> None:
+            await lost.wait()
+            emit(command, "signal", work=number)
+
+        self.watchers[number] = command, asyncio.create_task(report(self.holds[number].lost))
 
     async def await_finish(self, number: int) -> Command:
-        while (order := await self.inboxes[number].get())["op"] == "nest":
-            await self.execute({**order, "op": order.get("run", "nest")})
+        while (order := await self.inboxes[number].get())["op"] != "finish":
+            await self.execute({**order, "op": order.get("run", order["op"])})
         return order
 
     async def own(self, command: Command, shard: baton.aio.Shard) -> None:
@@ -95,13 +110,22 @@ class Driver:
             pass
 
     async def op_lock(self, command: Command) -> None:
-        async with self.client.lock(command["name"], timeout=protocol.timeout_of(command)) as held:
+        async with protocol.lock_of(self.client, command) as held:
             await self.work(command, held)
 
     async def op_acquire(self, command: Command) -> None:
-        lock = self.client.lock(command["name"])
+        lock = protocol.lock_of(self.client, command)
         await lock.acquire()
-        self.begin(command, lock.held)
+        number = self.begin(command, lock.held)
+        if command.get("watch"):
+            self.watch(command, number)
+
+    async def op_resume(self, command: Command) -> dict[str, str]:
+        number = command["work"]
+        await self.holds[number].resume()
+        if number in self.watchers:
+            self.watch(self.watchers[number][0], number)
+        return {"token": str(self.holds[number].token)}
 
     async def op_release(self, command: Command) -> None:
         await self.holds[command["work"]].release()
@@ -154,6 +178,9 @@ class Driver:
 
     async def op_shard_of(self, command: Command) -> dict[str, str]:
         return {"shard": baton.shard_of(command["key"], command["count"])}
+
+    async def op_name(self, command: Command) -> dict[str, str]:
+        return {"name": baton.name(*command["parts"])}
 
     async def op_owner_of(self, command: Command) -> dict[str, str]:
         return protocol.describe_owner(await self.client.shards(command["group"]).owner_of(command["key"]))

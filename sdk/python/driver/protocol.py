@@ -102,8 +102,12 @@ def raise_unless_healthy(health: baton.Health) -> None:
         raise health.error
 
 
-def timeout_of(command: Command) -> float | None:
-    return 0 if command.get("try") else command["timeout_ms"] / 1000 if "timeout_ms" in command else None
+def lock_of(client: Any, command: Command) -> Any:
+    name = command["name"]
+    timeout = 0 if command.get("try") else command["timeout_ms"] / 1000 if "timeout_ms" in command else None
+    if command.get("election"):
+        return client.election(name).campaign(command.get("value", ""), priority=command.get("priority"))
+    return client.rwlock(name, timeout=timeout).read if command.get("shared") else client.lock(name, timeout=timeout)
 
 
 @contextlib.contextmanager

@@ -11,6 +11,7 @@ import sys
 import threading
 import time
 import traceback
+from collections.abc import Callable
 from typing import Any
 
 import protocol
@@ -24,6 +25,8 @@ class Driver:
         self.client = client
         self.holds: dict[int, Any] = {}
         self.inboxes: dict[int, queue.SimpleQueue[Command]] = {}
+        # For each watched hold, subscribes to its current loss signal.
+        self.watchers: dict[int, Callable[[], None]] = {}
         self.workers: dict[int, queue.SimpleQueue[baton.Worker | baton.ShardWorker]] = {}
         # Only the main thread receives KeyboardInterrupt, so it runs the cancellable commands.
         self.for_main: queue.SimpleQueue[Command] = queue.SimpleQueue()
@@ -66,12 +69,19 @@ class Driver:
 
     def work(self, command: Command, held: baton.Hold | baton.Job) -> None:
         number = self.begin(command, held)
-        running = True
         if not command.get("blind"):
-            held.on_lost(lambda: emit(command, "signal", work=number) if running else None)
+            self.watch(command, number)
         finish = self.await_finish(number)
-        running = False
+        self.watchers.pop(number, None)
         protocol.conclude(finish, held)
+
+    def watch(self, command: Command, number: int) -> None:
+        def report() -> None:
+            if number in self.watchers:
+                emit(command, "signal", work=number)
+
+        self.watchers[number] = lambda: self.holds[number].on_lost(report)
+        self.watchers[number]()
 
     def await_finish(self, number: int) -> Command:
         while (order := self.inboxes[number].get())["op"] == "nest":
@@ -103,7 +113,7 @@ class Driver:
             if command.get("cancellable"):
                 self.interruptible = command["id"]
                 self.interrupt()
-            with self.client.lock(command["name"], timeout=protocol.timeout_of(command)) as held:
+            with protocol.lock_of(self.client, command) as held:
                 if command.get("cancellable"):
                     self.interruptible = None
                 self.work(command, held)
@@ -112,9 +122,17 @@ class Driver:
                 self.interruptible = None
 
     def op_acquire(self, command: Command) -> None:
-        lock = self.client.lock(command["name"])
+        lock = protocol.lock_of(self.client, command)
         lock.acquire()
-        self.begin(command, lock.held)
+        number = self.begin(command, lock.held)
+        if command.get("watch"):
+            self.watch(command, number)
+
+    def op_resume(self, command: Command) -> dict[str, str]:
+        (held := self.holds[command["work"]]).resume()
+        if watch := self.watchers.get(command["work"]):
+            watch()
+        return {"token": str(held.token)}
 
     def op_release(self, command: Command) -> None:
         self.holds[command["work"]].release()
@@ -168,6 +186,9 @@ class Driver:
 
     def op_shard_of(self, command: Command) -> dict[str, str]:
         return {"shard": baton.shard_of(command["key"], command["count"])}
+
+    def op_name(self, command: Command) -> dict[str, str]:
+        return {"name": baton.name(*command["parts"])}
 
     def op_owner_of(self, command: Command) -> dict[str, str]:
         return protocol.describe_owner(self.client.shards(command["group"]).owner_of(command["key"]))

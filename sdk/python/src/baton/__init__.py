@@ -3,6 +3,7 @@
 from . import aio
 from ._core.config import Options
 from ._core.effect import Effect
+from ._core.names import name
 from ._threaded.client import Client
 from ._threaded.handler import Handler, Job, Middleware
 from ._threaded.jobs import Queue, Worker
@@ -49,6 +50,7 @@ from .errors import (
 )
 from .hooks import Hook, Operation, Outcome
 from .records import (
+    Blocker,
     Capabilities,
     Content,
     DeadJob,
@@ -82,6 +84,7 @@ from .sharding import ShardFailure, ShardGroupInfo, ShardOwner, ShardOwners, Sha
 __all__ = [
     "Barrier",
     "BatonError",
+    "Blocker",
     "Busy",
     "Candidate",
     "Capabilities",
@@ -169,5 +172,6 @@ __all__ = [
     "Worker",
     "WorkerOptions",
     "aio",
+    "name",
     "shard_of",
 ]

@@ -22,7 +22,7 @@ class BatonError(Exception):
 
 
 class Busy(BatonError):
-    """The resource was not free at once, or within the timeout."""
+    """The resource was not free at once, or within the timeout. An outage raises `Unavailable` instead."""
 
 
 class Lost(BatonError):

@@ -44,8 +44,11 @@ JobState = Literal["AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLE
 
 Status = Literal["READY", "DRAINING", "FAILING"]
 
-SessionState = Literal["idle", "connected", "at_risk", "lost", "closed"]
-"""`at_risk` means that half of the safe time has passed without a renewal. `lost` lasts until a new session opens."""
+SessionState = Literal["idle", "connected", "at_risk", "suspended", "lost", "closed"]
+"""`at_risk` means that half of the safe time has passed without a renewal. `lost` lasts until a new session opens.
+
+`suspended` means that the deadline has passed, but not the `session_grace` after it.
+"""
 
 Missed = Literal["SKIP", "LAST", "ALL"]
 """Which ticks push a job after an outage: the latest if it is at most 30 s late, the latest, or all."""
@@ -287,12 +290,25 @@ class Participant:
 
 
 @dataclass(frozen=True)
+class Blocker:
+    """A foreign key. It blocks the waiters with a greater token. `session` is the ID of its lease, or 0 for none."""
+
+    key: str
+    token: int
+    session: int
+    label: str
+
+
+@dataclass(frozen=True)
 class LockStatus:
     """The state of a lock, semaphore or election. Waiters are in order of succession. Only a semaphore has a limit."""
 
     holders: list[Participant]
     waiters: list[Participant]
     limit: int | None
+    blockers: list[Blocker] = field(default_factory=list)
+    """Foreign keys, oldest first: keys under the name that block it without holding it or waiting for it, such as the
+    holder of a nested name. The server may list only the oldest."""
 
 
 @dataclass(frozen=True)

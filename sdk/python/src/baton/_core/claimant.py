@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import math
+import sys
 from collections.abc import Iterator
 
 from ..errors import Busy, Closed, Invalid, Lost
 from ..hooks import Operation, Outcome
 from . import wire
 from .engine import Engine, EngineRef
-from .session import Entry
+from .session import ALLOWANCE, Entry
+from .timing import Interrupted
 from .wire import Json
 from .work import Work
 
@@ -47,13 +50,16 @@ class Claimant:
         *,
         reentrant: bool = False,
         max_hold: float | None = None,
+        began: float | None = None,
     ) -> None:
+        """`began` is the start of the timeout, if that precedes the acquisition."""
         self.engine = engine
         self.body = body
         self.kind, self.name = next(iter(body.items()))
         self.timeout = None if timeout is None else wire.seconds("timeout", timeout)
         self._max_hold = None if max_hold is None else wire.seconds("max_hold", max_hold, positive=True)
         self._reentrant = reentrant
+        self._began = began
         self._tickets: dict[Ticket, Entry] = {}
 
     def __str__(self) -> str:
@@ -101,7 +107,7 @@ class Claimant:
     async def _acquire(self, engine: Engine, ticket: Ticket, timeout: float | None) -> Entry:
         parent = next(filter(engine.is_current, ticket.parents()), None)
         stop = engine.closed if engine.is_inside_work(ticket) and not ticket.candidate else engine.stopping
-        entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure())
+        entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure(), self._began)
         if self._max_hold:
             entry.session.limit_hold(entry, str(self), self._max_hold)
         return entry
@@ -115,10 +121,26 @@ class Claimant:
             end(_outcome(error), error)
             raise
         end("ok", None)
+        self._observe_hold(engine, entry)
+        return entry
+
+    def _observe_hold(self, engine: Engine, entry: Entry) -> None:
         entry.completion = engine.observers.start(Operation("hold", self.kind, self.name, entry.token))
         # A lost hold may never be released.
         entry.forfeited._subscribe(lambda: _end_hold(engine, entry, None))
-        return entry
+
+    async def resume(self, entry: Entry) -> None:
+        """Waits for the verdict on a suspended hold. Raises `Lost` unless the hold is valid."""
+        if entry.is_suspended():
+            engine = self.engine()
+            try:
+                await entry.session.confirm(entry, math.inf, engine.stopping)
+            except Interrupted:
+                entry.lose(Lost("the client is closing, so the hold is not resumed", "SUSPENDED"))
+            else:
+                if engine.observers.hooks and not entry.completion:
+                    self._observe_hold(engine, entry)
+        entry.check()
 
     async def release_early(self, ticket: Ticket) -> Lost | None:
         """Releases on behalf of `Hold.release`. An open block keeps its ticket until it is left."""
@@ -140,9 +162,11 @@ class Claimant:
         engine, entry = self.engine(), ticket.entry
         assert entry is not None
         last = not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items()))
+        # A bare hold is typically released in a `finally` clause.
+        cause = sys.exc_info()[1] if raised is None else raised
         try:
             if last:
-                await entry.session.release(entry)
+                await entry.session.release(entry, None if cause is None or isinstance(cause, Exception) else ALLOWANCE)
         finally:
             if last:
                 _end_hold(engine, entry, raised)

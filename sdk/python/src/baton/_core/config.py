@@ -17,7 +17,7 @@ from ..records import PushMiddleware
 from . import wire
 
 _PREFIXES = ("BATON_", "BATONCTL_", "ETCDCTL_")
-_BATON_ONLY = ("endpoint_order", "ttl", "label", "close_timeout", "stop_margin")
+_BATON_ONLY = ("endpoint_order", "ttl", "label", "close_timeout", "stop_margin", "session_grace")
 # Applies with any scheme, as in batonctl.
 _DEFAULT_PORT = 2379
 _ENDPOINT = re.compile(r"(?:(https?)://)?(?:\[([0-9A-Fa-f:.]+)\]|([\w.-]+))(?::(\d{1,5}))?/?", re.ASCII)
@@ -51,6 +51,8 @@ class Options(TypedDict, total=False):
     """Seconds for which `close` waits for running work. Default: 30."""
     stop_margin: float | None
     """Minimum seconds between the loss signal and the session's expiry. Default: a tenth of the TTL. At most half."""
+    session_grace: float | None
+    """Seconds for which a session that misses its deadline is suspended instead of lost. Default: 0, which is off."""
     hooks: Sequence[Hook] | None
     """Observers of the session's state, acquisitions, holds and jobs."""
     push_middleware: Sequence[PushMiddleware] | None
@@ -88,6 +90,7 @@ class Config:
     command_timeout: float
     close_timeout: float
     stop_margin: float
+    session_grace: float
     hooks: tuple[Hook, ...]
     push_middleware: tuple[PushMiddleware, ...]
 
@@ -132,6 +135,7 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
         command_timeout=_duration(options, "command_timeout", 10),
         close_timeout=_duration(options, "close_timeout", 30, positive=False),
         stop_margin=margin,
+        session_grace=_duration(options, "session_grace", 0, positive=False),
         hooks=tuple(hooks),
         push_middleware=tuple(middleware),
     )

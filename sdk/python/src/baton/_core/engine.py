@@ -7,7 +7,7 @@ import contextlib
 import math
 import os
 from collections.abc import Callable, Coroutine, Iterator
-from typing import Any
+from typing import Any, TypeVar
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from ..records import Health, SessionState
@@ -17,14 +17,16 @@ from .config import Config, default_label
 from .log import log
 from .observers import Observers
 from .pacing import Pacer
-from .session import CLEANUP_TIMEOUT, Enclosure, Entry, Session, Tenure
-from .timing import Interrupted, Signal, backoff, now, wait_any
+from .session import ALLOWANCE, CLEANUP_TIMEOUT, Enclosure, Entry, Session, Tenure
+from .timing import Interrupted, Signal, backoff, now, wait_any, wait_for_io
 from .transport import Request, Transport, request_id
 from .wire import Json
 from .work import Work, open_blocks
 
-# A short timeout limits the time in the wait queue, but still allows one round trip with a failover.
-_MIN_JOIN_TIMEOUT = 3.5
+T = TypeVar("T")
+
+# The resources that exclude other clients. Any other is a registration.
+_QUEUED = ("lock", "election", "semaphore")
 # A shutdown polls, because nothing announces the end of a thread.
 _SHUTDOWN_POLL = 0.02
 
@@ -52,9 +54,8 @@ class Engine:
         self._abandoned = Signal()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._session: Session | None = None
-        # Fires when the attempt in progress ends. All callers then resume at once, however many there are.
-        self._opening: Signal | None = None
-        self._tasks: set[asyncio.Task[None]] = set()
+        self._opening: asyncio.Task[None] | None = None
+        self._tasks: set[asyncio.Task[Any]] = set()
         self._shutdown: asyncio.Task[None] | None = None
         self._close_deferred = False
         self._reported: SessionState = "idle"
@@ -72,6 +73,14 @@ class Engine:
         if not task.cancelled() and task.exception():
             log.error("a background task failed", exc_info=task.exception())
 
+    def _detach(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+        """Starts a call that outlives an impatient caller, so that the next one finds its login or failover done."""
+        task = asyncio.ensure_future(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+        task.add_done_callback(lambda _: task.cancelled() or task.exception())
+        return task
+
     def ensure_open(self) -> None:
         if self.closed.is_set():
             raise Closed("the client is closed")
@@ -86,6 +95,19 @@ class Engine:
 
     async def read(self, path: str, body: Json) -> Json:
         return await self.send(Request(path, body))
+
+    async def read_by(self, deadline: float, path: str, body: Json) -> Json:
+        """Like `read`, for a deadline that may be shorter than a failover."""
+        self.ensure_open()
+        task = self._detach(self.read(path, body))
+        if not await wait_for_io(deadline, task):
+            raise self._outage(f"no endpoint served {path} in time")
+        if task.cancelled():
+            raise Closed("the client is closed")
+        return task.result()
+
+    def _outage(self, message: str) -> Unavailable:
+        return Unavailable(f"{message}: {self.transport.describe_failures()}")
 
     async def write(self, path: str, body: Json) -> Json:
         return await self.send(Request(path, body, request_id(), write=True))
@@ -167,35 +189,38 @@ class Engine:
         return any(other.alive() for other in self._work.get(work.owner, ())) or any(map(self._has, work.outer))
 
     async def session(self, deadline: float, *until: Signal) -> Session:
-        """Returns the current session, and opens one if there is none."""
-        self.ensure_open()
-        while not self._session or self._session.error():
-            if self._opening is None:
-                self._opening = opening = Signal()
-                try:
-                    # The previous session's timer may not have reported the loss yet.
-                    self._report_state()
-                    self._session = await self._open(deadline, *until)
-                    self._report_state()
-                    return self._session
-                finally:
-                    self._opening = None
-                    opening._set()
-            if not await wait_any(deadline, self._opening, *until):
-                raise Unavailable(f"cannot open a session: {self.transport.describe_failures()}")
+        """Returns the current session once it is not suspended, and opens one if there is none."""
+        while True:
+            self.ensure_open()
+            if (session := self._session) and not session.error():
+                if session.is_live():
+                    return session
+                await session.await_verdict(deadline, *until)
+                continue
+            opening, is_own = self._opening, False
+            if opening is None or opening.done():
+                self._opening = opening = self._detach(self._open(max(deadline, now() + self.config.command_timeout)))
+                is_own = True
+            if not await wait_for_io(deadline, opening, *until):
+                raise self._outage("cannot open a session")
             if any(signal.is_set() for signal in until):
                 raise Interrupted
-        return self._session
+            # After another caller's attempt has failed, this caller has time left for its own.
+            if is_own and not opening.cancelled():
+                opening.result()
 
-    async def _open(self, deadline: float, *until: Signal) -> Session:
+    async def _open(self, deadline: float) -> None:
+        # The previous session's timer may not have reported the loss yet.
+        self._report_state()
         sent: list[float] = []
         body = {"ttl_ms": wire.millis("ttl", self.config.ttl), "label": self.config.label or default_label()}
-        request = Request("/v1/session/open", body, deadline=deadline, until=until, on_send=lambda: sent.append(now()))
+        request = Request("/v1/session/open", body, deadline=deadline, on_send=lambda: sent.append(now()))
         opened = await self.send(request)
         self.ensure_open()
         if not opened.get("session") or not opened.get("safe_ms"):
             raise BatonError(f"the response to {request.path} describes no session: is the endpoint a Baton server?")
-        return Session(self.transport, self.spawn, opened, sent[-1], self.config, self._report_state)
+        self._session = Session(self.transport, self.spawn, opened, sent[-1], self.config, self._report_state)
+        self._report_state()
 
     async def acquire(
         self,
@@ -204,56 +229,80 @@ class Engine:
         stop: Signal,
         parent: Entry | None = None,
         enclosure: Enclosure | None = None,
+        began: float | None = None,
     ) -> Entry:
-        """Returns a granted entry. On any other outcome, including cancellation, leaves nothing in the wait queue."""
+        """Returns a granted entry. After any other outcome, releases the entry, in the background if need be.
+
+        The timeout counts from `began`, by default now.
+        """
         kind, name = next(iter(body.items()))
-        expiry = math.inf if timeout is None else now() + timeout
-        join_timeout = max(timeout or math.inf, _MIN_JOIN_TIMEOUT)
-        deadline, latest = now() + min(self.config.command_timeout, join_timeout), now() + join_timeout
+        expiry = math.inf if timeout is None else (began or now()) + timeout
+        latest = expiry + ALLOWANCE if timeout else math.inf
         queued, failures = False, 0
         enclosure = enclosure or Enclosure(())
+
+        def call_deadline() -> float:
+            return min(now() + self.config.command_timeout, latest)
+
+        deadline = call_deadline()
         while not stop.is_set():
             enclosure.check()
-            entry, keep = None, False
+            # `patience` is how long the caller waits for the release of an entry that it does not get.
+            entry, keep, timed_out, patience = None, False, False, 0.0
+            # Having reached the wait queue, the acquisition outlasts any outage.
+            if queued:
+                deadline = call_deadline()
             try:
                 session = await self.session(deadline, stop)
-                entry = session.add_entry()
+                if "priority" in body:
+                    await session.await_resignation(name, deadline, stop)
+                enclosure.check()
+                entry, period = session.add_entry(), session.period
                 entry.depend_on(enclosure.tenures)
                 request = {**body, "no_wait": timeout == 0}
                 if parent and parent.session is session:
                     request["parent"] = str(parent.id)
                 if not await session.join(entry, request, deadline, latest, stop):
                     # The cluster has responded, so the call timeout starts again.
-                    deadline = max(deadline, min(now() + self.config.command_timeout, latest))
+                    deadline = call_deadline()
                     continue
-                # Having reached the cluster, the wait outlasts any outage.
-                queued, deadline = True, expiry
+                queued = queued or not entry.granted.is_set()
                 await wait_any(expiry, entry.granted, entry.lost, entry.exceeds_limit, stop)
                 entry.check()
                 if entry.granted.is_set() and not stop.is_set():
+                    if kind in _QUEUED and period.loss:
+                        await session.confirm(entry, latest if queued else deadline, stop)
+                    elif kind in _QUEUED:
+                        entry.bind(period)
                     keep = True
                     return entry
                 if entry.exceeds_limit.is_set():
                     raise Conflict(f"semaphore {name!r} now has fewer permits than were requested", "CONFLICT")
+                timed_out, patience = not stop.is_set(), ALLOWANCE
             except Interrupted:
                 pass
             except Lost:
                 # A waiter whose session has ended joins again with the next one.
                 if not (entry and entry.session.error()):
+                    patience = ALLOWANCE
                     raise
             except Unavailable:
                 enclosure.check()
-                # The timeout can elapse while the request waits behind other calls of this client.
-                queued = queued or (now() >= latest and self.transport.is_serving())
-                if not queued:
+                if not queued or now() >= expiry:
                     raise
                 await wait_any(min(expiry, now() + backoff(failures)), stop)
                 failures += 1
+            except BatonError:
+                patience = ALLOWANCE
+                raise
             finally:
                 if entry and not keep:
-                    await entry.session.release(entry, hurry=True)
+                    await entry.session.release(entry, min(patience, latest - now()))
             enclosure.check()
-            if queued and now() >= expiry and not stop.is_set():
+            if timed_out and not stop.is_set():
+                # The resource may have become free without the client hearing of it.
+                if not self.transport.has_served_since(expiry):
+                    raise self._outage(f"{kind} {name!r} was not acquired in time, and the cluster does not respond")
                 raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")
 

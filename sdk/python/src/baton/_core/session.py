@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import functools
+import itertools
 import math
 import os
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator
 from typing import Any
 
-from ..errors import BatonError, Busy, Conflict, Invalid, Lost, Unavailable, Unsupported
+from ..errors import BatonError, Busy, Closed, Conflict, Invalid, Lost, Unavailable, Unsupported
 from ..hooks import Completion
 from ..records import SessionState
 from . import wire
@@ -23,7 +24,9 @@ from .wire import Json
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
 
-# How long a caller that timed out or was cancelled waits for its cleanup, which then continues in the background.
+# The time beyond its timeout that an acquisition has for the cluster's responses.
+ALLOWANCE = 1.0
+# The timeout of the last calls of a closing client or a stopping worker.
 CLEANUP_TIMEOUT = 4.0
 # The loop's timers stop while the system is suspended, so the deadline is compared with the clock at least this often.
 _CLOCK_INTERVAL = 1.0
@@ -32,6 +35,15 @@ _CLOCK_INTERVAL = 1.0
 _WATCH_DEFERRAL = 3.0
 # Consecutive restarts of one task, which take 3 to 6 s, after which the session ends.
 _MAX_RESTARTS = 9
+
+
+class Period:
+    """A time in which a session is live without interruption. It ends with a suspension or a loss."""
+
+    def __init__(self) -> None:
+        # Set by the first thread that sees the deadline pass. `ended` follows on the event loop.
+        self.loss: Lost | None = None
+        self.ended = Signal()
 
 
 class Tenure:
@@ -44,6 +56,10 @@ class Tenure:
         self.ended = False
         # Unlike `lost`, does not fire for a dismissal.
         self.forfeited = Signal()
+        # Unlike `lost`, does not fire for a suspension that can be undone.
+        self.stopped = Signal()
+        # None for a waiter or a registration, which a suspension does not affect.
+        self.period: Period | None = None
         self._enclosure = Enclosure(())
         self._error: Lost | None = None
         self._loss: Lost | None = None
@@ -60,6 +76,15 @@ class Tenure:
         self._enclosure = Enclosure(tenures)
         self._enclosure.watch(self.lose)
 
+    def bind(self, period: Period) -> None:
+        """Makes the tenure valid only until the period ends."""
+        self.period = period
+        period.ended._subscribe(self.signal_loss)
+
+    def signal_loss(self) -> None:
+        if not self.ended and (error := self.loss()):
+            self.lose(error)
+
     def lose(self, error: Lost) -> None:
         self._loss = self._loss or error
         self.dismiss(error)
@@ -73,9 +98,14 @@ class Tenure:
             if self.session.inherited:
                 # The subscribers belong to the parent's event loop.
                 self.lost._callbacks.clear()
+                self.stopped._callbacks.clear()
             self.lost._set()
+            self.stopped._set()
 
     def loss(self) -> Lost | None:
+        return self._final_loss() or (self.period.loss if self.period and not self.ended else None)
+
+    def _final_loss(self) -> Lost | None:
         if self._loss or self.ended:
             return self._loss
         overdue = self._overdue if self._overdue and now() >= self.expiry + self._slack else None
@@ -110,6 +140,8 @@ class Tenure:
             self.lose(error)
         self.ended = True
         self._enclosure.unwatch()
+        if self.period:
+            self.period.ended._unsubscribe(self.signal_loss)
 
 
 class Enclosure:
@@ -118,11 +150,14 @@ class Enclosure:
     def __init__(self, tenures: Iterable[Tenure]) -> None:
         # A forked child does not depend on its parent's holds.
         self.tenures = [tenure for tenure in tenures if not tenure.session.inherited]
+        self._periods = {tenure: tenure.period for tenure in self.tenures}
         self._notify: Callable[[], None] = lambda: None
 
     def loss(self) -> Lost | None:
         for tenure in self.tenures:
-            if loss := tenure.loss():
+            period = self._periods[tenure]
+            # Nested work stays lost when a hold is resumed.
+            if loss := tenure.loss() or (period.loss if period and period is not tenure.period else None):
                 return Lost(loss.reason, loss.code)
         return None
 
@@ -163,20 +198,38 @@ class Entry(Tenure):
         self.release_requested = Signal()
         self.draining = False
         self.updated = Signal()
-        # Whether the server may know the ID.
-        self.sent = False
+        # The body of Acquire.
+        self.body: Json = {}
+        # Whether the server has ended the ID, which then needs no release.
+        self.refused = False
         self._streamed = False
         self._warning = ""
-        self.election = ""
         # Fires when the release begins.
         self.released = Signal()
         # Whether a call of this client is ending the hold, or has ended it. The server reports that as a loss.
         self.surrendered = False
         self._withheld: Lost | None = None
-        # Whether the client has released the hold under its work, after the maximum hold time.
+        # Whether the client has released the hold under its work, after the maximum hold time or grace period.
         self.evicted = False
         # Reports the end of the hold to the hooks.
         self.completion: Completion | None = None
+        # The asyncio blocks that the loss signal cancels, outermost first.
+        self.blocks: list[Any] = []
+
+    def can_continue(self) -> bool:
+        """Returns whether nothing but a suspension stands in the entry's way."""
+        return not (self.ended or self._error or self._final_loss())
+
+    def is_suspended(self) -> bool:
+        """Returns whether the entry is a hold that is waiting to be resumed."""
+        return bool(self.body and self.can_continue() and self.period and self.period.loss)
+
+    def signal_loss(self) -> None:
+        if self.is_suspended():
+            self.lost._set()
+            self.forfeited._set()
+        else:
+            super().signal_loss()
 
     def check(self) -> None:
         super().check()
@@ -254,13 +307,17 @@ class Session:
         self.polls: set[Signal] = set()
         self._transport = transport
         self._spawn = spawn
-        self._command_timeout = config.command_timeout
         self._report_state = report_state
         self._ttl = int(opened.get("ttl_ms", 0)) / 1000
         self._max_safe = self._ttl - min(config.stop_margin, self._ttl / 2) if config.stop_margin else math.inf
+        self._incarnation = opened.get("cluster_incarnation")
+        self.grace = config.session_grace if self._incarnation else 0
+        if config.session_grace and not self.grace:
+            log.warning("ignoring session_grace, because the server does not support it; upgrade the cluster")
+        self.period = Period()
         self._deadline = self._at_risk = -math.inf
         self._extended = Signal()
-        safe = self._extend(sent, opened)
+        safe = self.move_deadline(sent, opened)
         # Time between the deadline and the earliest expiry on the server.
         self.stop_margin = self._ttl - safe
         self._interval = self._ttl / 3 * safe / (int(opened["safe_ms"]) / 1000)
@@ -270,9 +327,12 @@ class Session:
         self._entries: dict[int, Entry] = {}
         self._claims: dict[tuple[str, str, int], Tenure] = {}
         self._strays: set[tuple[str, str, int]] = set()
-        self._undelivered: list[Entry] = []
-        # The entries whose release is not confirmed.
-        self._unreleased: set[Entry] = set()
+        # The releases that are not confirmed, each with the name of its election, if any.
+        self._unreleased: dict[Request, str] = {}
+        self._pins = 0
+        # Fires once the server is known not to have the session.
+        self._expired = Signal()
+        self._restored = False
         self._ended_with_only_claims = False
         self._vacated = Signal()
         self._run("deadline timer", self._keep_deadline)
@@ -304,25 +364,47 @@ class Session:
         """Reads the clock and returns the cause of the session's end, if any. May be called from any thread."""
         if self.inherited:
             return Lost("the hold belongs to the parent of this forked process", "SESSION_EXPIRED")
-        if self._error is None and now() >= self._deadline:
-            # Stored, so that a renewal that is confirmed later cannot revive the session.
-            self._error = Lost("the session was not renewed before its deadline", "RENEWAL_FAILED")
+        # Read before the deadline, which is extended before a new period begins.
+        period = self.period
+        if self._error is None and (late := now() - self._deadline) >= 0:
+            # Stored, so that a renewal that is confirmed later cannot revive the session or its holds.
+            message = "the session was not renewed before its deadline"
+            if late >= self.grace:
+                self._error = Lost(message, "RENEWAL_FAILED")
+            elif period.loss is None:
+                period.loss = Lost(f"{message}, and is suspended", "SUSPENDED")
         return self._error
 
+    def is_live(self) -> bool:
+        """Returns whether the session is neither suspended nor lost. May be called from any thread."""
+        return not (self.error() or self.period.loss)
+
     def state(self) -> SessionState:
-        return "lost" if self.error() else "at_risk" if now() >= self._at_risk else "connected"
+        if not self.is_live():
+            return "lost" if self.error() else "suspended"
+        return "at_risk" if now() >= self._at_risk else "connected"
 
     def time_left(self) -> float:
-        return 0.0 if self.error() else max(self._deadline - now(), 0.0)
+        return max(self._deadline - now(), 0.0) if self.is_live() else 0.0
 
-    def _extend(self, sent: float, response: Json) -> float:
-        """Applies the response to an attempt to open or renew, and returns the safe time."""
-        safe = self.move_deadline(sent, response)
+    def _extend(self, sent: float, response: Json) -> None:
+        """Applies the response to a renewal."""
+        is_suspended = self._signal_suspension()
+        if self.error():
+            return
+        # A backup can contain a session that has since expired.
+        if is_suspended and response.get("cluster_incarnation") != self._incarnation:
+            self._restored = True
+            self.end(Lost("the cluster was reset or restored", "SESSION_EXPIRED"))
+            return
+        self.move_deadline(sent, response)
+        if is_suspended and now() < self._deadline:
+            self.period = Period()
+            log.info("the cluster has confirmed the suspended session %s", self.id)
         self._extended._pulse()
-        return safe
 
     def move_deadline(self, sent: float, response: Json) -> float:
-        """Like `_extend`, but may be called from any thread: a race can only leave the earlier deadline."""
+        """Returns the safe time. May be called from any thread: a race can only leave the earlier deadline."""
         safe = min(int(response.get("safe_ms", 0)) / 1000, self._max_safe)
         self._deadline = max(self._deadline, sent + safe)
         self._at_risk = max(self._at_risk, sent + safe / 2)
@@ -331,16 +413,88 @@ class Session:
     def end(self, error: Lost) -> None:
         self._error = error = self._error or error
         if not self.ended.is_set():
-            self._ended_with_only_claims = error.code == "RENEWAL_FAILED" and not (self._entries or self._unreleased)
+            has_more = self._entries or self._unreleased or self._pins
+            self._ended_with_only_claims = error.code == "RENEWAL_FAILED" and not has_more
         for tenure in [*self._entries.values(), *self._claims.values()]:
             if not tenure.ended:
                 tenure.lose(error)
+        self.period.loss = self.period.loss or error
+        self.period.ended._set()
         self.ended._set()
         self._report_state()
+
+    def _signal_suspension(self) -> bool:
+        """Returns whether the session is suspended, and fires the loss signals if it has just become so."""
+        period = self.period
+        if self.error() or not period.loss:
+            return False
+        if not period.ended.is_set():
+            period.ended._set()
+            self._report_state()
+            self._run("grace timer", lambda: self._evict_unresumed(period))
+            log.warning("session %s is suspended: %s", self.id, self._transport.describe_failures())
+        return True
+
+    async def _evict_unresumed(self, period: Period) -> None:
+        """Releases the holds that stay suspended for the grace period, which a live session would keep forever."""
+        await self.ended.wait(max(self.grace, self.stop_margin))
+        for entry in list(self._entries.values()):
+            if entry.period is period and not self.error():
+                entry.lose(Lost("the hold was not resumed within the grace period", "RENEWAL_FAILED"))
+                entry.evicted = True
+                await self.release(entry, 0)
+
+    async def await_verdict(self, deadline: float, *until: Signal) -> None:
+        """Waits while the session is suspended."""
+        while self.state() == "suspended":
+            if not await wait_any(deadline, self._extended, self.ended, *until):
+                raise Unavailable(f"the session is suspended: {self._transport.describe_failures()}")
+            if any(signal.is_set() for signal in until):
+                raise Interrupted
+
+    async def confirm(self, entry: Entry, deadline: float, stop: Signal) -> None:
+        """Asks the cluster whether a grant has outlasted a suspension, and then binds the entry or raises `Lost`."""
+        failures = 0
+        while entry.can_continue():
+            if stop.is_set():
+                raise Interrupted
+            try:
+                await self.await_verdict(deadline, entry.stopped, stop)
+                period = self.period
+                if not entry.can_continue():
+                    break
+                # The retry of Acquire commits through Raft, so it cannot miss a forced release.
+                request = self._acquire_request(entry, deadline, period.ended, entry.stopped, stop)
+                request.steady = True
+                status = await self._transport.send(request)
+            except Interrupted:
+                continue
+            except BatonError as error:
+                self.note(error)
+                if isinstance(error, Closed) or wire.is_refusal(error):
+                    if entry.can_continue():
+                        entry.lose(Lost(f"cannot confirm the hold: {error}", "RENEWAL_FAILED"))
+                elif now() >= deadline:
+                    raise
+                await wait_any(min(deadline, now() + backoff(failures)), entry.stopped, entry.released, stop)
+                failures += 1
+                continue
+            if not entry.can_continue():
+                break
+            entry.merge(status, streamed=False)
+            if status.get("state") != "HELD" or int(status.get("fencing_token", 0)) != entry.token:
+                entry.lose(Lost("the hold has ended during the suspension", "RELEASED"))
+            elif not period.loss:
+                if entry.period not in (None, period):
+                    entry.lost, entry.forfeited = Signal(), Signal()
+                entry.bind(period)
+                return
+        entry.check()
 
     def note(self, error: BatonError) -> None:
         """Ends the session if a response says that it has expired."""
         if isinstance(error, Lost) and error.code == "SESSION_EXPIRED":
+            self._expired._set()
             self.end(error)
 
     async def close(self, timeout: float) -> None:
@@ -352,13 +506,22 @@ class Session:
 
     async def release_except(self, kept: Collection[Tenure], timeout: float) -> None:
         """Releases the other holds and waiters of a session that is left to expire."""
-        rest = [entry for entry in (*self._entries.values(), *self._undelivered) if entry.sent and entry not in kept]
+        for entry in self._entries.values():
+            if entry not in kept:
+                self.clean_up(self._release_request(entry))
+        deadline = now() + timeout
+        while self._unreleased and await wait_any(deadline, self._vacated):
+            pass
 
-        async def release(entry: Entry) -> None:
-            await self._send_release(entry, report=False)
-
-        if rest:
-            await asyncio.wait([self._spawn(release(entry)) for entry in rest], timeout=timeout)
+    @contextlib.contextmanager
+    def pinned(self) -> Iterator[None]:
+        """Keeps a lost session from being closed under work that has no entry or claim."""
+        self._pins += 1
+        try:
+            yield
+        finally:
+            self._pins -= 1
+            self._vacated._pulse()
 
     def add_entry(self) -> Entry:
         self._last_id += 1
@@ -368,33 +531,36 @@ class Session:
     def add_claim(self, queue: str, job_id: str, token: int) -> Tenure:
         claim = self._claims[queue, job_id, token] = Tenure(self)
         claim.token = token
-        if error := self.error():
-            claim.lose(error)
+        claim.bind(self.period)
+        claim.signal_loss()
         return claim
 
     def remove_claim(self, queue: str, job_id: str, token: int) -> None:
         self._claims.pop((queue, job_id, token), None)
         self._vacated._pulse()
 
+    async def await_resignation(self, election: str, deadline: float, stop: Signal) -> None:
+        """Waits until the previous candidacy is released. Until then, the server refuses one with a priority."""
+        while election in self._unreleased.values():
+            if not await wait_any(deadline, self._vacated, self.ended, stop):
+                raise Unavailable(f"cannot release the previous candidacy: {self._transport.describe_failures()}")
+            if self.ended.is_set() or stop.is_set():
+                raise Interrupted
+
+    def _acquire_request(self, entry: Entry, deadline: float, *until: Signal) -> Request:
+        may_block = "priority" in entry.body
+        return Request("/v1/session/acquire", entry.body, deadline=deadline, until=until, may_block=may_block)
+
     async def join(self, entry: Entry, body: Json, deadline: float, latest: float, *until: Signal) -> bool:
         """Sends Acquire. Returns False if the entry's ID is stale."""
-        entry.election = body.get("election", "")
-        # The server refuses a candidate with a priority until the session's previous candidacy has been released.
-        while "priority" in body and any(old.election == entry.election for old in self._unreleased):
-            if not await wait_any(deadline, self._vacated, self.ended, *until):
-                raise Unavailable(f"cannot release the previous candidacy: {self._transport.describe_failures()}")
-            if any(signal.is_set() for signal in (self.ended, *until)):
-                raise Interrupted
-        body = {**body, "session": self.id, "id": str(entry.id)}
-        request = Request("/v1/session/acquire", body, deadline=deadline, latest=latest, until=(self.ended, *until))
-        request.on_send = lambda: setattr(entry, "sent", True)
-        request.may_block = "priority" in body
+        entry.body = {**body, "session": self.id, "id": str(entry.id)}
+        request = self._acquire_request(entry, deadline, self.ended, *until)
+        request.latest = latest
         try:
             entry.merge(await self._transport.send(request), streamed=False)
         except (Busy, Conflict) as error:
             # The server has ended the ID, so an earlier attempt that arrives late has no effect either.
-            if error.reason in ("BUSY", "STALE_HOLD_ID"):
-                entry.sent = False
+            entry.refused = error.reason in ("BUSY", "STALE_HOLD_ID")
             if error.reason == "STALE_HOLD_ID":
                 return False
             raise
@@ -407,8 +573,11 @@ class Session:
             raise
         return True
 
-    async def release(self, entry: Entry, *, hurry: bool = False) -> None:
-        """Ends an entry and waits a bounded time for the server's confirmation. Idempotent."""
+    async def release(self, entry: Entry, timeout: float | None = None) -> None:
+        """Ends an entry. Idempotent.
+
+        Waits for the cluster up to `timeout`, by default the command timeout, and only while the session is live.
+        """
         if entry.ended:
             return
         entry.end()
@@ -417,16 +586,65 @@ class Session:
         del self._entries[entry.id]
         entry.released._set()
         self._vacated._pulse()
-        if not entry.sent or self._transport.closed:
+        if entry.refused or self._transport.closed:
             return
-        self._unreleased.add(entry)
-        delivery = self._run("release", lambda: self._deliver(entry))
+        request = self._release_request(entry)
+        if timeout is not None:
+            request.deadline = now() + timeout
+        self._unreleased[request] = entry.body.get("election", "")
+        loss = None
         try:
-            await wait_any(now() + CLEANUP_TIMEOUT if hurry else math.inf, delivery, self.ended)
+            if not self.is_live():
+                raise Interrupted
+            response = await self._transport.send(request)
+            loss = wire.loss(response["lost"]) if "lost" in response else None
+        except Lost as error:
+            loss = error
+            self.note(error)
         except asyncio.CancelledError:
-            # The process may be about to exit.
-            await wait_any(now() + CLEANUP_TIMEOUT, delivery, self.ended)
+            delivery = self.clean_up(request)
+            if timeout is None:
+                # The process may be about to exit.
+                await wait_any(now() + ALLOWANCE, delivery, self.period.ended)
             raise
+        except Exception:
+            self.clean_up(request)
+            return
+        self._forget_release(request)
+        if loss and not entry.surrendered:
+            entry.lose(loss)
+
+    def _release_request(self, entry: Entry) -> Request:
+        return Request("/v1/session/release", {"session": self.id, "id": str(entry.id)}, until=(self.period.ended,))
+
+    def _forget_release(self, request: Request) -> None:
+        del self._unreleased[request]
+        self._vacated._pulse()
+
+    def clean_up(self, request: Request) -> asyncio.Task[None]:
+        """Delivers a release in the background, even after the session is lost."""
+        self._unreleased.setdefault(request, "")
+        task = self._run("release", lambda: self._deliver(request))
+        task.add_done_callback(lambda _: self._forget_release(request))
+        return task
+
+    async def _deliver(self, request: Request) -> None:
+        """Retries until the cluster responds, because a new Raft leader extends the lease of a lost session too."""
+        request.deadline, request.until, request.steady, request.timeouts = math.inf, (self._expired,), True, 0
+        for failures in itertools.count():
+            try:
+                await self._transport.send(request)
+                return
+            except (Interrupted, Closed):
+                return
+            except BatonError as error:
+                self.note(error)
+                # A live session keeps what it has not released, so it also retries after a refusal.
+                if wire.is_refusal(error) and self.error():
+                    return
+                if not failures:
+                    log.warning("%s failed for session %s; retrying: %s", request.path, self.id, error)
+            await self._expired.wait(backoff(failures))
 
     def limit_hold(self, entry: Entry, name: str, max_hold: float) -> None:
         """Signals the loss after the maximum hold time, and releases one stop margin later, even under hung work."""
@@ -446,47 +664,15 @@ class Session:
         entry.limit(max_hold, overdue)
         self._run("hold timer", enforce)
 
-    async def _deliver(self, entry: Entry) -> None:
-        if await self._send_release(entry, report=not entry.surrendered) or self.error():
-            return
-        log.warning("the release of the hold with token %d is not confirmed; retrying in the background", entry.token)
-        self._undelivered.append(entry)
-        if len(self._undelivered) == 1:
-            self._run("release", self._redeliver)
-
-    async def _redeliver(self) -> None:
-        """Retries releases for as long as the session lives, because renewing it keeps their locks held."""
-        failures = 0
-        while self._undelivered and not await wait_any(now() + backoff(failures), self.ended):
-            failures += 1
-            for entry in self._undelivered.copy():
-                if not self.error() and await self._send_release(entry, report=False):
-                    self._undelivered.remove(entry)
-
-    async def _send_release(self, entry: Entry, *, report: bool) -> bool:
-        try:
-            body = {"session": self.id, "id": str(entry.id)}
-            response = await self._transport.send(Request("/v1/session/release", body))
-        except Lost as error:
-            if report and not self.error():
-                entry.lose(error)
-            self.note(error)
-        except BatonError:
-            return False
-        else:
-            if report and "lost" in response:
-                entry.lose(wire.loss(response["lost"]))
-        if entry in self._unreleased:
-            self._unreleased.remove(entry)
-            self._vacated._pulse()
-        return True
-
     async def _keep_deadline(self) -> None:
         """Signals the loss at the deadline, and closes the session once no work relies on it."""
         # The longest delay of this timer since the session was last healthy.
         stall = 0.0
         while not (error := self.error()):
-            due = self._at_risk if now() < self._at_risk else self._deadline
+            if self._signal_suspension():
+                due = self._deadline + self.grace
+            else:
+                due = self._at_risk if now() < self._at_risk else self._deadline
             self._report_state()
             due = min(due, now() + _CLOCK_INTERVAL)
             await wait_any(due, self.ended, self._extended)
@@ -496,9 +682,11 @@ class Session:
             paused = f"this process was paused, or its event loop was blocked, for {stall:.1f} s"
             cause = paused if stall >= self._interval / 2 else self._transport.describe_failures()
             log.warning("session %s is lost: %s", self.id, cause)
-            while self._entries or self._claims:
-                await self._vacated.wait()
-            await self.close(self._command_timeout)
+        elif not self._restored:
+            return
+        while self._entries or self._claims or self._pins:
+            await self._vacated.wait()
+        await self._deliver(Request("/v1/session/close", {"session": self.id}, urgent=True))
 
     async def _renew(self, renewed: float) -> None:
         sent, due = renewed, renewed + self._interval
@@ -508,8 +696,9 @@ class Session:
             sent = now()
 
         while not await wait_any(due, self.ended) and not self.error():
-            request = self._renewal_request(self._deadline, self.ended)
-            request.on_send = on_send
+            is_live = self.is_live()
+            request = self._renewal_request(self._deadline if is_live else math.inf, self.ended)
+            request.on_send, request.steady = on_send, not is_live
             try:
                 response = await self._transport.send(request)
             except Interrupted:
@@ -517,10 +706,9 @@ class Session:
             except BatonError as error:
                 log.info("cannot renew session %s: %s", self.id, error)
                 self.note(error)
-                due = now() + self._ttl / 20
+                due = now() + min(self._ttl / 20, 1)
                 continue
-            if not self.error():
-                self._extend(sent, response)
+            self._extend(sent, response)
             due = sent + self._interval
         await self.ended.wait()
         if self._ended_with_only_claims:

@@ -39,6 +39,7 @@ class Ownership(Entry):
         self._expired = False
         self._stall_timeout = math.inf
         self.is_released = False
+        self.bind(session.period)
 
     def expect_heartbeats(self, timeout: float) -> None:
         self._stall_timeout = timeout
@@ -65,10 +66,6 @@ class Ownership(Entry):
 
     def deadline(self) -> float:
         return min(super().deadline(), self._deadline)
-
-    def signal_loss(self) -> None:
-        if not self.ended and (error := self.error()):
-            self.lose(error)
 
     def extend(self, deadline: float) -> None:
         self.signal_loss()
@@ -143,16 +140,19 @@ class ShardSync:
                 "/v1/shards/sync",
                 {**self._scope, "worker": self._worker, "version": version, "wait_ms": wire.millis("wait", wait)},
                 deadline=math.inf,
-                until=(session.ended, self._done),
+                until=(session.period.ended, self._done),
                 wait=wait,
                 waits_once=True,
                 attempt_timeout=min(session._ttl / 5, ATTEMPT_TIMEOUT),
                 on_send=on_send,
             )
             try:
+                if not session.is_live():
+                    await session.await_verdict(math.inf, self._done)
+                    continue
                 response = await self._engine.send(request)
             except Interrupted:
-                return
+                continue
             except BatonError as error:
                 session.note(error)
                 if not is_transient(error):
@@ -186,7 +186,7 @@ class ShardSync:
             ownership.extend(deadline)
 
     async def release(self, ownership: Ownership, error: str) -> None:
-        """Ends an ownership once, retrying while the session lives. Concurrent releases with one error share a call."""
+        """Ends an ownership once. Concurrent releases with one error share a call."""
         if ownership.is_released:
             return
         ownership.is_released = True
@@ -202,22 +202,22 @@ class ShardSync:
             body: Json = {**self._scope, "shards": shards[:_RELEASE_BATCH]}
             if error:
                 body["error"] = error
-            await supervise(f"the shard release of {self._scope}", lambda: self._send_release(body))
+            await supervise(f"the shard release of {self._scope}", lambda: self._send_release(body, ownership))
         finally:
             self._releasing.release()
             self._unfinished -= 1
             self._stop_if_done()
 
-    async def _send_release(self, body: Json) -> None:
-        session, failures = self._session, 0
-        while body["shards"] and not session.error():
-            try:
-                await self._engine.send(Request("/v1/shards/release", body, until=(session.ended,)))
-                return
-            except Interrupted:
-                return
-            except BatonError as error:
-                log.warning("cannot release shards of %s; retrying: %s", self._scope, error)
-                session.note(error)
-                await wait_any(now() + backoff(failures), session.ended)
-                failures += 1
+    async def _send_release(self, body: Json, ownership: Ownership) -> None:
+        """Waits for the cluster until the session is suspended or lost."""
+        if not body["shards"]:
+            return
+        assert ownership.period is not None
+        request = Request("/v1/shards/release", body, deadline=math.inf, until=(ownership.period.ended,), steady=True)
+        try:
+            await self._engine.send(request)
+        except (BatonError, Interrupted) as error:
+            # An outage is not the worker's failure, and must not make the server delay the shard.
+            if isinstance(error, Interrupted):
+                body.pop("error", None)
+            self._session.clean_up(request)

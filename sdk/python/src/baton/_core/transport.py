@@ -143,6 +143,8 @@ class Request:
     # Whether retries send a `wait_ms` of 0, because the response extends a deadline that is approaching.
     waits_once: bool = False
     attempt_timeout: float = ATTEMPT_TIMEOUT
+    # Keeps the attempts from growing, so that the call notices the end of a long outage soon.
+    steady: bool = False
     # How long each attempt waits for the current endpoint to serve another call first.
     deferral: float = 0
     # Called before each attempt is sent.
@@ -236,9 +238,8 @@ class Transport:
         for _ in range(3):
             await asyncio.sleep(0)
 
-    def is_serving(self) -> bool:
-        """Returns whether a member has just responded to a short call."""
-        return now() - self._short.responded < ATTEMPT_TIMEOUT
+    def has_served_since(self, time: float) -> bool:
+        return any(pool.responded >= time for pool in (self._short, self._long, self._urgent))
 
     def has_short_calls(self) -> bool:
         """Returns whether any call other than a long poll or a stream is in progress."""
@@ -303,7 +304,7 @@ class Transport:
             except Interrupted:
                 continue
             except Expired:
-                request.timeouts += 1
+                request.timeouts = 0 if request.steady else request.timeouts + 1
                 # An attempt that had only the last moments of its call says nothing about the endpoint.
                 conclusive = min(request.attempt_timeout, self._config.command_timeout / 2)
                 if now() < request.due or now() - request.began >= conclusive:

@@ -78,7 +78,7 @@ class Standby:
             while session := engine._session:
                 await wait_any(began + session._interval / 2)
                 began = now()
-                if len(self.jobs) >= _CONTENDED and not session.error():
+                if len(self.jobs) >= _CONTENDED and session.is_live():
                     await _renew(transport, session)
         finally:
             transport.close()
@@ -100,5 +100,5 @@ async def _renew(transport: Transport, session: Session) -> None:
     except BatonError as error:
         log.info("cannot renew session %s: %s", session.id, error)
         return
-    if not session.error():
+    if session.is_live():
         session.move_deadline(sent, response)

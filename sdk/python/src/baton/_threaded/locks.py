@@ -13,7 +13,7 @@ from .. import aio
 from .._core import wire
 from .._core.claimant import Ticket
 from .._core.effect import Effect
-from ..aio._election import recover, win
+from ..aio._election import OUTAGE_ERRORS, next_term, recover, win
 from ..aio._locks import hold_of
 from ..errors import BatonError, Busy, Invalid, Lost
 from ..records import Content, Data, Leader, LockStatus, Participant
@@ -34,7 +34,7 @@ class Hold:
         self.key: bytes = inner.key
         """The key that represents the hold. Its create revision is the token."""
         self.lost: Signal = Signal(inner.lost)
-        """Fires when the hold is lost, but not when it is released."""
+        """Fires when the hold is lost or suspended, but not when it is released. `resume` replaces it."""
         self.release_requested: Signal = Signal(inner.release_requested)
         """Fires when another client asks the holder to release. The request is advisory."""
 
@@ -50,12 +50,21 @@ class Hold:
         """Raises `Lost` unless the hold is still safe. Reads the clock and does no IO."""
         self._inner.check()
 
+    def resume(self) -> None:
+        """Waits for the verdict on a hold that `session_grace` has suspended. Returns at once for a valid hold.
+
+        If the cluster confirms the hold, it is valid again with the same token and a new `lost` signal, so call
+        `on_lost` again. Nested work stays lost. Otherwise, or if the client is closing, raises `Lost`.
+        """
+        self._run(self._inner._resume)
+        self.lost = Signal(self._inner.lost)
+
     def effect(self, name: str) -> Effect:
         """Returns a `with` block that reports a write to the resource `name` to `baton-chaos app`. Does not fence."""
         return self._inner.effect(name)
 
     def on_lost(self, callback: Callable[[], object]) -> None:
-        """Calls `callback` if the hold is or has been lost. A client's callbacks share one thread."""
+        """Calls `callback` once `lost` has fired. A client's callbacks share one thread."""
         self._run.when(self._inner.lost, callback)
 
     def release(self) -> None:
@@ -207,6 +216,10 @@ class Semaphore(Lock):
         """Changes the total number of permits. Permits that are already held stay valid."""
         self._run(lambda: self._inner.set_limit(limit))
 
+    def delete(self) -> bool:
+        """Deletes the stored limit, and returns whether there was one. Raises `Conflict` while it is in use."""
+        return self._run(self._inner.delete)
+
 
 class ReadWriteLock:
     """A FIFO lock with a shared and an exclusive mode."""
@@ -244,6 +257,7 @@ class Election:
         """Calls `lead` as the leader, in this thread. After a loss, the next campaign starts once `lead` has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
+        If `lead` ends during a suspension, resumes the hold and calls `lead` again with the same token.
         """
         if inspect.iscoroutinefunction(lead):
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
@@ -255,7 +269,7 @@ class Election:
                 if hold is None:
                     self._run(functools.partial(self._inner._engine().finish_close, ticket.owner))
                     return None
-                result = lead(Hold(self._run, hold))
+                result = self._lead_through_suspensions(lead, hold)
                 if not lock._undo(ticket):
                     return result
             except BatonError as error:
@@ -264,6 +278,18 @@ class Election:
             except BaseException as raised:
                 lock._undo(ticket, raised)
                 raise
+
+    def _lead_through_suspensions(self, lead: Callable[[Hold], T], term: aio.Hold) -> T:
+        while True:
+            try:
+                result = lead(Hold(self._run, term))
+            except OUTAGE_ERRORS:
+                if not (resumed := self._run(functools.partial(next_term, term))):
+                    raise
+            else:
+                if not (resumed := self._run(functools.partial(next_term, term))):
+                    return result
+            term = resumed
 
     def candidate(
         self,
@@ -325,7 +351,7 @@ class Candidate:
         return Hold(self._run, self._run(lambda: self._inner.wait_for_leadership(timeout)))
 
     def resign(self) -> None:
-        """Ends the current term, if any. The candidate then campaigns again."""
+        """Ends the current or suspended term, if any. The candidate then campaigns again."""
         self._run.clean_up(functools.partial(self._inner._resign, wait=self._can_wait()))
 
     def close(self) -> None:
@@ -359,7 +385,7 @@ class Once:
         if inspect.iscoroutinefunction(task):
             raise Invalid(f"task {task!r} is a coroutine function: use baton.aio")
         lock = Lock(self._run, self._inner._lock(timeout))
-        result, began = self._run(self._inner._read)
+        result, began = self._run(lambda: self._inner._read(timeout))
         if result is not None:
             return result
         with lock as hold:

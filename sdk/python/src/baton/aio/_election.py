@@ -15,17 +15,21 @@ from .._core import wire
 from .._core.claimant import Claimant, Ticket
 from .._core.engine import Engine, EngineRef
 from .._core.log import log
-from .._core.session import Enclosure
+from .._core.session import ALLOWANCE, Enclosure, Entry
 from .._core.supervisor import supervise
 from .._core.timing import Interrupted, Signal, backoff, now, race, wait_any
 from .._core.wire import Json
 from .._core.work import current_enclosure
 from ..errors import BatonError, Busy, Closed, Invalid, Lost, OutcomeUnknown, Unavailable
 from ..records import Leader, LockStatus
-from ._locks import Block, Hold, Lock
+from ._block import Block
+from ._locks import Hold, Lock
 from ._view import View
 
 T = TypeVar("T")
+
+# The errors with which a leader's callback gives up in an outage.
+OUTAGE_ERRORS = (Lost, Unavailable, OutcomeUnknown)
 
 
 class Election:
@@ -66,13 +70,14 @@ class Election:
         """Calls `lead` as the leader. A loss cancels `lead`, and the next campaign starts once it has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
+        If `lead` ends during a suspension, resumes the hold and calls `lead` again with the same token.
         """
         claimant = self.campaign(value, priority=priority, max_hold=max_hold)._claimant
         while hold := await win(claimant, Ticket.for_candidate(asyncio.current_task())):
-            block = Block(hold)
+            block = Block(claimant, hold._ticket)
             try:
                 try:
-                    result = await lead(hold)
+                    result = await _lead_through_suspensions(lead, hold)
                 except BaseException as raised:
                     await block.leave(raised)
                     raise
@@ -126,6 +131,8 @@ class Candidate:
         # The engine that runs the campaign. A forked child has another.
         self._engine: Engine | None = None
         self._term: Hold | None = None
+        # The entry of the current or last term, which may be suspended.
+        self._latest: Entry | None = None
         self._error: BatonError | None = None
         self._elected = Signal()
         self._stopping = Signal()
@@ -162,11 +169,17 @@ class Candidate:
             # A refused handover restores a term without an election, so `_elected` alone is not enough.
             wake = min(deadline, now() + backoff(0)) if self._term else deadline
             if not await wait_any(wake, self._elected, self._finished) and now() >= deadline:
+                # Only the cluster can tell a wait behind another leader from an outage.
+                await self._claimant.engine().read_by(
+                    deadline + ALLOWANCE, "/v1/line", {"election": self._claimant.name}
+                )
+                if term := self.leadership:
+                    break
                 raise Busy(f"{self._claimant} is busy after {timeout:g} s")
         return term
 
     async def resign(self) -> None:
-        """Ends the current term, if any. The candidate then campaigns again."""
+        """Ends the current or suspended term, if any. The candidate then campaigns again."""
         await self._resign(wait=True)
 
     async def close(self) -> None:
@@ -174,7 +187,7 @@ class Candidate:
         await self._close(wait=True)
 
     async def _resign(self, *, wait: bool) -> None:
-        if self._term and self._engine is self._claimant.engine():
+        if (self._term or (self._latest and self._latest.is_suspended())) and self._engine is self._claimant.engine():
             self._resigning._set()
             if wait:
                 await wait_any(math.inf, self._term_released, self._finished)
@@ -221,17 +234,10 @@ class Candidate:
     async def _campaign(self, context: contextvars.Context) -> None:
         closed = self._claimant.engine().closed
         while term := await win(self._claimant, Ticket.for_candidate(self)):
-            term._ticket.pool = self._pool
+            term._ticket.pool, self._latest = self._pool, term._entry
             self._resigning, self._term_released = Signal(), Signal()
             try:
-                self._change(term, context)
-                self._elected._pulse()
-                await wait_any(math.inf, term.lost, term._entry.released, self._resigning)
-                self._change(None, context)
-                if (loss := term._entry.loss()) and loss.code in ("RENEWAL_FAILED", "TIME_LIMIT"):
-                    # The server may still count the term as held, and the leader's work needs time to stop.
-                    await term._entry.released.wait(term._entry.session.stop_margin)
-                await self._notified.wait()
+                await self._serve(term, context)
             finally:
                 if self._term:
                     self._change(None, context)
@@ -243,6 +249,22 @@ class Candidate:
                         term._ticket, asyncio.CancelledError() if self._stopping.is_set() else None
                     )
                 self._term_released._set()
+
+    async def _serve(self, term: Hold | None, context: contextvars.Context) -> None:
+        """Announces the terms of one hold, which has a new one after each suspension that it outlasts."""
+        while term and not self._resigning.is_set():
+            self._change(term, context)
+            self._elected._pulse()
+            await wait_any(math.inf, term.lost, term._entry.released, self._resigning)
+            self._change(None, context)
+            if (loss := term._entry.loss()) and loss.code in ("RENEWAL_FAILED", "SUSPENDED", "TIME_LIMIT"):
+                # The server may still count the term as held, and the leader's work needs time to stop.
+                await term._entry.released.wait(term._entry.session.stop_margin)
+            await self._notified.wait()
+            if not term._entry.is_suspended():
+                return
+            with contextlib.suppress(Interrupted):
+                term = await race(next_term(term), math.inf, self._resigning)
 
     def _change(self, term: Hold | None, context: contextvars.Context) -> None:
         def notify() -> None:
@@ -283,6 +305,31 @@ async def win(claimant: Claimant, ticket: Ticket) -> Hold | None:
             await wait_any(now() + backoff(failures), stopping)
             failures += 1
     return None
+
+
+async def next_term(term: Hold) -> Hold | None:
+    """Resumes a suspended term, or returns None. The result is a new object, so that `term.lost` stays fired."""
+    if not term._entry.is_suspended():
+        return None
+    resumed = Hold(term._claimant, term._ticket, term._entry)
+    try:
+        await resumed.resume()
+    except Lost:
+        return None
+    return resumed
+
+
+async def _lead_through_suspensions(lead: Callable[[Hold], Awaitable[T]], term: Hold) -> T:
+    while True:
+        try:
+            result = await lead(term)
+        except (asyncio.CancelledError, *OUTAGE_ERRORS):
+            if not (resumed := await next_term(term)):
+                raise
+        else:
+            if not (resumed := await next_term(term)):
+                return result
+        term = resumed
 
 
 async def recover(claimant: Claimant, ticket: Ticket, error: BatonError) -> bool:

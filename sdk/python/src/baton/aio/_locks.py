@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import sys
 from collections.abc import Iterable, Mapping
 from types import TracebackType
 
@@ -17,7 +16,8 @@ from .._core.timing import Signal
 from .._core.transport import Request, request_id
 from .._core.wire import Json
 from ..errors import Busy, Invalid, Lost
-from ..records import Data, LockStatus, Participant
+from ..records import Blocker, Data, LockStatus, Participant
+from ._block import Block, withdraw_cancellation
 from ._caller import calling_task
 
 
@@ -33,7 +33,7 @@ class Hold:
         self.key: bytes = base64.b64decode(entry.key)
         """The key that represents the hold. Its create revision is the token."""
         self.lost: Signal = entry.lost
-        """Fires when the hold is lost, but not when it is released."""
+        """Fires when the hold is lost or suspended, but not when it is released. `resume` replaces it."""
         self.release_requested: Signal = entry.release_requested
         """Fires when another client asks the holder to release. The request is advisory."""
 
@@ -48,6 +48,28 @@ class Hold:
     def check(self) -> None:
         """Raises `Lost` unless the hold is still safe. Reads the clock and does no IO."""
         self._entry.check()
+
+    async def resume(self) -> None:
+        """Waits for the verdict on a hold that `session_grace` has suspended. Returns at once for a valid hold.
+
+        If the cluster confirms the hold, it is valid again with the same token and a new `lost` signal. Nested work
+        stays lost. Otherwise, or if the client is closing, raises `Lost`.
+
+        In a block, call it in the `except` clause for `CancelledError`. It withdraws the block's own cancellation, and
+        raises `CancelledError` again if anything else has cancelled the task.
+        """
+        task = calling_task()
+        blocks = [block for block in self._entry.blocks if block.task is task]
+        withdraw_cancellation(blocks)
+        await self._resume()
+        for block in blocks:
+            block.forget_loss()
+
+    async def _resume(self) -> None:
+        await self._claimant.resume(self._entry)
+        self.lost = self._entry.lost
+        for block in self._entry.blocks:
+            block.arm()
 
     def effect(self, name: str) -> Effect:
         """Returns a `with` block that reports a write to the resource `name` to `baton-chaos app`. Does not fence."""
@@ -135,43 +157,6 @@ class Hold:
         return key
 
 
-class Block:
-    """Cancels a task when its hold is lost, and turns that cancellation into `Lost`."""
-
-    def __init__(self, hold: Hold) -> None:
-        task = asyncio.current_task()
-        assert task is not None
-        self._task = task
-        self._hold = hold
-        self._inside = True
-        self._cancelled = False
-        if sys.version_info >= (3, 11):
-            self._earlier_requests = task.cancelling()
-        hold.lost._subscribe(self._on_loss)
-
-    def _on_loss(self) -> None:
-        # Deferred, so that the task is suspended and receives the cancellation inside the block.
-        self._task.get_loop().call_soon(self._cancel)
-
-    def _cancel(self) -> None:
-        if self._inside:
-            self._cancelled = self._task.cancel()
-
-    async def leave(self, raised: BaseException | None) -> None:
-        self._inside = False
-        self._hold.lost._unsubscribe(self._on_loss)
-        claimant = self._hold._claimant
-        ours = self._cancelled
-        if sys.version_info >= (3, 11):
-            ours = ours and self._task.uncancel() <= self._earlier_requests
-        elif ours:
-            # Without a count of the requests, assume that a lost enclosing block has cancelled the task as well.
-            ours = not any(entry.lost.is_set() for entry in self._hold._ticket.parents())
-        error = await claimant.give_back(self._hold._ticket, raised)
-        if error and (raised is None or (ours and isinstance(raised, asyncio.CancelledError))):
-            raise error from None
-
-
 class Lock:
     """A distributed lock. Tasks may share one object or use one each.
 
@@ -188,7 +173,7 @@ class Lock:
     async def __aenter__(self) -> Hold:
         ticket = Ticket(asyncio.current_task(), block=True)
         hold = Hold(self._claimant, ticket, await self._claimant.take(ticket, self._claimant.timeout))
-        self._blocks[ticket] = Block(hold)
+        self._blocks[ticket] = Block(self._claimant, ticket)
         return hold
 
     async def __aexit__(
@@ -230,6 +215,7 @@ class Lock:
             [_participant(place) for place in places if place.get("holds")],
             [_participant(place) for place in places if not place.get("holds")],
             line.get("limit") or None,
+            [_blocker(place) for place in line.get("places", ()) if place.get("foreign_key")],
         )
 
     async def ask_to_release(self, reason: str = "") -> int:
@@ -245,6 +231,11 @@ class Semaphore(Lock):
         """Changes the total number of permits. Permits that are already held stay valid."""
         body = {"semaphore": self._claimant.name, "limit": wire.count("limit", limit)}
         await self._claimant.engine().write("/v1/semaphore/limit", body)
+
+    async def delete(self) -> bool:
+        """Deletes the stored limit, and returns whether there was one. Raises `Conflict` while it is in use."""
+        body = {"semaphore": self._claimant.name}
+        return bool((await self._claimant.engine().write("/v1/semaphore/delete", body)).get("deleted"))
 
 
 class ReadWriteLock:
@@ -262,6 +253,11 @@ def hold_of(claimant: Claimant, owner: object) -> Hold:
     if found is None:
         raise RuntimeError(f"the caller has not acquired {claimant} through this object")
     return Hold(claimant, *found)
+
+
+def _blocker(place: Json) -> Blocker:
+    key = base64.b64decode(place["foreign_key"]).decode(errors="replace")
+    return Blocker(key, int(place.get("fencing_token", 0)), int(place.get("session", 0)), place.get("label", ""))
 
 
 def _participant(place: Json) -> Participant:

@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable
 from .._core import wire
 from .._core.claimant import Claimant
 from .._core.engine import EngineRef
-from .._core.timing import Interrupted, race
+from .._core.session import ALLOWANCE
+from .._core.timing import Interrupted, now, race
 from ..errors import Compacted, Invalid
 from ..records import Content
 from . import _push
@@ -36,7 +37,7 @@ class Once:
         waiter starts over. Raises `Busy` if the wait exceeds the timeout.
         """
         lock = self._lock(timeout)
-        result, began = await self._read()
+        result, began = await self._read(timeout)
         if result is not None:
             return result
         async with lock as hold:
@@ -52,11 +53,12 @@ class Once:
         return bool((await self._engine().write("/v1/once/forget", {"once": self._name})).get("forgotten"))
 
     def _lock(self, timeout: float | None) -> Lock:
-        return Lock(Claimant(self._engine, {"lock": f"{self._prefix}line"}, timeout))
+        return Lock(Claimant(self._engine, {"lock": f"{self._prefix}line"}, timeout, began=now()))
 
-    async def _read(self) -> tuple[bytes | None, int]:
+    async def _read(self, timeout: float | None = None) -> tuple[bytes | None, int]:
         """Returns the result and the revision of the read, which `/v1/once/get` does not report."""
-        found = await self._engine().read("/v3/kv/range", {"key": wire.encode("name", self._result_key)})
+        engine, path, body = self._engine(), "/v3/kv/range", {"key": wire.encode("name", self._result_key)}
+        found = await (engine.read_by(now() + timeout + ALLOWANCE, path, body) if timeout else engine.read(path, body))
         result = base64.b64decode(found["kvs"][0].get("value", "")) if found.get("kvs") else None
         return result, int(found["header"]["revision"])
 

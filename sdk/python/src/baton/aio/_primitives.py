@@ -7,10 +7,10 @@ from collections.abc import Callable
 
 from .._core import wire
 from .._core.engine import EngineRef
-from .._core.timing import Expired, now, race
+from .._core.timing import Expired, Signal, now, race
 from .._core.transport import Request, request_id
 from .._core.wire import Json
-from ..errors import Busy, Invalid
+from ..errors import Busy, Invalid, Unavailable
 
 # Added to the server's estimate, so that a caller keeps its turn when others have queued in the meantime.
 _RATE_WAIT_SLACK = 20.0
@@ -117,7 +117,17 @@ async def _wait(
     # The first message is always awaited, so that even a zero timeout reports the actual state.
     if is_open(await engine().send(Request(path, body, on_message=lambda _: True))):
         return
+    down = Signal()
+
+    def on_message(message: Json) -> bool:
+        down._clear()
+        return is_open(message)
+
     try:
-        await race(engine().send(Request(path, body, deadline=math.inf, on_message=is_open)), expiry)
+        await race(
+            engine().send(Request(path, body, deadline=math.inf, on_message=on_message, on_retry=down._set)), expiry
+        )
     except Expired:
+        if down.is_set():
+            raise Unavailable(f"cannot watch {kind} {name!r}: {engine().transport.describe_failures()}") from None
         raise Busy(f"{kind} {name!r} did not open within {timeout:g} s") from None

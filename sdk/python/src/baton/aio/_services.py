@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from .._core.engine import EngineRef
 from .._core.log import log
-from .._core.session import Entry
+from .._core.session import ALLOWANCE, Entry
 from .._core.supervisor import supervise
 from .._core.timing import Signal, Slots, backoff, now, wait_any
 from .._core.wire import Json
@@ -83,7 +83,7 @@ class Membership:
         finally:
             self._mutex.release()
         if old:
-            await old.session.release(old, hurry=True)
+            await old.session.release(old, ALLOWANCE)
 
     async def _maintain(self) -> None:
         failures = 0

@@ -15,7 +15,7 @@ from .._core.claimant import Claimant, Ticket
 from .._core.effect import Effect
 from .._core.engine import EngineRef
 from .._core.log import log
-from .._core.session import Entry
+from .._core.session import ALLOWANCE, Entry
 from .._core.shard_sync import Ownership, ShardSync, is_transient
 from .._core.timing import Signal, backoff, now, uncancellable, wait_any
 from .._core.work import current_enclosure
@@ -216,22 +216,20 @@ class ShardWorker:
                 self._fail(error)
 
         sync = ShardSync(engine, session, self._group, self.id, start)
-        # An entry that is never sent keeps a lost session from being closed under the handlers.
-        pin = session.add_entry()
         following = engine.spawn(follow())
-        try:
-            await wait_any(math.inf, self._stopping, membership.lost, following)
-            if (loss := membership.error()) and loss.code == "REPLACED":
-                self._fail(loss)
-            # Leaving first keeps the released shards from being granted to this worker again.
-            await session.release(membership, hurry=True)
-            sync.leave()
-            await following
-        finally:
-            following.cancel()
-            if tasks:
-                await uncancellable(asyncio.wait(tuple(tasks)))
-            await session.release(pin)
+        with session.pinned():
+            try:
+                await wait_any(math.inf, self._stopping, membership.lost, following)
+                if (loss := membership.error()) and loss.code == "REPLACED":
+                    self._fail(loss)
+                # Leaving first keeps the released shards from being granted to this worker again.
+                await session.release(membership, ALLOWANCE)
+                sync.leave()
+                await following
+            finally:
+                following.cancel()
+                if tasks:
+                    await uncancellable(asyncio.wait(tuple(tasks)))
 
     async def _own(self, sync: ShardSync, ownership: Ownership) -> None:
         deadline, error = now() + _HANDLER_WAIT, ""

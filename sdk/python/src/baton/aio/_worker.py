@@ -344,7 +344,8 @@ class Worker:
     async def _poll(self, session: Session) -> list[Attempt]:
         """Claims jobs and starts an attempt for each."""
         engine, body = self._engine(), self._poll_body(session)
-        until, wait = (self._stopping, session.ended), body["wait_ms"] / 1000
+        lapsed = session.period.ended
+        until, wait = (self._stopping, lapsed), body["wait_ms"] / 1000
         request = Request("/v1/queue/next", body, request_id(), deadline=math.inf, until=until, wait=wait)
         request.on_retry = self._outbox.close
         done = self._outbox.take(_MAX_CLAIMS)
@@ -357,7 +358,7 @@ class Worker:
             if isinstance(error, BatonError):
                 session.note(error)
             if body["most"] and request.in_doubt and not session.error():
-                await wait_any(now() + CLEANUP_TIMEOUT, engine.spawn(self._abandon(session, request)))
+                await wait_any(now() + CLEANUP_TIMEOUT, engine.spawn(self._abandon(session, request)), lapsed)
             raise
         finally:
             session.polls.remove(polled)
@@ -420,12 +421,18 @@ class Worker:
 
         The end of the session does not end the retries: the server may still know the claim, and fences the call.
         """
-        failures = 0
+        engine, failures = self._engine(), 0
+
+        def on_retry() -> None:
+            # Longer attempts help on a slow link, but would delay the recovery from an outage.
+            request.steady = engine.state() != "connected"
+
         while not any(signal.is_set() for signal in until):
             is_last = self._grace_over.is_set()
             deadline, signals = (now() + CLEANUP_TIMEOUT, until) if is_last else (math.inf, (*until, self._grace_over))
+            request = Request(path, body, headers, deadline=deadline, until=signals, on_retry=on_retry)
             try:
-                return await self._engine().send(Request(path, body, headers, deadline=deadline, until=signals))
+                return await engine.send(request)
             except Interrupted:
                 pass
             except BatonError as error:
