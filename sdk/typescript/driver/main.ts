@@ -4,7 +4,17 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { createInterface } from "node:readline";
 
-import { Client, JobFailed, Postpone, shardOf, type Hold, type Job, type LockOptions, type Shard } from "baton-client";
+import {
+  Client,
+  JobFailed,
+  name as nameOf,
+  Postpone,
+  shardOf,
+  type Hold,
+  type Job,
+  type LockOptions,
+  type Shard,
+} from "baton-client";
 
 interface Command {
   op: string;
@@ -22,6 +32,7 @@ interface Command {
   target: number;
   prefix: string;
   revision: number;
+  parts: string[];
   outcome: "ok" | "fail" | "permanent" | "postpone" | "unprintable" | "stop" | "rethrow";
   message?: string;
   echo?: boolean;
@@ -29,6 +40,10 @@ interface Command {
   attempts?: number;
   run?: string;
   try?: boolean;
+  shared?: boolean;
+  election?: boolean;
+  priority?: number;
+  watch?: boolean;
   blind?: boolean;
   linger?: boolean;
   timeout_ms?: number;
@@ -42,6 +57,8 @@ type Action = () => boolean | Promise<boolean>;
 
 interface Work {
   subject: Hold | Job<unknown> | Shard;
+  /** Emits an event about the work. */
+  report: (event: string) => void;
   actions: Action[];
   wake?: () => void;
   putError?: unknown;
@@ -86,21 +103,24 @@ function describeJob({ id, bytes, attempt, lastError }: Job<unknown>): object {
 }
 
 function start({ id, op }: Command, subject: Work["subject"]): Work {
-  const work = { subject, actions: [] };
+  const number = works.length + 1;
+  const work = { subject, report: (event: string) => emit({ id, event, work: number }), actions: [] };
   const job = "attempt" in subject ? describeJob(subject) : {};
   const shard = op === "shards" ? { shard: (subject as Shard).id } : {};
   emit({ id, event: "started", work: works.push(work), token: subject.token.toString(), ...job, ...shard });
   return work;
 }
 
+function watchSignal({ subject: { signal }, report }: Work): void {
+  if (signal.aborted) report("signal");
+  else signal.addEventListener("abort", () => report("signal"));
+}
+
 async function runWork(command: Command, subject: Work["subject"]): Promise<void> {
   const work = start(command, subject);
-  const number = works.length;
-  const onSignal = (): void => emit({ id: command.id, event: "signal", work: number });
-  if (subject.signal.aborted) onSignal();
-  else if (!command.blind) subject.signal.addEventListener("abort", onSignal);
+  if (!command.blind || subject.signal.aborted) watchSignal(work);
   const lost = command.op === "shards" ? (subject as Shard).lost : undefined;
-  const onLost = (): void => emit({ id: command.id, event: "lost", work: number });
+  const onLost = (): void => work.report("lost");
   lost?.addEventListener("abort", onLost);
   try {
     for (;;) {
@@ -135,12 +155,27 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
   const { id, name } = command;
   const hold = (): Hold => workOf(command).subject as Hold;
   switch (command.op) {
-    case "lock":
-      await client.locks.request(name, { signal, timeout: command.try ? 0 : command.timeout_ms }, (lock) => runWork(command, lock));
+    case "lock": {
+      const mode = command.shared ? "shared" : "exclusive";
+      const options = { signal, mode, timeout: command.try ? 0 : command.timeout_ms } as const;
+      await client.locks.request(name, options, (lock) => runWork(command, lock));
       break;
-    case "acquire":
-      start(command, await client.locks.acquire(name));
+    }
+    case "acquire": {
+      const { election, value, priority } = command;
+      const work = start(
+        command,
+        await (election ? client.election(name).campaign(value, { priority }) : client.locks.acquire(name)),
+      );
+      if (command.watch) watchSignal(work);
       break;
+    }
+    case "resume":
+      await hold().resume();
+      watchSignal(workOf(command));
+      return { token: hold().token.toString() };
+    case "name":
+      return { name: nameOf(...command.parts) };
     case "release":
       await hold().release();
       break;

@@ -10,7 +10,7 @@ import { observe, type Outcome } from "./hooks.js";
 import { Job, JobFailed, Postpone } from "./job.js";
 import type { Encoding } from "./payload.js";
 import type { Session } from "./session.js";
-import { Tenure } from "./tenure.js";
+import type { Tenure } from "./tenure.js";
 import { show } from "./validate.js";
 import * as wire from "./wire.js";
 
@@ -29,6 +29,7 @@ const HUNG_AFTER = 2000;
 export interface Host {
   core: Core;
   enclosing: readonly Tenure[];
+  enclosingLoss: () => Lost | undefined;
   stopping: AbortSignal;
   graceOver: AbortSignal;
   /** Aborts when the worker no longer waits for its handlers. */
@@ -235,7 +236,7 @@ export class Attempt {
   async #settle(ending: Ending): Promise<[Outcome, unknown?]> {
     const { claim } = this;
     const loss = claim.finish();
-    const enclosingLoss = Tenure.lossOf(this.#host.enclosing);
+    const enclosingLoss = this.#host.enclosingLoss();
     if (enclosingLoss) {
       // The server fences an acknowledgement against the claim, but not against the holds that enclose the worker.
       await this.#send("return").catch(() => undefined);

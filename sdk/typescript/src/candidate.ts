@@ -5,8 +5,9 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { Deferred, foreground, race, sleep, TIMED_OUT } from "./async.js";
 import { now } from "./clock.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
-import { Busy, Closed, messageOf } from "./errors.js";
-import type { Grant } from "./grant.js";
+import { ALLOWANCE } from "./deadline.js";
+import { Busy, Closed, messageOf, type Lost } from "./errors.js";
+import { describe, type Grant } from "./grant.js";
 import type { Leadership, RunOptions } from "./leadership.js";
 import { outsideInnermost } from "./tenure.js";
 import * as validate from "./validate.js";
@@ -21,7 +22,7 @@ export interface CandidateOptions extends RunOptions {
   /**
    * Called when a term begins or ends. An error that it throws is logged. The candidate releases a term only after the call for its end
    * has settled, and `Client.close` waits for that call up to the close timeout. Called from the listener or from work that it started,
-   * `resign` and both `close` methods resolve at once.
+   * `resign` and both `close` methods resolve at once. A suspension ends a term, and the next one can have the same token.
    */
   onChange?: ((isLeader: boolean) => unknown) | undefined;
 }
@@ -31,19 +32,23 @@ export type Campaign = (serve: (leadership: Leadership, grant: Grant) => Promise
 
 /** A campaign that continues after each term until it is closed. It keeps the process alive. */
 export class Candidate implements AsyncDisposable {
-  readonly #description: string;
+  readonly #core: Core;
+  readonly #election: string;
   readonly #notify: (isLeader: boolean, grant: Grant) => Promise<void>;
   readonly #stopping = new AbortController();
   /** Aborts with the error that ended the campaign. */
   readonly #ended = new AbortController();
   readonly #done: Promise<void>;
-  #term: { leadership: Leadership; grant: Grant; resign: () => Promise<void> } | undefined;
-  #latest: Grant | undefined;
+  #term: { leadership: Leadership; grant: Grant } | undefined;
+  /** The current or last term, which may be suspended. */
+  #latest: { grant: Grant; resign: () => Promise<void> } | undefined;
   #elected = new Deferred();
 
   /** @internal */
-  constructor({ settings: { warn } }: Core, description: string, campaign: Campaign, onChange: CandidateOptions["onChange"]) {
-    this.#description = description;
+  constructor(core: Core, election: string, campaign: Campaign, onChange: CandidateOptions["onChange"]) {
+    const [{ warn }, description] = [core.settings, describe({ kind: "election", name: election })];
+    this.#core = core;
+    this.#election = election;
     this.#notify = async (isLeader, grant) => {
       try {
         // The listener's work is not nested in the term.
@@ -72,23 +77,30 @@ export class Candidate implements AsyncDisposable {
     return this.leadership !== null;
   }
 
-  /** Returns the current or next term. Rejects with `Busy` after the timeout, or with the error that ended the campaign. */
+  /**
+   * Returns the current or next term. Rejects with the error that ended the campaign, or after the
+   * timeout: with `Busy`, or with `Unavailable` if the cluster does not respond within 1 s.
+   */
   async waitForLeadership(options: WaitOptions = {}): Promise<Leadership> {
     validate.options(options, WAIT_RULES);
     const { signal, timeout = Infinity } = options;
     const deadline = now() + timeout;
-    for (;;) {
+    for (let hasResponded = false; ;) {
       const { leadership } = this;
       if (leadership) return leadership;
+      if (hasResponded) throw new Busy(`${describe({ kind: "election", name: this.#election })} is busy after ${timeout} ms`);
       const wait = Math.min(deadline - now(), this.#term ? HANDOVER_POLL_INTERVAL : Infinity);
       const outcome = await foreground(race(this.#elected.promise, [signal, this.#ended.signal], wait));
-      if (outcome === TIMED_OUT && now() >= deadline) throw new Busy(`${this.#description} is busy after ${timeout} ms`);
+      if (outcome !== TIMED_OUT || now() < deadline) continue;
+      // Only the cluster can tell another leader from an outage.
+      await this.#core.transport.call("/v1/line", { election: this.#election }, { timeout: ALLOWANCE, signals: [signal] });
+      hasResponded = true;
     }
   }
 
-  /** Ends the current term, if any. The candidate then campaigns again. */
+  /** Ends the current or suspended term, if any. The candidate then campaigns again. */
   async resign(): Promise<void> {
-    const resigned = this.#term?.resign();
+    const resigned = this.#latest?.resign();
     if (!this.#isInListener()) await resigned;
   }
 
@@ -104,27 +116,34 @@ export class Candidate implements AsyncDisposable {
 
   /** Whether the end of the term may be waiting for the caller. */
   #isInListener(): boolean {
-    return this.#latest?.isRunning === true && announced.getStore() === this.#latest;
+    return this.#latest?.grant.isRunning === true && announced.getStore() === this.#latest.grant;
   }
 
   async #serve(leadership: Leadership, grant: Grant): Promise<void> {
     const [ended, resigning] = [new AbortController(), new AbortController()];
     const resign = async (): Promise<void> => {
       resigning.abort();
+      grant.forgoResumption();
       await sleep(Infinity, [ended.signal]);
       await leadership.resign().catch(() => undefined);
     };
     grant.onRelease = () => ended.abort();
-    this.#term = { leadership, grant, resign };
-    this.#latest = grant;
-    this.#elected.resolve();
-    this.#elected = new Deferred();
-    void this.#notify(true, grant);
-    await sleep(Infinity, [leadership.signal, ended.signal, resigning.signal]);
-    this.#term = undefined;
-    await this.#notify(false, grant);
-    // The server may still count the term as held, and the leader's work needs the margin to stop.
-    const code = grant.loss()?.code;
-    if (code === "RENEWAL_FAILED" || code === "TIME_LIMIT") await sleep(grant.session.stopMargin, [ended.signal]);
+    this.#latest = { grant, resign };
+    for (; ; await leadership.resume()) {
+      const { signal } = leadership;
+      this.#term = { leadership, grant };
+      this.#elected.resolve();
+      this.#elected = new Deferred();
+      void this.#notify(true, grant);
+      await sleep(Infinity, [signal, ended.signal, resigning.signal]);
+      this.#term = undefined;
+      await this.#notify(false, grant);
+      // The server may still count the term as held, and the leader's work needs the margin to stop.
+      const code = grant.loss()?.code;
+      if (code === "RENEWAL_FAILED" || code === "SUSPENDED" || code === "TIME_LIMIT") {
+        await sleep(grant.session.stopMargin, [ended.signal]);
+      }
+      if (resigning.signal.aborted || (signal.reason as Lost | undefined)?.code !== "SUSPENDED") return;
+    }
   }
 }

@@ -77,7 +77,7 @@ export class Client implements AsyncDisposable {
     const { sessions, transport, closing } = this.#core;
     let failure: BatonError | undefined;
     try {
-      if (sessions.timeLeft === 0) {
+      if (sessions.timeLeft === 0 && this.state !== "suspended") {
         closing.throwIfAborted();
         await sessions.current([closing], options.timeout ?? HEALTH_TIMEOUT);
       }
@@ -94,7 +94,7 @@ export class Client implements AsyncDisposable {
       healthy: false,
       state,
       timeLeft,
-      error: failure ?? transport.unavailable(state === "at_risk" ? RENEW_PATH : OPEN_PATH),
+      error: failure ?? transport.unavailable(state === "at_risk" || state === "suspended" ? RENEW_PATH : OPEN_PATH),
     };
   }
 

@@ -4,6 +4,7 @@ import { Deferred, foreground, keepAlive, race, type Cleanup } from "./async.js"
 import { CallOrder } from "./call-order.js";
 import { now } from "./clock.js";
 import { Closed, type BatonError } from "./errors.js";
+import { JoinOrder } from "./join-order.js";
 import { Sessions } from "./session.js";
 import type { Settings } from "./settings.js";
 import { startedBy, type Tenure } from "./tenure.js";
@@ -18,7 +19,10 @@ export interface SignalOptions {
 
 /** Options of a call that waits. */
 export interface WaitOptions extends SignalOptions {
-  /** Maximum wait in milliseconds, after which the call rejects with `Busy`. 0 tries once. Default: unlimited. */
+  /**
+   * Maximum wait in milliseconds, after which the call rejects with `Busy`. In an outage, an
+   * acquisition rejects with `Unavailable` at most 1 s later. 0 tries once. Default: unlimited.
+   */
   timeout?: number | undefined;
 }
 
@@ -36,8 +40,7 @@ interface Task {
 export class Core {
   readonly transport: Transport;
   readonly sessions: Sessions;
-  /** The latest `Acquire` in flight for each resource. */
-  readonly joining = new Map<string, Promise<unknown>>();
+  readonly joinOrder = new JoinOrder();
   readonly callOrder: CallOrder;
   /** Each returns an error while a worker is unhealthy. */
   readonly healthChecks = new Set<() => BatonError | undefined>();

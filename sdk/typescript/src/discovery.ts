@@ -2,8 +2,9 @@
 
 import { isDeepStrictEqual } from "node:util";
 
+import { acquire } from "./acquire.js";
 import type { Core, SignalOptions } from "./core.js";
-import { acquire, type Resource } from "./grant.js";
+import type { Resource } from "./grant.js";
 import { Membership } from "./membership.js";
 import * as validate from "./validate.js";
 import { Feed, type View } from "./view.js";

@@ -1,8 +1,9 @@
+import { acquire } from "./acquire.js";
 import { isAborted, onAbort, sleep } from "./async.js";
 import { Candidate, type Campaign, type CandidateOptions } from "./candidate.js";
 import type { Core, SignalOptions } from "./core.js";
 import { isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
-import { acquire, describe, type Grant, type Resource } from "./grant.js";
+import type { Grant, Resource } from "./grant.js";
 import { acquireHold, HOLD_RULES, runUnder } from "./hold.js";
 import { askToRelease, status, type LockStatus } from "./inspection.js";
 import { Leadership, type CampaignOptions, type RunOptions } from "./leadership.js";
@@ -61,6 +62,7 @@ export class Election {
    * Runs `callback` whenever this client leads. Campaigns again once the callback has settled after a loss, or has thrown `Unavailable`
    * or `OutcomeUnknown`. Otherwise settles like the callback. Aborting `signal` or closing the client aborts the leadership's signal,
    * waits for the callback, resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
+   * If the callback settles during a suspension, resumes the term and runs it again with the same token.
    */
   async run<T>(value: string, callback: Callback<T>, options: RunOptions = {}): Promise<T | undefined> {
     validate.text(value, "value");
@@ -76,7 +78,7 @@ export class Election {
     validate.options(options, { ...RUN_RULES, onChange: validate.callable });
     this.#core.closing.throwIfAborted();
     const campaign: Campaign = (serve, stop) => this.#core.track(() => this.#run(value, serve, { ...options }, stop));
-    return new Candidate(this.#core, describe({ kind: "election", name: this.name }), campaign, options.onChange);
+    return new Candidate(this.#core, this.name, campaign, options.onChange);
   }
 
   /** Returns the leader as the holder, and the other candidates in order of succession. */
@@ -92,7 +94,7 @@ export class Election {
   /** Returns the current leader, or null if there is none. */
   async leader(): Promise<Leader | null> {
     const { places } = await this.#core.transport.call<{ places?: Place[] }>("/v1/line", { election: this.name });
-    return toLeader(places?.find((place) => place.holds));
+    return toLeader(places?.find((place) => place.holds && !place.foreign_key));
   }
 
   /**
@@ -120,8 +122,20 @@ export class Election {
     const stopSignals = [options.signal, this.#core.closing, until];
     const outer = enclosing();
     const signals = [...stopSignals, ...Tenure.lossSignals(outer)];
+    const outerLoss = Tenure.trackLoss(outer);
     const warn = (problem: string, error: unknown): void =>
       this.#core.settings.warn(`election ${validate.show(this.name)}: ${problem}: ${messageOf(error)}`);
+    const serve = async (term: Leadership, grant: Grant): Promise<T> => {
+      for (; ; await term.resume()) {
+        try {
+          const result = await lead(term, grant);
+          if (!grant.isSuspended()) return result;
+        } catch (error) {
+          if (!grant.isSuspended()) throw error;
+          warn("the term is suspended", error);
+        }
+      }
+    };
     while (!isAborted(signals)) {
       let grant: Grant;
       try {
@@ -141,7 +155,7 @@ export class Election {
       const stopping = new Lost("RELEASED", "the candidate is stopping");
       const unsubscribe = onAbort(stopSignals, () => grant.dismiss(stopping));
       try {
-        const result = await runUnder(this.#core, grant, new Leadership(this.#core, grant), (term) => lead(term, grant));
+        const result = await runUnder(this.#core, grant, new Leadership(this.#core, grant), (term) => serve(term, grant));
         if (!until) return result;
       } catch (error) {
         const isOutage = error instanceof Unavailable || error instanceof OutcomeUnknown;
@@ -153,7 +167,7 @@ export class Election {
         unsubscribe();
       }
     }
-    const loss = Tenure.lossOf(outer);
+    const loss = outerLoss();
     if (loss) throw loss;
     return undefined;
   }

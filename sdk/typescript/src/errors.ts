@@ -18,7 +18,7 @@ export class BatonError extends Error {
   }
 }
 
-/** The resource was not available immediately, or within the timeout. */
+/** The cluster has said that the resource was not available immediately, or within the timeout. */
 export class Busy extends BatonError {
   override readonly name = "Busy";
 }
@@ -28,6 +28,7 @@ export type LostCode =
   | "CODE_UNSPECIFIED"
   | "SESSION_EXPIRED"
   | "RENEWAL_FAILED"
+  | "SUSPENDED"
   | "RELEASED"
   | "REPLACED"
   | "TIME_LIMIT"

@@ -1,9 +1,11 @@
 // A hold as the application sees it, and the scope of a callback that runs under one.
 
+import { acquire } from "./acquire.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import { ALLOWANCE } from "./deadline.js";
 import { runEffect } from "./effect.js";
 import { Invalid, Lost } from "./errors.js";
-import { acquire, describe, Grant, type Resource } from "./grant.js";
+import { describe, Grant, type Resource } from "./grant.js";
 import { keyField, putFields } from "./kv.js";
 import { enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
@@ -33,8 +35,6 @@ export class Hold implements AsyncDisposable {
   readonly name: string;
   /** Fencing token: greater than that of every earlier exclusive holder. */
   readonly token: bigint;
-  /** Aborts with `Lost` when the hold is lost. A release does not abort it. */
-  readonly signal: AbortSignal;
   /** Aborts when another client asks for a release, with that client's reason. The request is advisory. */
   readonly releaseRequested: AbortSignal;
   readonly #core: Core;
@@ -46,8 +46,12 @@ export class Hold implements AsyncDisposable {
     this.#grant = grant;
     this.name = grant.resource.name;
     this.token = grant.token;
-    this.signal = grant.lost.signal;
     this.releaseRequested = grant.releaseRequested.signal;
+  }
+
+  /** Aborts with `Lost` when the hold is lost or suspended, but not with a release. `resume` replaces it. */
+  get signal(): AbortSignal {
+    return this.#grant.lost.signal;
   }
 
   /**
@@ -61,6 +65,17 @@ export class Hold implements AsyncDisposable {
   /** Throws `Lost` unless the hold is still safe. Reads the clock, so it also fails right after the event loop was blocked. */
   check(): void {
     this.#grant.check();
+  }
+
+  /**
+   * Waits for the verdict on a hold that `sessionGrace` has suspended. If the cluster confirms the
+   * hold, it is valid again with the same token, and the result is its new `signal`. The earlier
+   * signal stays aborted, and nested work stays lost. Rejects with `Lost` if the hold has ended, the
+   * grace period has passed or the client is closing. A valid hold returns its signal at once.
+   */
+  async resume(): Promise<AbortSignal> {
+    await this.#grant.resume(this.#core);
+    return this.signal;
   }
 
   /**
@@ -117,9 +132,15 @@ export class Hold implements AsyncDisposable {
     await this.#core.transport.write("/v1/proclaim", { [this.#grant.resource.kind]: this.name, fencing_token: this.token, value });
   }
 
-  /** Releases the hold, and then rejects with `Lost` if it was lost at any time. Further calls do nothing. */
+  /**
+   * Releases the hold, and then rejects with `Lost` if it was lost at any time or is suspended. Waits
+   * for the cluster for `commandTimeout`, or for 1 s after a loss or a cancellation, and then retries
+   * in the background. Further calls do nothing.
+   */
   async release(): Promise<void> {
-    const loss = await this.#grant.release(this.#core.settings.commandTimeout, Infinity);
+    const grant = this.#grant;
+    const isCancelled = grant.wasLost || grant.cancellation?.aborted;
+    const loss = await (isCancelled ? grant.release(ALLOWANCE) : grant.release(this.#core.settings.commandTimeout, Infinity));
     if (loss) throw loss;
   }
 
@@ -150,16 +171,24 @@ export class Hold implements AsyncDisposable {
 }
 
 /** @internal Acquires a lock, permits or one term. A `nested` request is for a callback, and depends on the work around the caller. */
-export async function acquireHold(core: Core, resource: Resource, options: HoldOptions, form: Form): Promise<Grant> {
+export async function acquireHold(
+  core: Core,
+  resource: Resource,
+  options: HoldOptions,
+  form: Form,
+  began?: number,
+): Promise<Grant> {
   const callers = enclosing();
   const outer = form === "nested" ? callers : [];
   const signals = [options.signal, ...Tenure.lossSignals(outer), core.isRunning(callers) ? undefined : core.closing];
   const grant = await acquire(core, resource, {
     timeout: options.timeout ?? Infinity,
+    began,
     signals,
     enclosing: outer,
     maxHold: options.maxHold,
   });
+  grant.cancellation = options.signal;
   if (form === "bare") grant.acquiredIn = callers;
   return grant;
 }

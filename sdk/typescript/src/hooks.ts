@@ -2,8 +2,11 @@
 
 import { messageOf } from "./errors.js";
 
-/** `at_risk` means that half of the session's safe time has passed without a renewal. `lost` lasts until a new session opens. */
-export type SessionState = "idle" | "connected" | "at_risk" | "lost" | "closed";
+/**
+ * `at_risk` means that half of the session's safe time has passed without a renewal, and `suspended`
+ * that its deadline has passed, but not `sessionGrace`. `lost` lasts until a new session opens.
+ */
+export type SessionState = "idle" | "connected" | "at_risk" | "suspended" | "lost" | "closed";
 
 /** An operation that is starting. */
 export interface Operation {

@@ -39,13 +39,14 @@ export {
 } from "./errors.js";
 export type { Hold, HoldOptions, Write } from "./hold.js";
 export type { Completion, Hook, Operation, Outcome, SessionState } from "./hooks.js";
-export type { LockStatus, Participant } from "./inspection.js";
+export type { Blocker, LockStatus, Participant } from "./inspection.js";
 export { JobFailed, Postpone, type Job, type JobFailedOptions, type JobInfo } from "./job.js";
 export { JobDead, type JobFailure, type JobFilter, type JobStatus } from "./job-status.js";
 export type { KeyValueStore, PutOptions, WatchOptions } from "./kv.js";
 export type { CampaignOptions, Leadership, RunOptions } from "./leadership.js";
 export type { LockOptions, Lock, LockInfo, LockManager, LockMode, LockSnapshot } from "./locks.js";
 export type { Membership } from "./membership.js";
+export { name } from "./name.js";
 export type { Once, OnceResult, OnceTask } from "./once.js";
 export type { Encoding } from "./payload.js";
 export type { Barrier, Counter, Latch, LatchOptions, RateLimiter, RateLimiterOptions, RateOptions } from "./primitives.js";

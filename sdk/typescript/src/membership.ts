@@ -1,9 +1,10 @@
 // A registration that renews itself after a session loss. Services and groups share it.
 
+import { acquire } from "./acquire.js";
 import { isAborted, keepAlive, onAbort, sleep, type Cleanup } from "./async.js";
 import type { Core } from "./core.js";
 import { isPermanent, Lost, messageOf } from "./errors.js";
-import { acquire, describe, type Grant } from "./grant.js";
+import { describe, type Grant } from "./grant.js";
 import { RETRY_PAUSE } from "./session.js";
 
 /** A registration with a service or a group. It registers again after a session loss, and keeps the process alive. */

@@ -1,11 +1,13 @@
 // Run-once tasks.
 
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import { Deadline } from "./deadline.js";
 import { Compacted, Invalid, messageOf } from "./errors.js";
 import type { Grant } from "./grant.js";
 import { acquireHold, Hold, runUnder } from "./hold.js";
 import { keyField, prefixRange } from "./kv.js";
 import { toJson } from "./payload.js";
+import type { CallOptions } from "./transport.js";
 import * as validate from "./validate.js";
 import type { KeyValue } from "./values.js";
 import { KeyWatch } from "./watch.js";
@@ -41,11 +43,13 @@ export class Once {
   async run(task: OnceTask, options: WaitOptions = {}): Promise<OnceResult> {
     validate.callable(task, "task");
     validate.options(options, WAIT_RULES);
-    const { result, revision } = await this.#read(options.signal);
+    const deadline = new Deadline(this.#core, options.timeout ?? Infinity);
+    const { result, revision } = await this.#read({ ...deadline.limits(), signals: [options.signal] });
     if (result) return result;
-    const grant = await acquireHold(this.#core, { kind: "lock", name: `${this.#prefix}line`, fields: {} }, options, "nested");
+    const lock = { kind: "lock", name: `${this.#prefix}line`, fields: {} } as const;
+    const grant = await acquireHold(this.#core, lock, options, "nested", deadline.began);
     return runUnder(this.#core, grant, new Hold(this.#core, grant), async (hold) => {
-      const stored = (await this.#read(hold.signal)).result ?? (await this.#replay(revision, grant, hold));
+      const stored = (await this.#read({ signals: [hold.signal] })).result ?? (await this.#replay(revision, grant, hold));
       hold.check();
       if (stored) return stored;
       const returned = (await task(hold)) ?? "";
@@ -74,10 +78,8 @@ export class Once {
   }
 
   /** Also returns the revision of the read, which `/v1/once/get` does not report. */
-  async #read(signal?: AbortSignal): Promise<{ result: OnceResult | null; revision: bigint }> {
-    const { kvs, header } = await this.#core.transport.call<Response>("/v3/kv/range", keyField(this.#resultKey), {
-      signals: [signal],
-    });
+  async #read(options?: CallOptions): Promise<{ result: OnceResult | null; revision: bigint }> {
+    const { kvs, header } = await this.#core.transport.call<Response>("/v3/kv/range", keyField(this.#resultKey), options);
     return { result: kvs?.[0] ? toResult(toKeyValue(kvs[0])) : null, revision: int64(header?.revision) };
   }
 

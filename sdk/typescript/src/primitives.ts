@@ -97,7 +97,7 @@ export class Latch {
   }
 }
 
-/** The timeout takes effect only after the first response, so `Busy` always means that the gate was seen closed. */
+/** The timeout takes effect only after the first response, and `Busy` means that an open stream shows the gate closed. */
 async function waitUntilOpen(
   core: Core,
   path: string,
@@ -112,10 +112,14 @@ async function waitUntilOpen(
   const timedOut = new AbortController();
   const signals: Signals = [signal, timedOut.signal];
   let cancelTimer;
+  let isDown = false;
+  const giveUp = (): void =>
+    timedOut.abort(isDown ? core.transport.unavailable(path) : new Busy(`${what} is still closed after ${timeout} ms`));
   try {
-    for await (const response of core.transport.stream(path, body, { signals })) {
+    for await (const response of core.transport.stream(path, body, { signals, onBreak: () => (isDown = true) })) {
       if (isOpen(response)) return;
-      cancelTimer ??= after(deadline - now(), () => timedOut.abort(new Busy(`${what} is still closed after ${timeout} ms`)));
+      isDown = false;
+      cancelTimer ??= after(deadline - now(), giveUp);
     }
   } finally {
     cancelTimer?.();

@@ -55,6 +55,15 @@ export class Semaphore {
     await this.#core.transport.write("/v1/semaphore/limit", { semaphore: this.name, limit });
   }
 
+  /**
+   * Deletes the stored limit, which otherwise lasts forever, and returns whether there was one.
+   * Rejects with `Conflict` while the semaphore has holders or waiters.
+   */
+  async delete(): Promise<boolean> {
+    const { deleted } = await this.#core.transport.write<{ deleted?: boolean }>("/v1/semaphore/delete", { semaphore: this.name });
+    return deleted ?? false;
+  }
+
   /** Returns the holders, the waiters and the limit. */
   status(): Promise<LockStatus> {
     return status(this.#core, "semaphore", this.name);

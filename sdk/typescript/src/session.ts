@@ -9,7 +9,7 @@ import { shielded, type SessionState } from "./hooks.js";
 import type { Settings } from "./settings.js";
 import { Standby } from "./standby.js";
 import type { Tenure } from "./tenure.js";
-import { ATTEMPT_TIMEOUT, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
+import { ATTEMPT_TIMEOUT, backoff, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
 import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
 
 /** Timers stop while the system is suspended, so the deadline is checked at least this often. */
@@ -25,15 +25,23 @@ const WATCH_DEFERRAL = 3000;
 const STANDBY_TTLS_MAX = 6;
 export const OPEN_PATH = "/v1/session/open";
 export const RENEW_PATH = "/v1/session/renew";
+/** Options of a call that frees something on the server. */
+const CLEANUP = { timeout: Infinity, isSteady: true, isBackground: true };
 
 export interface TrackedHold extends Tenure {
   update(status: HoldStatus, isStreamed: boolean): void;
+  suspend(error: Lost): void;
 }
 
 export interface TrackedClaim extends Tenure {
   readonly queue: string;
   readonly id: string;
   readonly token: bigint;
+}
+
+interface RenewResponse {
+  safe_ms?: number;
+  cluster_incarnation?: string;
 }
 
 interface WatchResponse {
@@ -55,23 +63,30 @@ export class Session {
   readonly warn: Settings["warn"];
   /** Time between the deadline and the earliest expiry on the server. */
   readonly stopMargin: number;
+  /** Time that suspended work has to resume or stop, before the client releases what it holds. */
+  readonly resumeTimeout: number;
   /** Set by a shard worker. The server can have shards for the session that no hold accounts for. */
   mayOwnShards = false;
   readonly #transport: Transport;
+  readonly #info: Settings["info"];
   readonly #ttl: number;
+  readonly #grace: number;
+  readonly #incarnation: string | undefined;
   readonly #renewalInterval: number;
   readonly #renewalTimeout: number;
   readonly #owner: Owner;
   readonly #ended = new AbortController();
+  /** Aborts when the close begins, which supersedes the releases. */
+  readonly #superseded = new AbortController();
   readonly #holds = new Map<bigint, TrackedHold>();
   readonly #claims = new Map<string, TrackedClaim>();
   readonly #polls = new Set<Promise<unknown>>();
-  readonly #undelivered = new Set<bigint>();
-  /** The holds whose release is not confirmed. */
-  readonly #unreleased = new Set<bigint>();
-  /** The candidacies whose release is not confirmed, by hold ID. */
-  readonly #resigning = new Map<bigint, { election: string; confirmed: Deferred }>();
+  /** The holds whose release is not confirmed, by ID. A candidacy names its election. */
+  readonly #unreleased = new Map<bigint, { election: string | undefined; confirmed: Deferred }>();
   #lastHoldId = 0n;
+  #lastLocalId = 0n;
+  #period = new AbortController();
+  #verdict = new Deferred();
   /** The deadline is `safeMs` after `sent` was started. */
   #lease: { sent: Stopwatch; safeMs: number };
   #renewed = new Deferred();
@@ -83,15 +98,20 @@ export class Session {
 
   constructor(
     readonly id: bigint,
-    lease: { sent: Stopwatch; safeMs: number; ttl: number },
+    lease: { sent: Stopwatch; safeMs: number; ttl: number; incarnation: string | undefined },
     transport: Transport,
     settings: Settings,
     owner: Owner,
   ) {
     this.#transport = transport;
     this.warn = settings.warn;
+    this.#info = settings.info;
     this.#ttl = lease.ttl;
+    this.#incarnation = lease.incarnation;
+    this.#grace = lease.incarnation ? settings.sessionGrace : 0;
+    if (this.#grace < settings.sessionGrace) this.warn("ignoring sessionGrace, which the server does not support; upgrade batond");
     this.stopMargin = Math.max(settings.stopMargin, lease.ttl - lease.safeMs);
+    this.resumeTimeout = Math.max(this.#grace, this.stopMargin);
     this.#lease = { sent: lease.sent, safeMs: lease.ttl - this.stopMargin };
     this.#renewalInterval = (lease.ttl / 3) * (this.#lease.safeMs / lease.safeMs);
     this.#renewalTimeout = Math.min(lease.ttl / 5, ATTEMPT_TIMEOUT);
@@ -104,9 +124,20 @@ export class Session {
     return this.#ended.signal;
   }
 
+  /** Aborts with `Lost` when the session ends or is suspended. A confirmation replaces it. */
+  get period(): AbortSignal {
+    return this.#period.signal;
+  }
+
+  /** Resolves when the latest suspension ends. */
+  get verdict(): Promise<void> {
+    return this.#verdict.promise;
+  }
+
   /** Reads the clock. */
   get state(): SessionState {
     if (!this.isAlive()) return "lost";
+    if (this.period.aborted) return "suspended";
     return this.#untilAtRisk() > 0 ? "connected" : "at_risk";
   }
 
@@ -116,14 +147,14 @@ export class Session {
     return this.#lease.safeMs - this.#lease.sent.elapsed();
   }
 
-  /** Resolves once no renewal is due, or the session has ended. */
+  /** Resolves once no renewal is due, or the session is not active. */
   async renewed(): Promise<void> {
-    while (this.isAlive() && this.#isRenewalDue()) await this.#renewed.promise;
+    while (this.isActive() && this.#isRenewalDue()) await this.#renewed.promise;
   }
 
   /** Runs a job handler. Concurrent handlers can starve the renewals together, so they start the standby thread. */
   async runHandler(handler: () => Promise<unknown>): Promise<void> {
-    if (++this.#handlers > 1 && !this.#standby && this.isAlive()) this.#startStandby();
+    if (++this.#handlers > 1 && !this.#standby && this.isActive()) this.#startStandby();
     this.#allowStandby();
     try {
       await handler();
@@ -133,24 +164,41 @@ export class Session {
     }
   }
 
-  /** Reads the clock, and ends the session if its deadline has passed. */
+  /** Reads the clock, and ends or suspends the session if its deadline has passed. */
   isAlive(): boolean {
-    if (!this.ended.aborted && this.remaining() <= 0) {
+    const remaining = this.ended.aborted ? Infinity : this.remaining();
+    if (remaining <= 0) {
       const message = `session ${this.id} was not renewed in time: the process was paused or blocked, or the cluster was unreachable`;
-      this.end(new Lost("RENEWAL_FAILED", message));
+      if (remaining + this.#grace <= 0) this.end(new Lost("RENEWAL_FAILED", message));
+      else if (!this.period.aborted) this.#suspend(new Lost("SUSPENDED", message));
     }
     return !this.ended.aborted;
+  }
+
+  /** Like `isAlive`, but also false while the session is suspended. */
+  isActive(): boolean {
+    return this.isAlive() && !this.period.aborted;
+  }
+
+  /** Waits while the session is suspended, and returns its period. Rejects if the session ends. */
+  async awaitVerdict(signals: Signals, timeout = Infinity): Promise<AbortSignal> {
+    const waited = new Stopwatch();
+    while (!this.isActive()) {
+      this.ended.throwIfAborted();
+      const outcome = await race(this.verdict, signals, timeout - waited.elapsed());
+      if (outcome === TIMED_OUT) throw this.#transport.unavailable(RENEW_PATH);
+    }
+    return this.period;
   }
 
   /** Stops the regular renewals, and tells all holds and claims. The server's session is closed once their work has returned. */
   end(error: Lost): void {
     if (this.ended.aborted) return;
-    this.#standby?.close();
-    this.#standby = undefined;
-    this.#renewed.resolve();
     // Anything but a claim has to expire once its loss is signalled.
     const hasOnlyClaims = this.#holds.size + this.#unreleased.size === 0 && !this.mayOwnShards;
     this.#ended.abort(error);
+    this.#endPeriod(error);
+    this.#verdict.resolve();
     if (error.code === "RENEWAL_FAILED" && hasOnlyClaims) void this.#renewForHandlers();
     this.#owner.onChange();
     for (const dependent of [...this.#holds.values(), ...this.#claims.values()]) dependent.lose(error);
@@ -159,14 +207,17 @@ export class Session {
 
   /** Ends the session if `error` says that it has expired on the server. */
   endIfExpired(error: unknown): void {
-    if (error instanceof Lost && hasReason(error, "SESSION_EXPIRED")) this.end(error);
+    if (!(error instanceof Lost && hasReason(error, "SESSION_EXPIRED"))) return;
+    this.end(error);
+    this.#forgetReleases();
   }
 
-  /** Registers a hold under a new ID. */
-  addHold(hold: TrackedHold): bigint {
-    this.#holds.set(++this.#lastHoldId, hold);
+  /** Registers a hold under a new ID, which is negative if it is never sent: the server allows no gaps. */
+  addHold(hold: TrackedHold, isSent: boolean): bigint {
+    const id = isSent ? ++this.#lastHoldId : --this.#lastLocalId;
+    this.#holds.set(id, hold);
     this.#allowStandby();
-    return this.#lastHoldId;
+    return id;
   }
 
   /** Forgets a hold that the server does not have. */
@@ -178,32 +229,54 @@ export class Session {
 
   /**
    * Ends a hold, and returns its loss if the server reports one. Never rejects: a release that is not delivered within `timeout` is
-   * retried in the background, because the hold would otherwise last as long as the session.
+   * retried in the background. Does not wait while the session is suspended or lost.
    */
   async releaseHold(id: bigint, timeout: number, latest: number, election: string | undefined): Promise<Lost | undefined> {
-    if (election !== undefined) this.#resigning.set(id, { election, confirmed: new Deferred() });
-    this.#unreleased.add(id);
+    this.#unreleased.set(id, { election, confirmed: new Deferred() });
     this.removeHold(id);
-    if (!this.isAlive()) {
-      // The server may still have the session, and other work may delay its closing.
-      if (!this.#closing) this.#sendRelease(id, { isBackground: true }).catch(() => undefined);
-      return undefined;
-    }
     try {
-      const { lost } = await this.#sendRelease(id, { timeout, latest, signals: [this.ended] });
-      return lost && toLost(lost);
+      if (timeout > 0 && this.isActive()) {
+        const { lost } = await this.#sendRelease(id, { timeout, latest, signals: [this.period], isSteady: true });
+        return lost && toLost(lost);
+      }
     } catch (error) {
       this.endIfExpired(error);
       if (error instanceof Lost && error.code === "SESSION_EXPIRED" && error.reason !== undefined) return error;
-      if (this.#undelivered.add(id).size === 1) this.#supervise(this.#deliverReleases());
-      return undefined;
     }
+    this.cleanUp((options) => this.#sendRelease(id, options));
+    return undefined;
+  }
+
+  /**
+   * Retries a release in the background, even after the session is lost. A new Raft leader extends
+   * every lease, so whatever the client leaves behind blocks others for another TTL.
+   */
+  cleanUp(release: (options: CallOptions) => Promise<unknown>): void {
+    const retry = async (): Promise<void> => {
+      for (let failures = 0; ; failures++) {
+        try {
+          return void (await release({ ...CLEANUP, signals: [this.#superseded.signal] }));
+        } catch (error) {
+          // A live session keeps what it has not released, so it also retries after a refusal.
+          this.endIfExpired(error);
+          if (!this.isAlive()) return;
+          if (failures === 0) this.warn(`cannot release a hold of session ${this.id}, retrying: ${messageOf(error)}`);
+          await sleep(backoff(failures), [this.ended]);
+        }
+      }
+    };
+    this.#supervise(retry());
+  }
+
+  /** Resolves when the release of a hold, or the close of the session, has been confirmed. */
+  async released(id: bigint): Promise<void> {
+    await this.#unreleased.get(id)?.confirmed.promise;
   }
 
   /** Resolves when the releases that are in progress in an election have been confirmed. */
   resignations(election: string): Promise<unknown> {
     return Promise.all(
-      [...this.#resigning.values()].filter((each) => each.election === election).map((each) => each.confirmed.promise),
+      [...this.#unreleased.values()].filter((each) => each.election === election).map((each) => each.confirmed.promise),
     );
   }
 
@@ -215,7 +288,7 @@ export class Session {
 
   addClaim(claim: TrackedClaim): void {
     this.#claims.set(claimKey(claim.queue, claim.id, claim.token), claim);
-    if (!this.isAlive()) claim.lose(this.ended.reason as Lost);
+    if (!this.isActive()) claim.lose(this.period.reason as Lost);
   }
 
   removeClaim(claim: TrackedClaim): void {
@@ -223,27 +296,61 @@ export class Session {
     this.#closeIfUnused();
   }
 
-  /** Closes the session on the server, which releases everything. Never rejects, since the session expires anyway. */
-  close(): Promise<void> {
-    return (this.#closing ??= this.#transport
-      .call("/v1/session/close", { session: this.id }, this.#closeOptions())
-      .then(this.#owner.onClosed, this.#owner.onClosed));
-  }
-
   /** Closes the session, unless work still uses a hold or claim. In that case, releases only the other holds. Never rejects. */
   async closeExcept(isInUse: (tenure: Tenure) => boolean): Promise<void> {
-    if (![...this.#holds.values(), ...this.#claims.values()].some(isInUse)) return this.close();
-    const unused = [...this.#holds].filter(([, hold]) => !isInUse(hold)).map(([id]) => id);
-    const options = { ...this.#closeOptions(), isUrgent: false };
-    await Promise.allSettled([...unused, ...this.#undelivered].map((id) => this.#sendRelease(id, options)));
+    const timeout = Math.min(this.#ttl, 3 * ATTEMPT_TIMEOUT);
+    if (![...this.#holds.values(), ...this.#claims.values()].some(isInUse)) return void (await race(this.#close(), [], timeout));
+    const unused = [...this.#holds].filter(([id, hold]) => id > 0 && !isInUse(hold)).map(([id]) => id);
+    await Promise.allSettled([...unused, ...this.#unreleased.keys()].map((id) => this.#sendRelease(id, { ...CLEANUP, timeout })));
   }
 
-  #closeOptions(): CallOptions {
-    return { isBackground: true, isUrgent: true, timeout: Math.min(this.#ttl, 3 * ATTEMPT_TIMEOUT) };
+  /** Releases everything. Retries until the cluster responds or the client is closed. Never rejects. */
+  #close(): Promise<void> {
+    this.#superseded.abort();
+    return (this.#closing ??= this.#transport
+      .call("/v1/session/close", { session: this.id }, { ...CLEANUP, isUrgent: true })
+      .catch(() => undefined)
+      .then(() => {
+        this.#forgetReleases();
+        this.#owner.onClosed();
+      }));
+  }
+
+  /** Records that the server no longer has the session, and therefore none of its holds. */
+  #forgetReleases(): void {
+    for (const { confirmed } of this.#unreleased.values()) confirmed.resolve();
+    this.#unreleased.clear();
   }
 
   #closeIfUnused(): void {
-    if (this.ended.aborted && this.#holds.size + this.#claims.size === 0) void this.close();
+    if (this.ended.aborted && this.#holds.size + this.#claims.size === 0) void this.#close();
+  }
+
+  #endPeriod(error: Lost): void {
+    // The thread's renewals must not confirm a session, because it ignores the incarnation.
+    this.#standby?.close();
+    this.#standby = undefined;
+    this.#renewed.resolve();
+    this.#period.abort(error);
+  }
+
+  #suspend(error: Lost): void {
+    this.#verdict = new Deferred();
+    this.#endPeriod(error);
+    this.#owner.onChange();
+    for (const hold of [...this.#holds.values()]) hold.suspend(error);
+    for (const claim of [...this.#claims.values()]) claim.lose(error);
+    this.warn(`${error.message}; its holds are suspended`);
+  }
+
+  /** Ends a suspension after a successful renewal. The holds stay suspended until they are resumed. */
+  #confirm(incarnation: string | undefined): void {
+    // A backup can contain a session that has since expired.
+    if (incarnation !== this.#incarnation) return this.end(new Lost("SESSION_EXPIRED", "the cluster was reset or restored"));
+    if (this.remaining() <= 0) return;
+    this.#period = new AbortController();
+    this.#verdict.resolve();
+    this.#info(`the cluster has confirmed the suspended session ${this.id}`);
   }
 
   #untilAtRisk(): number {
@@ -297,11 +404,12 @@ export class Session {
   }
 
   #watchDeadline(): Promise<void> {
-    return this.#repeat("check the deadline of", () => {
+    return this.#repeat("check the deadline of", async () => {
       const untilAtRisk = this.#untilAtRisk();
       this.#allowStandby();
       this.#owner.onChange();
-      return sleep(Math.min(untilAtRisk > 0 ? untilAtRisk : this.remaining(), DEADLINE_CHECK_INTERVAL), [this.ended]);
+      if (this.period.aborted) await race(this.verdict, [], Math.min(this.remaining() + this.#grace, DEADLINE_CHECK_INTERVAL));
+      else await sleep(Math.min(untilAtRisk > 0 ? untilAtRisk : this.remaining(), DEADLINE_CHECK_INTERVAL), [this.period]);
     });
   }
 
@@ -309,16 +417,18 @@ export class Session {
     let sent = this.#lease.sent;
     const options = {
       timeout: Infinity,
-      signals: [this.ended],
       renewalTimeout: this.#renewalTimeout,
       isBackground: true,
       onSend: () => (sent = new Stopwatch()),
     };
     await this.#repeat("renew", async () => {
-      await sleep(this.#renewalInterval - sent.elapsed(), [this.ended]);
+      await sleep(this.#renewalInterval - sent.elapsed(), [this.period]);
       if (!this.isAlive()) return;
-      const response = await this.#transport.call<{ safe_ms?: number }>(RENEW_PATH, { session: this.id }, options);
-      if (this.isAlive()) this.#extend(sent, response.safe_ms ?? 0);
+      const until = this.period.aborted ? { signals: [this.ended], isSteady: true } : { signals: [this.period] };
+      const response = await this.#transport.call<RenewResponse>(RENEW_PATH, { session: this.id }, { ...options, ...until });
+      if (!this.isAlive()) return;
+      this.#extend(sent, response.safe_ms ?? 0);
+      if (this.period.aborted) this.#confirm(response.cluster_incarnation);
       this.#informStandby();
       this.#renewed.resolve();
       this.#renewed = new Deferred();
@@ -383,25 +493,9 @@ export class Session {
 
   async #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {
     const response = await this.#transport.call("/v1/session/release", { session: this.id, id }, options);
-    this.#resigning.get(id)?.confirmed.resolve();
-    this.#resigning.delete(id);
+    this.#unreleased.get(id)?.confirmed.resolve();
     this.#unreleased.delete(id);
     return response;
-  }
-
-  async #deliverReleases(): Promise<void> {
-    // A Set's iterator also visits what is added meanwhile, including an ID that is moved to the end.
-    for (const id of this.#undelivered) {
-      if (!this.isAlive()) return;
-      try {
-        await this.#sendRelease(id, { timeout: Infinity, signals: [this.ended], isBackground: true });
-        this.#undelivered.delete(id);
-      } catch (error) {
-        await this.#pauseAfter("release a hold of", error);
-        this.#undelivered.delete(id);
-        this.#undelivered.add(id);
-      }
-    }
   }
 
   async #repeat(action: string, step: () => Promise<void>): Promise<void> {
@@ -409,16 +503,12 @@ export class Session {
       try {
         await step();
       } catch (error) {
-        await this.#pauseAfter(action, error);
+        this.endIfExpired(error);
+        if (!this.isAlive() || error === this.period.reason) continue;
+        this.warn(`cannot ${action} session ${this.id}, retrying: ${messageOf(error)}`);
+        await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [this.ended]);
       }
     }
-  }
-
-  async #pauseAfter(action: string, error: unknown): Promise<void> {
-    this.endIfExpired(error);
-    if (!this.isAlive()) return;
-    this.warn(`cannot ${action} session ${this.id}, retrying: ${messageOf(error)}`);
-    await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [this.ended]);
   }
 }
 
@@ -480,16 +570,18 @@ export class Sessions {
     return this.#context.runInAsyncScope(work);
   }
 
-  /** Returns a live session, or throws `Unavailable`. */
+  /** Returns a session that is neither suspended nor lost, or throws `Unavailable`. */
   async current(signals: Signals, timeout: number): Promise<Session> {
     const waited = new Stopwatch();
     for (;;) {
       this.#closed.signal.throwIfAborted();
-      if (this.#current?.isAlive()) return this.#current;
-      this.#opening ??= this.inBackground(() => this.#open()).finally(() => (this.#opening = undefined));
-      const opened = race(this.#opening, [...signals, this.#closed.signal], timeout - waited.elapsed());
+      if (this.#current?.isActive()) return this.#current;
+      const verdict = this.#current?.isAlive() ? this.#current.verdict : undefined;
+      const pending =
+        verdict ?? (this.#opening ??= this.inBackground(() => this.#open()).finally(() => (this.#opening = undefined)));
+      const opened = race(pending, [...signals, this.#closed.signal], timeout - waited.elapsed());
       try {
-        if ((await foreground(opened)) === TIMED_OUT) throw this.#transport.unavailable(OPEN_PATH);
+        if ((await foreground(opened)) === TIMED_OUT) throw this.#transport.unavailable(verdict ? RENEW_PATH : OPEN_PATH);
       } catch (error) {
         if (!(error instanceof Unavailable) || waited.elapsed() >= timeout) throw error;
       }
@@ -506,16 +598,16 @@ export class Sessions {
 
   async #open(): Promise<void> {
     let sent = new Stopwatch();
-    const response = await this.#transport.call<{ session?: string; ttl_ms?: number; safe_ms?: number }>(
+    const response = await this.#transport.call<RenewResponse & { session?: string; ttl_ms?: number }>(
       OPEN_PATH,
       { ttl_ms: this.#settings.ttl, label: this.#settings.label },
       { signals: [this.#closed.signal], isBackground: true, isUrgent: true, onSend: () => (sent = new Stopwatch()) },
     );
     this.#closed.signal.throwIfAborted();
-    const { session: id, ttl_ms: ttl, safe_ms: safeMs } = response;
+    const { session: id, ttl_ms: ttl, safe_ms: safeMs, cluster_incarnation: incarnation } = response;
     if (!id || !ttl || !safeMs) throw new BatonError(`the response to ${OPEN_PATH} lacks session, ttl_ms or safe_ms`);
     const owner: Owner = { onChange: () => this.updateState(), onClosed: () => this.#unclosed.delete(session) };
-    const session = new Session(int64(id), { sent, safeMs, ttl }, this.#transport, this.#settings, owner);
+    const session = new Session(int64(id), { sent, safeMs, ttl, incarnation }, this.#transport, this.#settings, owner);
     this.#unclosed.add(session);
     this.#current = session;
     this.updateState();

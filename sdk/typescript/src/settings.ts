@@ -52,6 +52,8 @@ export interface ClientOptions {
    * and the least that takes effect, is the server's margin: a tenth of the TTL.
    */
   stopMargin?: number | undefined;
+  /** Time for which a session whose deadline has passed is suspended instead of lost; see `Hold.resume`. Default: 0. */
+  sessionGrace?: number | undefined;
   /** Observers for metrics and tracing, called in order. */
   hooks?: readonly Hook[] | undefined;
   /** Functions that edit the headers of each pushed job and follow-up, called in order. */
@@ -79,6 +81,7 @@ export interface Settings {
   commandTimeout: number;
   closeTimeout: number;
   stopMargin: number;
+  sessionGrace: number;
   hooks: readonly Hook[];
   pushMiddleware: readonly PushMiddleware[];
   warn: (message: string) => void;
@@ -109,6 +112,7 @@ export function resolveSettings(given: ClientOptions): Settings {
     commandTimeout: validate.millis(1),
     closeTimeout: validate.millis(0),
     stopMargin: validate.millis(0),
+    sessionGrace: validate.millis(0),
     hooks: validate.listOf(validate.rule("an object whose onState and start are methods, if present", isHook)),
     pushMiddleware: validate.listOf(validate.callable),
     logger: validate.rule("an object with a warn method", (v) => validate.isObject(v) && typeof v.warn === "function"),
@@ -141,6 +145,7 @@ export function resolveSettings(given: ClientOptions): Settings {
     commandTimeout: given.commandTimeout ?? variable("COMMAND_TIMEOUT", parseDuration) ?? 10_000,
     closeTimeout: given.closeTimeout ?? variable("CLOSE_TIMEOUT", parseDurationOrZero, ["BATON_"]) ?? 30_000,
     stopMargin,
+    sessionGrace: given.sessionGrace ?? variable("SESSION_GRACE", parseDurationOrZero, ["BATON_"]) ?? 0,
     hooks: [...(given.hooks ?? [])],
     pushMiddleware: [...(given.pushMiddleware ?? [])],
     warn: log("warn"),

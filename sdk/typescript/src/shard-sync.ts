@@ -6,7 +6,7 @@ import type { Core } from "./core.js";
 import { Conflict, isPermanent, Lost, messageOf, NotFound, QuotaExceeded } from "./errors.js";
 import { DEADLINE_CHECK_INTERVAL, RETRY_PAUSE, type Session } from "./session.js";
 import { Ownership, remaining, type Extension, type ListedShard } from "./shard.js";
-import { ATTEMPT_TIMEOUT, POLL_WAIT } from "./transport.js";
+import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions } from "./transport.js";
 import { show } from "./validate.js";
 import { displayText } from "./wire.js";
 
@@ -94,19 +94,22 @@ export class ShardSync {
     const [signals, wait] = [[session.ended, this.#done.signal], Math.min(Math.ceil(ttl / 3), POLL_WAIT)];
     let [sent, version] = [new Stopwatch(), "0"];
     const onSend = (): void => void (sent = new Stopwatch());
-    const options = { timeout: Infinity, signals, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), onSend };
+    const options = { timeout: Infinity, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), onSend };
     while (session.isAlive() && !isAborted(signals)) {
       try {
+        const period = await session.awaitVerdict(signals);
         // A retry does not wait, because the deadline is approaching.
         const retryBody = { ...this.scope, session: session.id, version };
         const body = { ...retryBody, wait_ms: wait };
-        const response = await this.core.transport.call<SyncResponse>("/v1/shards/sync", body, { ...options, retryBody });
+        const call = { ...options, retryBody, signals: [...signals, period] };
+        const response = await this.core.transport.call<SyncResponse>("/v1/shards/sync", body, call);
+        if (!session.isActive()) continue;
         version = response.version ?? "0";
-        if (session.isAlive()) this.#apply(response, { sent, safeMs: response.safe_ms ?? 0 });
+        this.#apply(response, { sent, safeMs: response.safe_ms ?? 0 });
       } catch (error) {
         if (isAborted(signals)) return;
         if (isFinal(error)) throw error;
-        await this.#pauseAfter("sync", error);
+        await this.#pauseAfter(error);
       }
     }
   }
@@ -151,28 +154,27 @@ export class ShardSync {
     return ownership;
   }
 
-  /** Retries for as long as the session lives. */
+  /** Waits for the cluster until the session is suspended or lost. */
   async #releaseBatch(error: string): Promise<void> {
     const { session } = this;
     const pending = this.#unreleased.get(error) ?? [];
     const body = { group: this.scope.group, session: session.id, shards: pending.splice(0, RELEASE_BATCH) };
     if (pending.length === 0) this.#unreleased.delete(error);
-    while (body.shards.length > 0 && session.isAlive()) {
-      try {
-        // An older server may have taken over since the last try.
-        const fields = error && this.tracksFailures ? { error } : {};
-        await this.core.transport.call("/v1/shards/release", { ...body, ...fields }, { signals: [session.ended] });
-        return;
-      } catch (failure) {
-        await this.#pauseAfter("release", failure);
-      }
+    if (body.shards.length === 0) return;
+    const send = (options: CallOptions, fields = {}): Promise<object> =>
+      this.core.transport.call("/v1/shards/release", { ...body, ...fields }, options);
+    try {
+      await send({ timeout: Infinity, signals: [session.period], isSteady: true }, error && this.tracksFailures ? { error } : {});
+    } catch {
+      // An outage is not the worker's failure, and must not make the server delay the shards.
+      session.cleanUp(send);
     }
   }
 
-  async #pauseAfter(action: string, error: unknown): Promise<void> {
+  async #pauseAfter(error: unknown): Promise<void> {
     this.session.endIfExpired(error);
-    if (!this.session.isAlive()) return;
-    this.core.settings.warn(`cannot ${action} the shards of group ${show(this.scope.group)}, retrying: ${messageOf(error)}`);
+    if (!this.session.isActive()) return;
+    this.core.settings.warn(`cannot sync the shards of group ${show(this.scope.group)}, retrying: ${messageOf(error)}`);
     await sleep(Math.min(RETRY_PAUSE, this.core.settings.ttl / 10), [this.session.ended]);
   }
 }

@@ -2,11 +2,12 @@
 
 import { randomUUID } from "node:crypto";
 
+import { acquire } from "./acquire.js";
 import { isAborted, onAbort, race, sleep, TIMED_OUT } from "./async.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { Conflict, describeError, Handoff, Lost, messageOf } from "./errors.js";
-import { acquire, type Grant } from "./grant.js";
+import type { Grant } from "./grant.js";
 import { RETRY_PAUSE } from "./session.js";
 import { Shard, type Ownership } from "./shard.js";
 import { isFinal, ShardSync } from "./shard-sync.js";
@@ -188,8 +189,10 @@ export class ShardWorker {
     while (!ownership.loss()) {
       if ((await race(handled, [ownership.lost.signal], ownership.untilStall).catch(() => TIMED_OUT)) !== TIMED_OUT) return;
     }
-    const { fault } = ownership;
-    if (!fault || (await race(handled, [], HANDLER_WAIT)) !== TIMED_OUT) return;
+    // The server does not know of a suspension either, and a confirmed session keeps its shards.
+    const [loss, wait] = [ownership.loss(), ownership.fault ? HANDLER_WAIT : ownership.session.resumeTimeout];
+    const fault = loss?.code === "SUSPENDED" ? loss : ownership.fault;
+    if (!fault || (await race(handled, [], wait)) !== TIMED_OUT) return;
     this.#warn(`giving up shard ${validate.show(ownership.shard)}, whose handler hangs: ${fault.message}`);
     void sync.release(ownership, fault.message);
   }

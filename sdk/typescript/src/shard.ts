@@ -81,6 +81,11 @@ export class Ownership extends Grant {
     if (!this.loss()) this.#extension = extension;
   }
 
+  /** A shard does not outlive a suspension. */
+  override suspend(error: Lost): void {
+    this.lose(error);
+  }
+
   handOff(): void {
     if (!this.stopping.signal.aborted) this.stopping.abort(new Handoff(`shard ${show(this.shard)} is being handed off`));
   }

@@ -22,25 +22,33 @@ export abstract class Tenure<S extends Lifetime = Lifetime> {
   isRunning = false;
   /** For a bare hold, the running work that acquired it. */
   acquiredIn: readonly Tenure[] = [];
-  readonly #forfeited = new AbortController();
+  #forfeited = new AbortController();
   #enclosing: readonly Tenure[] = [];
   #unsubscribe: Cleanup | undefined;
   #loss: Lost | undefined;
+  #suspension: Lost | undefined;
   #isEnded = false;
   #limit: { age: Stopwatch; ms: number; exceed: () => void; cancel: Cleanup } | undefined;
 
   constructor(readonly session: S) {}
 
-  /** Reads the clock, and returns the first loss among `tenures`. A dismissal or a normal release is not a loss. */
+  /** Reads the clock, and returns the first loss or suspension, but no dismissal or normal release. */
   static lossOf(tenures: readonly Tenure[]): Lost | undefined {
     for (const tenure of tenures) {
       if (!tenure.#isEnded) tenure.checkDeadline();
-      if (tenure.#loss) return tenure.#loss;
+      const loss = tenure.#loss ?? tenure.#suspension;
+      if (loss) return loss;
     }
     return undefined;
   }
 
-  /** Returns signals that abort when one of `tenures` is lost. */
+  /** Returns `lossOf` for work that starts now, which stays lost when a suspended tenure resumes. */
+  static trackLoss(tenures: readonly Tenure[]): () => Lost | undefined {
+    const signals = Tenure.lossSignals(tenures);
+    return () => Tenure.lossOf(tenures) ?? (signals.find((signal) => signal.aborted)?.reason as Lost | undefined);
+  }
+
+  /** Returns signals that abort when one of `tenures` is lost or suspended. */
   static lossSignals(tenures: readonly Tenure[]): AbortSignal[] {
     return tenures.map((tenure) => tenure.#forfeited.signal);
   }
@@ -89,6 +97,22 @@ export abstract class Tenure<S extends Lifetime = Lifetime> {
     return scope.run({ tenures: [this, ...this.#enclosing], isDetached: false }, work);
   }
 
+  protected get suspension(): Lost | undefined {
+    return this.#suspension;
+  }
+
+  /** Invalidates the tenure until `endSuspension`, calls `signal`, and loses the nested work. */
+  protected beginSuspension(error: Lost, signal: () => void): void {
+    this.#suspension = error;
+    signal();
+    this.#forfeited.abort(error);
+  }
+
+  protected endSuspension(): void {
+    this.#suspension = undefined;
+    this.#forfeited = new AbortController();
+  }
+
   /** Calls `exceed` once after `ms`, even after a loss, unless the tenure has ended. */
   protected limitTo(ms: number, exceed: () => void): void {
     this.#limit = { age: new Stopwatch(), ms, exceed, cancel: after(ms, () => this.checkDeadline()) };
@@ -111,7 +135,8 @@ export abstract class Tenure<S extends Lifetime = Lifetime> {
 
   /** Reads the clock, and returns the loss of this tenure or of one that it depends on. */
   protected refresh(): Lost | undefined {
-    const loss = Tenure.lossOf([this, ...this.#enclosing]);
+    if (!this.#isEnded) this.checkDeadline();
+    const loss = this.#loss ?? Tenure.lossOf(this.#enclosing);
     if (loss) this.lose(loss);
     return loss;
   }

@@ -62,6 +62,8 @@ export interface CallOptions {
   renewalTimeout?: number;
   /** Skips the wait for a slot in the pool. */
   isUrgent?: boolean;
+  /** Keeps the attempts of a small request from growing, so that it notices the cluster's return. */
+  isSteady?: boolean;
   /** Keeps the call out of batches, which it could delay. */
   mayBlock?: boolean;
   /** Throws `Unavailable` instead of retrying, unless an attempt may have taken effect. */
@@ -181,7 +183,6 @@ export class Transport {
   /** The most recent token, until the server rejects it for a renewal. */
   #renewalToken: string | undefined;
   #login: Promise<void> | undefined;
-  /** When a member last responded to a pooled call. */
   #responded = -Infinity;
   #wasServed = false;
   #unbatchedUntil = -Infinity;
@@ -198,6 +199,11 @@ export class Transport {
   /** Aborts when the transport is closed. */
   get closed(): AbortSignal {
     return this.#closed.signal;
+  }
+
+  /** When a member last responded to a pooled call, on the clock of `now`. */
+  get responded(): number {
+    return this.#responded;
   }
 
   /** Makes a unary call that is safe to repeat, or a write if `requestId` is set. */
@@ -243,16 +249,6 @@ export class Transport {
     return { urls: endpoints.map(({ url }) => url.origin + path), headers, body: encode(body), tls: this.#settings.tls };
   }
 
-  /** Whether the latest attempt at the current endpoint has failed. */
-  isFailing(): boolean {
-    return this.#route.endpoint.lastFailure !== undefined;
-  }
-
-  /** Whether a member has just responded to a pooled call. */
-  isServing(): boolean {
-    return now() - this.#responded < ATTEMPT_TIMEOUT;
-  }
-
   /** Describes why no endpoint has served a call. */
   unavailable(path: string, reason?: string): Unavailable {
     return new Unavailable(`no endpoint served ${path}: ${this.#failures()}`, { reason });
@@ -292,7 +288,7 @@ export class Transport {
         await this.#recover(call, attempt, error);
       } catch (final) {
         // A final refusal, such as `Busy`, is a response too.
-        if (isPooled && error instanceof Refusal) this.#responded = now();
+        if (isPooled && error instanceof Refusal && !attempt.route.endpoint.lastFailure) this.#responded = now();
         throw final;
       }
     }
@@ -519,7 +515,8 @@ export class Transport {
     // An attempt that had only the last moments of its call says nothing about the endpoint.
     const wasBrief = now() - began < Math.min(ATTEMPT_TIMEOUT, this.#settings.commandTimeout / 2);
     if (failure.kind === "timeout" && wasBrief && call.remaining() <= 0) return;
-    if (failure.kind === "timeout") call.timeouts.set(endpoint, (call.timeouts.get(endpoint) ?? 0) + 1);
+    const mayGrow = !call.options.isSteady || call.body.length > BATCHED_LENGTH_MAX;
+    if (failure.kind === "timeout" && mayGrow) call.timeouts.set(endpoint, (call.timeouts.get(endpoint) ?? 0) + 1);
     // Keep the more informative failure if this attempt was merely cut short.
     if (route.left.signal.aborted || call.remaining() <= 0) endpoint.lastFailure ??= failure.message;
     else endpoint.lastFailure = failure.message;

@@ -153,10 +153,11 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#host = {
       core,
       enclosing: this.#enclosing,
+      enclosingLoss: Tenure.trackLoss(this.#enclosing),
       stopping: this.#stopping.signal,
       graceOver: this.#graceOver.signal,
       abandoned: this.#abandoned.signal,
-      deliver: (path, body, signals) => this.#deliver(path, body, signals),
+      deliver: (path, body, signals) => this.#deliver(path, body, signals, { isSteady: true }),
       acknowledgeWithClaim: (attempt) => this.#acknowledgeWithClaim(attempt),
       report: (error, job, log) => this.#report(error, job as Job<T>, log),
     };
@@ -236,7 +237,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       restoreSignals?.();
       this.#graceTimers.forEach((cancel) => cancel());
     }
-    const loss = Tenure.lossOf(this.#enclosing);
+    const loss = this.#host.enclosingLoss();
     if (loss) {
       this.#report(loss);
       throw loss;
@@ -266,7 +267,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   /** Waits for a free slot, or claims jobs for the free slots. */
   async #step(): Promise<void> {
     const [only, session, terms] = [this.#only, this.#session, this.#terms];
-    const mayExchange = terms && session?.isAlive();
+    const mayExchange = terms && session?.isActive();
     if (!mayExchange) this.#outbox.release();
     if (this.#free <= 0) await race((this.#slotFreed = new Deferred()).promise, [this.#stopping.signal]);
     else if (!only) await this.#selectAndClaim();
@@ -291,7 +292,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const acknowledge = done.map(({ item: { claim } }) => ({ id: claim.id, fencing_token: claim.token.toString() }));
     const body = { acknowledge, ...this.#claimRequest(session, source, terms, most) };
     // A stop does not cancel the call, because its response is the only record of what it has acknowledged and claimed.
-    const until = done.length > 0 ? [] : [session.ended];
+    const until = done.length > 0 ? [] : [session.period];
     const response = await this.#deliver(NEXT_PATH, body, until, { isOptional: true, isUrgent: true }).catch(() => undefined);
     const batch = response ? this.#readClaims(session, source, most, response) : [];
     if (!response) this.#hasBacklog = false;
@@ -357,7 +358,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const free = this.#free - reserved;
     if (Math.min(free, reserved) < OVERLAP_MIN || !this.#hasBacklog || !this.#startsPromptly) return undefined;
     const [only, terms] = [this.#only, this.#terms];
-    if (!only || !terms || this.#stopping.signal.aborted || !session.isAlive()) return undefined;
+    if (!only || !terms || this.#stopping.signal.aborted || !session.isActive()) return undefined;
     const ahead = session.trackPoll(this.#exchange(session, only, terms, free));
     // The caller handles a rejection only after it has started the batch.
     ahead.catch(() => undefined);
@@ -395,11 +396,13 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const body = { ...this.#claimRequest(session, source, terms, most), wait_ms: wait };
     const claim = (response: NextResponse): Attempt[] => this.#readClaims(session, source, most, response);
     try {
-      const options = { requestId, wait, timeout: Infinity, signals: [this.#stopping.signal, session.ended] };
+      const options = { requestId, wait, timeout: Infinity, signals: [this.#stopping.signal, session.period] };
       return claim(await this.#core.transport.call(NEXT_PATH, body, options));
     } catch (error) {
       session.endIfExpired(error);
-      await this.#deliver(NEXT_PATH, { ...body, abandon: true }, [session.ended], { requestId }).then(
+      // If the worker stops during a suspension, the session returns the jobs as strays.
+      await session.awaitVerdict([this.#stopping.signal]).catch(() => undefined);
+      await this.#deliver(NEXT_PATH, { ...body, abandon: true }, [session.period], { requestId }).then(
         (response) => giveBack(claim(response)),
         () => undefined,
       );
@@ -431,7 +434,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
         if (now() - received > OUTBOX_DELAY_MAX) this.#outbox.release();
         // The first job may start late, so that a busy process makes progress.
         const isLate = attempt.isStale || (started > 0 && now() - received > START_WITHIN);
-        if (isLate || this.#stopping.signal.aborted || !session.isAlive()) return false;
+        if (isLate || this.#stopping.signal.aborted || !session.isActive()) return false;
         this.#start(attempt);
         return true;
       };

@@ -1,0 +1,168 @@
+// An acquisition: joining the wait queue and waiting, with as many hold IDs and sessions as it takes.
+
+import { Deferred, foreground, isAborted, race, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
+import { now } from "./clock.js";
+import type { Core } from "./core.js";
+import { ALLOWANCE, Deadline } from "./deadline.js";
+import { Busy, Closed, Deadlock, hasReason, Invalid, Lost, Unavailable, Unsupported } from "./errors.js";
+import { ACQUIRE_PATH, describe, Grant, observeResource, type Resource } from "./grant.js";
+import type { Outcome } from "./hooks.js";
+import type { Session } from "./session.js";
+import type { Tenure } from "./tenure.js";
+
+export interface Request {
+  /** 0 tries once. */
+  timeout: number;
+  /** Start of the timeout, on the clock of `now`. Default: the call of `acquire`. */
+  began?: number | undefined;
+  signals: Signals;
+  /** The enclosing work that waits for this request, innermost first. */
+  enclosing?: readonly Tenure[];
+  /** Whether to wait for an unreachable cluster until `timeout`, as a request does once it has been queued. */
+  outlastsOutage?: boolean;
+  maxHold?: number | undefined;
+}
+
+/** Acquires a resource. Whatever it throws, its waiter is released, if need be in the background. */
+export async function acquire(core: Core, resource: Resource, request: Request): Promise<Grant> {
+  const complete = observeResource(core.settings, "acquire", resource);
+  try {
+    const grant = await foreground(new Acquisition(core, resource, request).run());
+    complete?.("ok");
+    grant.begin(core, request.maxHold);
+    return grant;
+  } catch (error) {
+    complete?.(outcomeOf(error, request.signals), error);
+    throw error;
+  }
+}
+
+function outcomeOf(error: unknown, signals: Signals): Outcome {
+  if (error instanceof Busy) return "busy";
+  if (error instanceof Lost) return "lost";
+  return error instanceof Closed || isAborted(signals) ? "cancelled" : "error";
+}
+
+class Acquisition {
+  readonly #deadline: Deadline;
+  /** Resolves when the request no longer holds up the client's later requests. */
+  #joined: Deferred | undefined;
+  /** Resolves when the server no longer has the attempt that a loss or a suspension has ended. */
+  #withdrawn: Promise<void> | undefined;
+
+  constructor(
+    private readonly core: Core,
+    private readonly resource: Resource,
+    private readonly request: Request,
+  ) {
+    this.#deadline = new Deadline(core, request.timeout, request.began);
+    this.#deadline.outlastsOutage = request.outlastsOutage ?? false;
+  }
+
+  async run(): Promise<Grant> {
+    const { signals } = this.request;
+    try {
+      for (;;) {
+        throwIfAborted(signals);
+        if (!this.#joined) await this.#awaitTurn();
+        const session = await this.core.sessions.current(signals, this.#deadline.remaining());
+        // A request that can be busy must not compete with its own earlier attempt.
+        if (this.#withdrawn && this.request.timeout < Infinity) await this.#awaitResponse(this.#withdrawn, signals);
+        const grant = await this.#attempt(session);
+        if (grant) return grant;
+      }
+    } finally {
+      this.#endTurn();
+    }
+  }
+
+  /** Lets earlier conflicting requests join first, but only until the timeout. The cluster decides. */
+  async #awaitTurn(): Promise<void> {
+    const { kind, fields } = this.resource;
+    this.#joined = new Deferred();
+    const earlier = this.core.joinOrder.add(describe(this.resource), kind === "lock" && !fields.read, this.#joined.promise);
+    for (let wait; earlier && (wait = Math.min(this.#deadline.due - now(), this.#deadline.remaining())) > 0;) {
+      if ((await race(earlier, this.request.signals, wait)) !== TIMED_OUT) return;
+    }
+  }
+
+  #endTurn(): void {
+    this.#joined?.resolve();
+    this.#joined = undefined;
+  }
+
+  /** Acquires with one hold ID. Returns nothing if the request needs another ID or session. */
+  async #attempt(session: Session): Promise<Grant | undefined> {
+    const { core, resource, request } = this;
+    const grant = new Grant(session, resource, { no_wait: request.timeout === 0 || undefined, parent: this.#parentIn(session) });
+    try {
+      if (await this.#awaitGrant(grant)) return grant;
+    } catch (error) {
+      if (hasReason(error, "BUSY") || hasReason(error, "STALE_HOLD_ID")) {
+        session.removeHold(grant.id);
+        if (error instanceof Busy) throw error;
+        return undefined;
+      }
+      const isCancelled = isAborted(request.signals);
+      // The reason of a signal may be the expiry of another session.
+      if (!isCancelled) session.endIfExpired(error);
+      await grant.release(isCancelled || error instanceof Unavailable ? 0 : this.#withdrawalTime());
+      if (error instanceof Invalid && error.message.includes('unknown field "priority"')) {
+        throw new Unsupported("the server does not support priorities; upgrade batond", { reason: "UNSUPPORTED" });
+      }
+      if (error instanceof Deadlock && request.timeout === 0) throw this.#busy();
+      if (!(error instanceof Lost) || (error.code !== "SUSPENDED" && session.isAlive())) throw error;
+      this.#withdrawn = session.released(grant.id);
+      return undefined;
+    }
+    await race(grant.release(this.#withdrawalTime()), request.signals);
+    // In an outage, the resource may have become free without the client hearing of it.
+    throw core.transport.responded >= this.#deadline.due ? this.#busy() : core.transport.unavailable(ACQUIRE_PATH);
+  }
+
+  /** Joins the wait queue. Returns false if the timeout passes there. */
+  async #awaitGrant(grant: Grant): Promise<boolean> {
+    const [{ session }, { signals }, { transport }, deadline] = [grant, this.request, this.core, this.#deadline];
+    let { period } = session;
+    if (this.resource.fields.priority !== undefined) {
+      // The server refuses a candidate with a priority until the session's previous candidacy has been released.
+      await this.#awaitResponse(session.resignations(this.resource.name), [...signals, period]);
+    }
+    const status = await grant.send(transport, { ...deadline.limits(), signals: [...signals, period] });
+    grant.update(status, false);
+    this.#endTurn();
+    if (status.state === "WAITING" && deadline.timeout > 0) deadline.outlastsOutage = true;
+
+    const outcome = await race(grant.decided.promise, signals, deadline.due - now());
+    throwIfAborted(signals);
+    if (outcome === TIMED_OUT) return false;
+    if (outcome) throw outcome;
+    for (grant.check(); period.aborted; grant.check()) {
+      // The stream may have missed a forced release during the suspension.
+      period = await session.awaitVerdict(signals, deadline.remaining());
+      grant.update(await grant.send(transport, { ...deadline.limits(), signals: [...signals, session.ended] }), false);
+    }
+    grant.isGranted = true;
+    return true;
+  }
+
+  async #awaitResponse(response: Promise<unknown>, signals: Signals): Promise<void> {
+    if ((await race(response, signals, this.#deadline.remaining())) === TIMED_OUT)
+      throw this.core.transport.unavailable(ACQUIRE_PATH);
+  }
+
+  /** Returns the ID of the innermost enclosing hold, for deadlock detection. */
+  #parentIn(session: Session): bigint | undefined {
+    const outer = this.request.enclosing?.find((tenure) => tenure.isHandler || (tenure.session === session && !tenure.isEnded));
+    return outer instanceof Grant && !outer.isHandler ? outer.id : undefined;
+  }
+
+  #withdrawalTime(): number {
+    return Math.min(ALLOWANCE, this.#deadline.latest - now());
+  }
+
+  #busy(): Busy {
+    const { timeout } = this.request;
+    return new Busy(`${describe(this.resource)} is busy${timeout > 0 ? ` after ${timeout} ms` : ""}`);
+  }
+}
