@@ -6,7 +6,6 @@ from collections.abc import Sequence
 
 from ..driver import Command, Work
 from ..waiting import PATIENCE, now
-from .acquisitions import Probes
 from .app import TICK, App, Client
 from .claims import Claim, require
 from .holds import Holds
@@ -17,17 +16,16 @@ _RECOVERY_LIMIT = 2
 
 
 class Outages:
-    def __init__(self, app: App, holds: Holds, probes: Probes) -> None:
+    def __init__(self, app: App, holds: Holds) -> None:
         self._app = app
         self._holds = holds
-        self._probes = probes
         #: Each client's worker on a queue of its own.
         self._workers: dict[Client, Command] = {}
 
     async def inflict(self) -> None:
         app, rng = self._app, self._app.settings.random("outages")
-        measuring = app.spawn(self._measure())
-        await asyncio.gather(*map(self._start_worker, app.clients), *map(self._probes.acquire_beside_try_locks, app.clients))
+        app.spawn(self._measure())
+        await asyncio.gather(*map(self._start_worker, app.clients))
         faults = [self._stop_cluster, self._partition_clients] * app.settings.scale
         for number, fault in enumerate(rng.sample(faults, len(faults))):
             is_over = asyncio.Event()
@@ -37,7 +35,6 @@ class Outages:
             await self._await_recovery()
             is_over.set()
             await asyncio.wait(tenures)
-        measuring.cancel()
 
     async def _measure(self) -> None:
         while True:

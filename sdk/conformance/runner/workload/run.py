@@ -62,7 +62,7 @@ class Run:
         disturbances = [app.spawn(each) for each in self._disturbances()]
         busy_phase = [asyncio.sleep(app.settings.seconds)]
         if app.settings.faults == Faults.OUTAGES:
-            busy_phase.append(Outages(app, self._holds, self._probes).inflict())
+            busy_phase.append(Outages(app, self._holds).inflict())
         await asyncio.wait([app.spawn(each) for each in busy_phase])
         app.is_draining = True
         await asyncio.wait(disturbances)
@@ -159,6 +159,10 @@ class Run:
     async def _judge(self) -> None:
         await self._jobs.judge()
         await self._holds.await_idle()
+        if self._app.settings.faults == Faults.OUTAGES:
+            # One at a time, on a quiet cluster: more traffic would overload a slow machine.
+            for client in self._app.clients:
+                await self._probes.acquire_beside_try_locks(client)
         await self._probes.await_idle()
         history = await self._watches.history()
         await self._watches.judge(history)
