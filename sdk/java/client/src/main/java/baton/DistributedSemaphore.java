@@ -25,4 +25,15 @@ public final class DistributedSemaphore extends Acquirable {
                 "/v1/semaphore/limit",
                 Json.of("semaphore", request.text("semaphore")).with("limit", Arguments.positive("limit", limit)));
     }
+
+    /**
+     * Deletes the stored limit, which otherwise lasts forever. Returns whether there was one.
+     *
+     * @throws ConflictException while the semaphore has holders or waiters
+     */
+    public boolean delete() {
+        return context.transport
+                .write("/v1/semaphore/delete", Hold.resourceOf(request))
+                .flag("deleted");
+    }
 }

@@ -1,5 +1,6 @@
 package baton;
 
+import java.nio.charset.StandardCharsets;
 import java.util.List;
 import java.util.OptionalInt;
 import java.util.stream.Stream;
@@ -10,8 +11,16 @@ import java.util.stream.Stream;
  * @param holders the holders, or the leader
  * @param waiters the waiters, in order of succession
  * @param limit total number of permits, if this is a semaphore that has a limit
+ * @param blockers foreign keys, oldest first: keys under the name that block it without holding it or waiting for it,
+ *     such as the holder of a nested name. The server may list only the oldest
  */
-public record LockStatus(List<Participant> holders, List<Participant> waiters, OptionalInt limit) {
+public record LockStatus(
+        List<Participant> holders, List<Participant> waiters, OptionalInt limit, List<Blocker> blockers) {
+    /** Creates a status without blockers. */
+    public LockStatus(List<Participant> holders, List<Participant> waiters, OptionalInt limit) {
+        this(holders, waiters, limit, List.of());
+    }
+
     /**
      * A holder or waiter.
      *
@@ -26,12 +35,34 @@ public record LockStatus(List<Participant> holders, List<Participant> waiters, O
     public record Participant(
             long token, long session, String value, String label, boolean shared, int permits, OptionalInt priority) {}
 
+    /**
+     * A foreign key.
+     *
+     * @param key the key, with invalid UTF-8 replaced
+     * @param token create revision of the key, which blocks the waiters that have a greater token
+     * @param session ID of the key's lease, or 0 if it has none and so blocks until it is deleted
+     * @param label label of that session, or ""
+     */
+    public record Blocker(String key, long token, long session, String label) {}
+
     static LockStatus from(Json line) {
         int limit = (int) line.number("limit");
         return new LockStatus(
                 participants(line, true),
                 participants(line, false),
-                limit == 0 ? OptionalInt.empty() : OptionalInt.of(limit));
+                limit == 0 ? OptionalInt.empty() : OptionalInt.of(limit),
+                blockers(line));
+    }
+
+    private static List<Blocker> blockers(Json line) {
+        return line.list("places", Json.class).stream()
+                .filter(place -> !place.text("foreign_key").isEmpty())
+                .map(place -> new Blocker(
+                        new String(place.bytes("foreign_key"), StandardCharsets.UTF_8),
+                        place.number("fencing_token"),
+                        place.number("session"),
+                        place.text("label")))
+                .toList();
     }
 
     private static List<Participant> participants(Json line, boolean holding) {

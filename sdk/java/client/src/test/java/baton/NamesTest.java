@@ -16,4 +16,17 @@ class NamesTest {
         assertEquals(inputs.size(), names.size());
         names.forEach(name -> assertTrue(name.matches("[!-.0-~]+"), name));
     }
+
+    @Test
+    void namesAreTheSameAsInTheOtherLanguages() {
+        assertEquals("page:https%3A%2F%2Fexample.com%2Fdocs", Names.of("page", "https://example.com/docs"));
+        assertEquals("%:%25:a%3Ab:%2Breaders", Names.of("", "%", "a:b", "+readers"));
+        assertEquals("%00%uD800\u00e9\ud83d\ude00", Names.of("\0\ud800\u00e9\ud83d\ude00"));
+        assertEquals("baton%2Erecipes", Names.of("baton.recipes"));
+    }
+
+    @Test
+    void escapeKeepsColonsAndPlusSigns() {
+        assertEquals("a:+%2F", Names.escape("a:+/"));
+    }
 }
