@@ -36,6 +36,11 @@ record Endpoint(String host, int port, boolean tls) {
         return new InvalidException("invalid endpoint \"" + shown + "\": " + rule);
     }
 
+    /** Returns whether the host is an IP address, which needs no DNS lookup. */
+    boolean isNumeric() {
+        return host.contains(":") || host.chars().allMatch(c -> c == '.' || Character.isDigit(c));
+    }
+
     String authority() {
         return (host.contains(":") ? "[" + host + "]" : host) + ":" + port;
     }

@@ -1,6 +1,7 @@
 package baton;
 
 import java.io.IOException;
+import java.io.InterruptedIOException;
 import java.lang.System.Logger.Level;
 import java.net.InetAddress;
 import java.net.ProtocolException;
@@ -9,7 +10,11 @@ import java.util.ArrayDeque;
 import java.util.Deque;
 import java.util.List;
 import java.util.Set;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.Future;
+import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.TimeoutException;
 import javax.net.ssl.SSLContext;
 
 /** Makes single attempts of calls, and keeps idle connections for reuse. */
@@ -35,6 +40,9 @@ final class Http {
         this.settings = settings;
         this.threads = threads;
         addresses = new Addresses(settings.endpointOrder);
+        if (settings.endpoints.stream().anyMatch(Endpoint::tls)) {
+            settings.tls.warmUp();
+        }
     }
 
     /**
@@ -117,13 +125,31 @@ final class Http {
         Future<?> watchdog = watch(call, connection, timeout);
         try {
             long began = Clock.now();
-            InetAddress address = call.lane == Call.Lane.PROBE
-                    ? addresses.resolve(connection.endpoint).get(0)
-                    : addresses.choose(connection.endpoint);
-            connection.connect(address, tls);
+            connection.connect(resolve(call, connection.endpoint), tls);
             call.connecting = Clock.now() - began;
         } finally {
             watchdog.cancel(false);
+        }
+    }
+
+    /** A DNS lookup ignores deadlines and interrupts, so another thread makes it for a call that has a deadline. */
+    private InetAddress resolve(Call call, Endpoint endpoint) throws IOException {
+        if (call.lane == Call.Lane.PROBE) {
+            return addresses.resolve(endpoint).get(0);
+        } else if (call.deadline == Clock.NEVER || endpoint.isNumeric()) {
+            return addresses.choose(endpoint);
+        }
+        FutureTask<InetAddress> lookup = new FutureTask<>(() -> addresses.choose(endpoint));
+        threads.create("dns", lookup).start();
+        try {
+            return lookup.get(Clock.until(call.deadline), TimeUnit.NANOSECONDS);
+        } catch (ExecutionException e) {
+            throw e.getCause() instanceof IOException cause ? cause : new IOException(e.getCause());
+        } catch (TimeoutException e) {
+            throw new SocketTimeoutException("the DNS lookup timed out");
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+            throw new InterruptedIOException();
         }
     }
 

@@ -5,6 +5,7 @@ import java.io.IOException;
 import java.io.InputStream;
 import java.lang.System.Logger.Level;
 import java.net.Socket;
+import java.nio.ByteBuffer;
 import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
@@ -21,7 +22,7 @@ import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509ExtendedTrustManager;
 
-/** The TLS settings. The files are read on first use and again after they change, so certificates can be rotated. */
+/** The TLS settings. The files are read again after they change, so certificates can be rotated. */
 final class Tls {
     private final Path caCert;
     private final Path cert;
@@ -46,6 +47,22 @@ final class Tls {
     /** Returns whether endpoints without a scheme use TLS. */
     boolean isConfigured() {
         return caCert != null || cert != null || skipVerify || custom != null;
+    }
+
+    /**
+     * Loads the settings and begins a handshake in memory. In a new JVM that takes about half a second of CPU time,
+     * which a first acquisition would otherwise spend from its allowance.
+     */
+    void warmUp() {
+        try {
+            SSLEngine engine = context().createSSLEngine();
+            engine.setUseClientMode(true);
+            engine.wrap(
+                    ByteBuffer.allocate(0),
+                    ByteBuffer.allocate(engine.getSession().getPacketBufferSize()));
+        } catch (IOException | RuntimeException e) {
+            Threads.LOG.log(Level.DEBUG, "cannot prepare TLS, so the first call tries again: " + e.getMessage());
+        }
     }
 
     synchronized SSLContext context() {
