@@ -71,16 +71,18 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
 
     /** Waits for the resource without a timeout. Once the request has reached the cluster, it outlasts an outage. */
     public final Hold acquire() throws InterruptedException {
-        return acquireUntil(Clock.NEVER);
+        return acquireWithin(Clock.NEVER);
     }
 
     /**
-     * Waits for the resource.
+     * Waits for the resource. The cluster has one more second to respond. A timeout of zero or less only tries, within
+     * the {@linkplain Client.Builder#timeout client's timeout}.
      *
-     * @throws BusyException if the timeout passes
+     * @throws BusyException if the timeout passes while the cluster reports that the resource is held
+     * @throws UnavailableException if the cluster does not respond in time
      */
     public final Hold acquire(Duration timeout) throws InterruptedException {
-        return acquireUntil(Clock.after(timeout));
+        return acquireWithin(Clock.nanos(timeout));
     }
 
     /** Acquires the resource if it is free. */
@@ -88,7 +90,7 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         return Threads.uninterruptibly(() -> tryAcquire(Duration.ZERO));
     }
 
-    /** Waits for the resource, and returns nothing if the timeout passes. */
+    /** Waits for the resource, and returns nothing if it stays busy. An outage throws. */
     public final Optional<Hold> tryAcquire(Duration timeout) throws InterruptedException {
         try {
             return Optional.of(acquire(timeout));
@@ -135,8 +137,8 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         return (int) context.transport.write("/v1/ask-to-release", body).number("asked");
     }
 
-    private Hold acquireUntil(long deadline) throws InterruptedException {
-        return new Acquisition(context, request, nested, maxHold, deadline).run();
+    private Hold acquireWithin(long timeout) throws InterruptedException {
+        return new Acquisition(context, request, nested, maxHold, timeout).run();
     }
 
     static <E extends Exception> Computation<Void, E> withoutResult(Action<E> work) {

@@ -8,19 +8,33 @@ final class Acquisition {
     private final Json request;
     private final boolean nested;
     private final long maxHold;
-    private final long deadline;
     private final boolean noWait;
+    /** The end of the wait in the queue. */
+    private final long deadline;
+    /** The end of the allowance, which bounds everything else. A try has only the client's timeout. */
+    private final long limit;
+
     private long callDeadline;
 
-    /** Prepares a request that waits until {@code deadline}, or only tries if that has passed. */
-    Acquisition(Context context, Json request, boolean nested, long maxHold, long deadline) {
+    /** Starts the clock of a request that waits for {@code timeout} nanoseconds, or only tries if that is 0. */
+    Acquisition(Context context, Json request, boolean nested, long maxHold, long timeout) {
         this.context = context;
         this.request = request;
         this.nested = nested;
         this.maxHold = maxHold;
-        this.deadline = deadline;
-        noWait = Clock.until(deadline) <= 0;
-        callDeadline = context.transport.firstResponseDeadline(deadline);
+        noWait = timeout == 0;
+        deadline = Clock.after(timeout);
+        limit = noWait ? Clock.NEVER : Clock.plus(deadline, Transport.ALLOWANCE);
+        callDeadline = Math.min(Clock.after(context.settings.timeout), limit);
+    }
+
+    /** Makes a read that precedes {@link #run}, within the same time limits. */
+    Json read(String path, Json body) throws InterruptedException {
+        Call call = new Call(path, body, callDeadline);
+        call.latest = limit;
+        Json response = context.transport.runInterruptibly(call);
+        callDeadline = call.deadline;
+        return response;
     }
 
     Hold run() throws InterruptedException {
@@ -33,7 +47,7 @@ final class Acquisition {
             return hold;
         } catch (Throwable e) {
             if (hold != null) {
-                hold.release(Transport.SHORT);
+                hold.release(0);
             }
             observation.end(outcomeOf(e), e);
             throw e;
@@ -92,24 +106,18 @@ final class Acquisition {
                 .with("session", session.id)
                 .with("no_wait", noWait)
                 .with("parent", parent(session));
-        // The ID is taken last, because it goes stale when a later hold of another thread ends.
+        // The ID is taken last, because on an older server it goes stale when a later hold of another thread ends.
         long id = hold.register();
-        Call call = null;
         boolean handedOver = false;
         try {
+            hold.acquireBody = body.with("id", id);
             context.shutdown.addWaiter(hold);
             if (nested) {
                 hold.nest();
                 // The session may be newer than that of an enclosing hold.
                 checkEnclosing();
             }
-            call = new Call("/v1/session/acquire", body.with("id", id), callDeadline);
-            hold.merge(send(hold, call), false);
-            // Having reached the cluster, the wait outlasts an outage.
-            callDeadline = Math.max(callDeadline, deadline);
-            if (!hold.awaitGrant(deadline)) {
-                throw new BusyException(hold + (noWait ? " is busy" : " is still busy after the timeout"));
-            }
+            awaitGrant(hold);
             context.shutdown.removeWaiter(hold);
             if (hold.knownLoss() == Shutdown.CLOSING) {
                 throw new ClosedException("the client is closed");
@@ -121,12 +129,19 @@ final class Acquisition {
             return true;
         } catch (BatonException e) {
             boolean stale = e.reason().equals("STALE_HOLD_ID");
-            if (call == null || stale || e.reason().equals("BUSY")) {
+            if (stale || e.reason().equals("BUSY")) {
                 hold.discard();
+            } else if (e.isRefusal() && !(e instanceof LostException)) {
+                withdraw(hold);
+            }
+            if (stale) {
+                // The cluster has responded, so the client's timeout starts again.
+                callDeadline = Math.max(callDeadline, Math.min(Clock.after(context.settings.timeout), limit));
             }
             boolean endedWithSession =
                     (e instanceof LostException || e instanceof UnavailableException) && session.loss() != null;
-            if (stale || endedWithSession) {
+            boolean suspended = e instanceof LostException lost && lost.code() == LostException.Code.SUSPENDED;
+            if (stale || endedWithSession || suspended) {
                 return false;
             } else if (e instanceof InvalidException && e.getMessage().contains("unknown field \"priority\"")) {
                 throw new UnsupportedException("the server does not support priorities; upgrade batond", "UNSUPPORTED");
@@ -135,27 +150,42 @@ final class Acquisition {
         } finally {
             if (!handedOver) {
                 context.shutdown.removeWaiter(hold);
-                hold.release(Math.min(Transport.SHORT, context.settings.timeout));
+                hold.release(0);
             }
         }
     }
 
-    private Json send(Hold hold, Call call) throws InterruptedException {
-        call.latest = noWait ? Clock.NEVER : deadline;
-        call.mayBlock = request.has("priority");
-        try {
-            return hold.session.runInterruptibly(call);
-        } catch (BatonException e) {
-            boolean stale = e.reason().equals("STALE_HOLD_ID");
-            if (stale) {
-                // The cluster has responded, so the client's timeout starts again.
-                callDeadline = Math.max(callDeadline, Math.min(Clock.after(context.settings.timeout), call.latest));
+    /** Sends the request, and waits until the hold is granted or lost. */
+    private void awaitGrant(Hold hold) throws InterruptedException {
+        Period period = hold.session.period();
+        Call call = hold.acquireCall(callDeadline);
+        call.latest = limit;
+        Json status = hold.session.runInterruptibly(call);
+        hold.merge(status, false);
+        if (!noWait && status.text("state").equals("WAITING")) {
+            // Having been queued, the wait outlasts an outage.
+            callDeadline = limit;
+        }
+        if (!hold.awaitGrant(deadline)) {
+            withdraw(hold);
+            // Unless the cluster still responds, the resource may have become free without the client hearing of it.
+            if (!context.transport.hasServedSince(deadline)) {
+                throw context.transport.unavailable("");
             }
-            if (Clock.until(Math.max(callDeadline, call.latest)) <= 0
-                    && (stale || e instanceof UnavailableException && context.transport.isServingOthers(call))) {
-                throw new BusyException("the timeout passed while the request for " + hold + " waited for other calls");
+            throw new BusyException(hold + (noWait ? " is busy" : " is still busy after the timeout"));
+        } else if (Hold.hasWaitQueue(request)) {
+            while (period != null && hold.loss() == null && period.cause() != null) {
+                period = hold.confirm(callDeadline, () -> hold.knownLoss() != null);
             }
-            throw e;
+            hold.period = period;
+        }
+    }
+
+    /** Releases a failed request, so that the caller normally finds it gone. */
+    private void withdraw(Hold hold) throws InterruptedException {
+        hold.release(Math.min(Transport.ALLOWANCE, Clock.until(noWait ? callDeadline : limit)), true);
+        if (Thread.interrupted()) {
+            throw new InterruptedException();
         }
     }
 

@@ -40,6 +40,8 @@ final class Call {
     boolean optional;
     /** Factor for the timeouts of the next attempt, which grows so that a slow cluster still succeeds. */
     int patience = 1;
+    /** Keeps {@link #patience} at 1, so that the call notices soon that an outage is over. */
+    boolean steady;
     /** Runs just before each attempt is sent. */
     Runnable onSend = () -> {};
     /** Set for a write. */

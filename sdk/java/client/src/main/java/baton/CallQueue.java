@@ -100,10 +100,6 @@ final class CallQueue {
         served = Clock.now();
     }
 
-    boolean hasServedSince(long time) {
-        return served > Math.max(0, time);
-    }
-
     /** Releases the slot of a call that was sent alone. */
     void release() {
         if (keepSlotForBatch()) {

@@ -3,6 +3,7 @@ package baton;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Optional;
+import java.util.Set;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.function.Consumer;
@@ -13,9 +14,13 @@ public final class Candidate implements AutoCloseable {
             new LostException(LostException.Code.RELEASED, "the candidate is stopping");
     private static final LostException RESIGNING =
             new LostException(LostException.Code.RELEASED, "the candidate is resigning");
+    /** The losses that the client decides before the server does. */
+    private static final Set<LostException.Code> LOCAL_LOSSES =
+            Set.of(LostException.Code.RENEWAL_FAILED, LostException.Code.SUSPENDED, LostException.Code.TIME_LIMIT);
     /** The wait for a term also polls, because nothing announces a refused handover or the end of the thread. */
     private static final long POLL_INTERVAL = Clock.millis(100);
 
+    private final Acquirable candidacy;
     private final Task task;
     private final Consumer<Boolean> onChange;
     private final Waiters waiters = new Waiters();
@@ -25,16 +30,17 @@ public final class Candidate implements AutoCloseable {
 
     /** Takes either the work of each term or a listener. */
     Candidate(Acquirable candidacy, Acquirable.Action<Exception> work, Consumer<Boolean> onChange) {
+        this.candidacy = candidacy;
         this.onChange = onChange;
         Acquirable.Action<Exception> lead = work == null ? this::announce : work;
         task = new Task(candidacy.context, "candidate");
-        task.start(() -> task.supervise(() -> campaign(candidacy, lead)), new Shutdown.Loop(this::stop, 0));
+        task.start(() -> task.supervise(() -> campaign(lead)), new Shutdown.Loop(this::stop, 0));
     }
 
-    private void campaign(Acquirable candidacy, Acquirable.Action<Exception> lead) {
+    private void campaign(Acquirable.Action<Exception> lead) {
         if (term != null) {
             // The failure that caused this restart may have skipped the release.
-            term.release(Transport.SHORT);
+            term.release(Transport.ALLOWANCE);
         }
         while (!task.isStopping()) {
             task.enter();
@@ -55,7 +61,7 @@ public final class Candidate implements AutoCloseable {
             try {
                 waiters.wake();
                 if (task.isStopping()) {
-                    term.release(Transport.SHORT);
+                    term.release(Transport.ALLOWANCE);
                 } else if (!serve(term, lead)) {
                     return;
                 }
@@ -83,16 +89,46 @@ public final class Candidate implements AutoCloseable {
         Threads.shielded(() -> onChange.accept(false));
         // The server may still count the term as held, and the leader's work needs the margin to stop.
         LostException loss = leadership.knownLoss();
-        if (loss != null
-                && (loss.code() == LostException.Code.RENEWAL_FAILED || loss.code() == LostException.Code.TIME_LIMIT)) {
+        if (loss != null && LOCAL_LOSSES.contains(loss.code())) {
             task.pause(leadership.session.stopMargin);
+        }
+    }
+
+    /** Runs the work again each time the term outlasts a suspension. */
+    private static void leadAndResume(Hold leadership, Acquirable.Action<Exception> lead) throws Exception {
+        while (true) {
+            try {
+                lead.run(leadership);
+            } catch (Exception e) {
+                if (resumes(leadership)) {
+                    continue;
+                }
+                throw e;
+            }
+            if (!resumes(leadership)) {
+                return;
+            }
+        }
+    }
+
+    private static boolean resumes(Hold leadership) {
+        if (!leadership.isSuspended()) {
+            return false;
+        }
+        try {
+            leadership.resume();
+            // The work may have left a lost hold open.
+            leadership.scope.enter();
+            return true;
+        } catch (LostException | InterruptedException e) {
+            return false;
         }
     }
 
     /** Runs one term, and returns false if the work has ended it for good. */
     private boolean serve(Hold leadership, Acquirable.Action<Exception> lead) {
         try {
-            Acquirable.perform(leadership, Acquirable.withoutResult(lead));
+            Acquirable.perform(leadership, Acquirable.withoutResult(hold -> leadAndResume(hold, lead)));
             return onChange != null || leadership.knownLoss() != null || leadership.surrendered;
         } catch (Error e) {
             if (e != leadership.failure) {
@@ -136,6 +172,7 @@ public final class Candidate implements AutoCloseable {
      * Returns the current or next term.
      *
      * @throws BusyException if the timeout passes; the campaign continues
+     * @throws UnavailableException instead, if the cluster does not respond within one more second
      * @throws ExecutionException if the candidate has failed, as in {@link #await}
      * @throws ClosedException if the candidate has stopped without a failure
      */
@@ -152,6 +189,9 @@ public final class Candidate implements AutoCloseable {
                 task.await();
                 throw new ClosedException("the candidate has stopped");
             } else if (Clock.until(deadline) <= 0) {
+                // Only the cluster can tell a wait behind another leader from an outage.
+                Call probe = new Call("/v1/line", Hold.resourceOf(candidacy.request), Clock.after(Transport.ALLOWANCE));
+                candidacy.context.transport.runInterruptibly(probe);
                 throw new BusyException("the candidate does not lead after the timeout");
             }
             waiters.await(Math.min(Clock.after(POLL_INTERVAL), deadline), () -> term != current);
@@ -159,8 +199,8 @@ public final class Candidate implements AutoCloseable {
     }
 
     /**
-     * Ends the current term, if any, as {@link #close} does. The candidate then campaigns again. Called from the work
-     * or the listener, it returns at once.
+     * Ends the current or suspended term, if any, as {@link #close} does. The candidate then campaigns again. Called
+     * from the work or the listener, it returns at once.
      */
     public void resign() throws InterruptedException {
         Hold current = term;
@@ -186,9 +226,12 @@ public final class Candidate implements AutoCloseable {
             return;
         }
         Hold current = term;
-        if (current != null && current.isHeld()) {
+        boolean leads = current != null && current.isHeld();
+        // A suspended term is dismissed too, so that it does not resume.
+        if (leads || current != null && !current.surrendered) {
             current.dismiss(STOPPING);
-        } else {
+        }
+        if (!leads) {
             task.interrupt();
         }
     }

@@ -34,7 +34,7 @@ public final class Client implements AutoCloseable {
         context = new Context(settings);
     }
 
-    /** Returns a client for these endpoints, or for those of the environment if there are none. Does no IO. */
+    /** Returns a client for these endpoints, or for those of the environment if there are none. Makes no call. */
     public static Client create(String... endpoints) {
         return (endpoints.length == 0 ? builder() : builder().endpoints(endpoints)).build();
     }
@@ -242,6 +242,15 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
+        /**
+         * Sets how long the session is suspended, instead of lost, once its deadline has passed; see {@link
+         * Hold#resume}. The variable is BATON_SESSION_GRACE. The default is 0, which disables suspension.
+         */
+        public Builder sessionGrace(Duration grace) {
+            given.sessionGrace = grace;
+            return this;
+        }
+
         /** Sets the label. The variable is BATON_LABEL, and the default has the user, host, PID and program. */
         public Builder label(String label) {
             given.label = label;
@@ -332,7 +341,7 @@ public final class Client implements AutoCloseable {
         }
 
         /**
-         * Returns the client. Does no IO.
+         * Returns the client. Makes no call, but loads the TLS settings if an endpoint needs them.
          *
          * @throws InvalidException if a setting is invalid
          */

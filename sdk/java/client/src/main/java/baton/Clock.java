@@ -53,12 +53,20 @@ final class Clock {
 
     /** Returns the deadline {@code nanos} from now. */
     static long after(long nanos) {
-        long now = now();
-        return nanos > NEVER - now ? NEVER : now + nanos;
+        return plus(now(), nanos);
     }
 
     static long after(Duration timeout) {
-        return after(Math.max(0, TimeUnit.NANOSECONDS.convert(timeout)));
+        return after(nanos(timeout));
+    }
+
+    static long plus(long time, long nanos) {
+        return nanos > NEVER - time ? NEVER : time + nanos;
+    }
+
+    /** Converts a timeout. A negative one becomes 0, and one that overflows becomes {@link #NEVER}. */
+    static long nanos(Duration timeout) {
+        return Math.max(0, TimeUnit.NANOSECONDS.convert(timeout));
     }
 
     /** Returns the nanoseconds until a deadline, which are negative once it has passed. */

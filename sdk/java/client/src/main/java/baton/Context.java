@@ -42,10 +42,12 @@ final class Context {
         }
     }
 
-    /** Returns the current session, after opening one if there is none or the last one has ended. */
+    /** Returns the current session once it is not suspended, or opens one if there is none or it has ended. */
     Session session(long deadline) throws InterruptedException {
         Session current = session;
-        if (current != null && current.loss() == null) {
+        if (current != null && !current.awaitVerdict(deadline)) {
+            throw transport.unavailable("");
+        } else if (current != null && current.loss() == null) {
             return current;
         } else if (!opening.tryLock(Clock.until(deadline), TimeUnit.NANOSECONDS)) {
             throw transport.unavailable("");

@@ -50,7 +50,8 @@ public final class Election {
     /**
      * Campaigns in a background thread, and runs {@code lead} in each term. A loss interrupts {@code lead}, and the
      * candidate campaigns again once it has returned. If {@code lead} ends without a loss, a handover or {@link
-     * Candidate#resign}, the candidate resigns and stops.
+     * Candidate#resign}, the candidate resigns and stops. If it ends during a suspension, the candidate calls {@link
+     * Hold#resume}, and then runs it again with the same token.
      */
     public Candidate run(String value, Acquirable.Action<Exception> lead) {
         return new Candidate(campaign(value), Objects.requireNonNull(lead, "lead"), null);
@@ -63,7 +64,8 @@ public final class Election {
 
     /**
      * Like {@link #candidate(String)}, and passes true to {@code onChange} when a term begins and false when it ends.
-     * The listener runs in the candidate's thread, so it should return quickly. Its exception is logged.
+     * The listener runs in the candidate's thread, so it should return quickly. Its exception is logged. A
+     * suspension ends a term, and the next one can have the same token.
      */
     public Candidate candidate(String value, Consumer<Boolean> onChange) {
         return new Candidate(campaign(value), null, Objects.requireNonNull(onChange, "onChange"));

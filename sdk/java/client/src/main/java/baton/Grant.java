@@ -17,10 +17,13 @@ public abstract sealed class Grant permits Hold, Job {
     /** Whether a call of this client is ending the grant, or has ended it. The server reports that as a loss. */
     volatile boolean surrendered;
 
+    /** The period whose end invalidates the grant. Null for a waiter or a registration, which a suspension spares. */
+    volatile Period period;
+
     private final String description;
     private LostException loss;
     private CompletableFuture<LostException> whenLost;
-    private boolean whenLostQueued;
+    private CompletableFuture<LostException> whenLostQueued;
     private boolean ended;
     private volatile RunningWork work;
     private volatile long timeLimit = Clock.NEVER;
@@ -94,7 +97,8 @@ public abstract sealed class Grant permits Hold, Job {
 
     /**
      * Returns a future that completes with the cause of a loss, and never after a regular release. Its dependent
-     * actions share one thread with the client's other signals, so they should not block.
+     * actions share one thread with the client's other signals, so they should not block. A suspension completes it
+     * too, and a {@linkplain Hold#resume resumed} hold has a new one.
      */
     public final CompletableFuture<LostException> whenLost() {
         synchronized (monitor) {
@@ -116,6 +120,9 @@ public abstract sealed class Grant permits Hold, Job {
     /** Signals the loss if a deadline of this grant has passed. */
     void readClock() {
         LostException cause = session.loss();
+        if (cause == null && period != null) {
+            cause = period.cause();
+        }
         if (cause != null) {
             lose(cause);
         }
@@ -151,7 +158,49 @@ public abstract sealed class Grant permits Hold, Job {
     /** Signals a loss to the work and to everything that is nested in it. */
     final void lose(LostException cause) {
         if (!hasEnded()) {
+            supersedeSuspension(cause);
             scope.lose(cause);
+        }
+    }
+
+    private void supersedeSuspension(LostException cause) {
+        synchronized (monitor) {
+            if (isSuspended() && cause.code() != LostException.Code.SUSPENDED) {
+                loss = cause;
+                waiters.wake();
+            }
+        }
+    }
+
+    /** Returns whether nothing but the suspension of its own session has ended the grant. Does not read the clock. */
+    final boolean isSuspended() {
+        synchronized (monitor) {
+            return loss != null && loss.code() == LostException.Code.SUSPENDED && !ended && !scope.isOrphaned();
+        }
+    }
+
+    /** Makes a suspended grant valid in a later period, with a new loss signal. Returns whether it did. */
+    final boolean revive(Period confirmed) {
+        synchronized (monitor) {
+            if (!isSuspended() || confirmed.cause() != null || !scope.undo(loss)) {
+                return false;
+            }
+            period = confirmed;
+            loss = null;
+            whenLost = null;
+            return true;
+        }
+    }
+
+    /** Returns {@link #isSuspended}. Unless a loss is final, clears the interrupt that it has sent to this thread. */
+    final boolean acknowledgeSuspension() {
+        synchronized (monitor) {
+            boolean suspended = isSuspended();
+            if (interrupts() && (suspended || loss == null)) {
+                Thread.interrupted();
+                interruptSent = false;
+            }
+            return suspended;
         }
     }
 
@@ -163,18 +212,21 @@ public abstract sealed class Grant permits Hold, Job {
     /** Tells the work to stop, without affecting nested holds. If a call fails halfway, the next one completes it. */
     final void dismiss(LostException cause) {
         CompletableFuture<LostException> signal;
+        LostException known;
         synchronized (monitor) {
-            if (loss == null && !ended) {
+            supersedeSuspension(cause);
+            if (loss == null && !ended && !scope.hasUndone(cause)) {
                 loss = cause;
                 interruptWork();
-                waiters.wake();
             }
-            signal = loss == null || ended || whenLostQueued ? null : whenLost;
+            waiters.wake();
+            known = loss;
+            signal = loss == null || ended || whenLostQueued == whenLost ? null : whenLost;
         }
         if (signal != null) {
-            context.threads.complete(signal, knownLoss().about(this));
+            context.threads.complete(signal, known.about(this));
             synchronized (monitor) {
-                whenLostQueued = true;
+                whenLostQueued = signal;
             }
         }
     }

@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Objects;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Future;
+import java.util.function.BooleanSupplier;
 import java.util.stream.Stream;
 
 /** An acquired lock, permit or leadership. Close it to release it; a loss alone releases nothing. */
@@ -19,12 +20,28 @@ public final class Hold extends Grant implements AutoCloseable {
     /** What the hold's callback has thrown, or null. */
     volatile Throwable failure;
 
+    /** The body of the call that has requested the hold. */
+    volatile Json acquireBody;
+
     private final Json request;
     private final CompletableFuture<String> releaseRequested = new CompletableFuture<>();
     private final Session.Member member = new Session.Member() {
         @Override
         public void lose(LostException cause) {
             Hold.this.lose(cause);
+        }
+
+        @Override
+        public void refresh() {
+            readClock();
+            waiters.wake();
+        }
+
+        @Override
+        public void endGrace(Period suspended) {
+            if (period == suspended) {
+                expire();
+            }
         }
 
         @Override
@@ -89,11 +106,16 @@ public final class Hold extends Grant implements AutoCloseable {
     static Observation observe(Context context, Hook.Kind kind, Json request, long token) {
         List<Hook> hooks = context.settings.hooks;
         // A membership replaces and dismisses its holds routinely, which would look like losses.
-        if (hooks.isEmpty() || !(request.has("lock") || request.has("semaphore") || request.has("election"))) {
+        if (hooks.isEmpty() || !hasWaitQueue(request)) {
             return Observation.NONE;
         }
         String resource = kindOf(request);
         return Observation.start(hooks, new Hook.Operation(kind, resource, request.text(resource), token, ""));
+    }
+
+    /** Returns whether a request is for more than a registration. */
+    static boolean hasWaitQueue(Json request) {
+        return request.has("lock") || request.has("semaphore") || request.has("election");
     }
 
     @Override
@@ -104,9 +126,11 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** Does not wait for the release, because a lost hold may never be closed. */
     private void reportLoss() {
-        if (observation != Observation.NONE && knownLoss() != null) {
+        Observation current = observation;
+        LostException cause = knownLoss();
+        if (current != Observation.NONE && cause != null) {
             Hook.Outcome outcome = context.states.isClosed() ? Hook.Outcome.CANCELLED : Hook.Outcome.LOST;
-            observation.endLater(context.threads, outcome, knownLoss().about(this));
+            current.endLater(context.threads, outcome, cause.about(this));
         }
     }
 
@@ -135,12 +159,23 @@ public final class Hold extends Grant implements AutoCloseable {
         Threads.LOG.log(Level.WARNING, this + " exceeded its maximum hold time, and is released after the stop margin");
     }
 
+    private void expire() {
+        LostException cause =
+                new LostException(LostException.Code.RENEWAL_FAILED, "it was not resumed within the grace period");
+        lose(cause);
+        if (shard != null) {
+            shard.fault.complete("the handler has not stopped after a suspension");
+        } else {
+            evict();
+        }
+    }
+
     /** Releases the hold under work that may be hung. The scope remains, so that nested work keeps failing. */
     private void evict() {
         if (!hasEnded()) {
             noteResignation();
             session.releaseLater(id());
-            session.removeHold(id());
+            session.removeHold(id(), member);
         }
     }
 
@@ -184,6 +219,79 @@ public final class Hold extends Grant implements AutoCloseable {
         synchronized (monitor) {
             return token;
         }
+    }
+
+    /**
+     * Waits for the verdict on a hold that is {@linkplain Client.Builder#sessionGrace suspended}. If the cluster
+     * confirms the hold, it is valid again with the same token and a new {@link #whenLost}. Work that was nested in it
+     * stays lost. Returns at once if the hold is valid.
+     *
+     * <p>Called from the hold's callback, it first clears the interrupt with which the suspension was signalled.
+     *
+     * @throws LostException if the hold has ended, the grace period has passed, or the client is closing
+     * @throws InterruptedException after any other interrupt; the hold stays suspended
+     */
+    public void resume() throws InterruptedException {
+        while (true) {
+            loss();
+            if (acknowledgeSuspension()) {
+                tryResume();
+            } else if (isHeld()) {
+                return;
+            } else if (!isSuspended()) {
+                check();
+            }
+        }
+    }
+
+    private void tryResume() throws InterruptedException {
+        reportLoss();
+        Period confirmed;
+        context.shutdown.addResumption(this);
+        try {
+            confirmed = confirm(Clock.NEVER, () -> !isSuspended());
+        } catch (BatonException e) {
+            lose(new LostException(LostException.Code.RENEWAL_FAILED, "cannot confirm it: " + e.getMessage()));
+            return;
+        } finally {
+            context.shutdown.removeWaiter(this);
+        }
+        // An enclosing hold's deadline may have passed without a signal yet.
+        scope.enclosing().forEach(Scope::loss);
+        if (confirmed != null && revive(confirmed)) {
+            begin(0);
+        }
+    }
+
+    /**
+     * Waits for a live session, and retries the acquire call. It commits through Raft, so unlike the stream it cannot
+     * miss a forced release. Returns the period in which the hold was confirmed, or null once {@code isMoot} holds.
+     */
+    Period confirm(long until, BooleanSupplier isMoot) throws InterruptedException {
+        while (Clock.until(until) > 0 && waiters.await(until, () -> session.isLive() || isMoot.getAsBoolean())) {
+            if (isMoot.getAsBoolean()) {
+                return null;
+            }
+            Period current = session.period();
+            try {
+                Call call = acquireCall(Math.min(until, Clock.after(Transport.SHORT)));
+                Json status = session.runInterruptibly(call, current);
+                merge(status, false);
+                if (status.text("state").equals("HELD") && status.number("fencing_token") == token()) {
+                    return current;
+                }
+                lose(new LostException(LostException.Code.RELEASED, "it has ended during the suspension"));
+            } catch (UnavailableException e) {
+                continue;
+            }
+        }
+        throw context.transport.unavailable("");
+    }
+
+    Call acquireCall(long until) {
+        Call call = new Call("/v1/session/acquire", acquireBody, until);
+        call.mayBlock = request.has("priority");
+        return call;
     }
 
     /** Returns a future that completes with the reason if a client asks for a release. The request is advisory. */
@@ -338,13 +446,18 @@ public final class Hold extends Grant implements AutoCloseable {
     }
 
     /**
-     * Releases the hold. Further calls do nothing. During an outage, the release continues in the background.
+     * Releases the hold. Further calls do nothing. During an outage, the release continues in the background, after
+     * the client's timeout, or after 1 s if the work was interrupted or the hold is lost.
      *
      * @throws LostException after the release, if the hold was lost at any time
      */
     @Override
     public void close() {
-        LostException cause = release(context.settings.timeout);
+        boolean cancelled = Thread.currentThread().isInterrupted()
+                || failure instanceof InterruptedException
+                || knownLoss() != null;
+        LostException cause =
+                release(Math.min(context.settings.timeout, cancelled ? Transport.ALLOWANCE : Clock.NEVER));
         if (cause != null) {
             throw cause.about(this);
         }
@@ -352,12 +465,16 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** Ends the hold or the wait, and returns the cause if it had been lost. */
     LostException release(long timeout) {
+        return release(timeout, false);
+    }
+
+    LostException release(long timeout, boolean interruptible) {
         try {
             noteResignation();
             if (!end()) {
                 return null;
             }
-            LostException reported = session.release(id(), Clock.after(timeout));
+            LostException reported = session.release(id(), Clock.after(timeout), interruptible);
             if (reported != null && !surrendered) {
                 recordLateLoss(reported);
             }
@@ -386,7 +503,7 @@ public final class Hold extends Grant implements AutoCloseable {
         if (limitTimer != null) {
             limitTimer.cancel(false);
         }
-        session.removeHold(id());
+        session.removeHold(id(), member);
         reportRelease();
         finish();
     }
@@ -398,6 +515,12 @@ public final class Hold extends Grant implements AutoCloseable {
             id = next;
         }
         return next;
+    }
+
+    /** Joins the session without an ID, because an ID that is never sent leaves a gap on the server. */
+    void registerShard() {
+        period = session.period();
+        session.add(member);
     }
 
     long id() {

@@ -32,6 +32,11 @@ public final class Job extends Grant {
         }
 
         @Override
+        public void refresh() {
+            readClock();
+        }
+
+        @Override
         public boolean awaitsOutcome() {
             return !settling.get();
         }
@@ -42,6 +47,7 @@ public final class Job extends Grant {
         super(context, session, "job " + fields.text("id") + " of queue \"" + terms.queue() + "\"");
         this.terms = terms;
         this.fields = fields;
+        period = session.period();
     }
 
     @Override

@@ -122,7 +122,9 @@ final class JobOutcome {
     /** Returns the error, or null if the server has accepted the call. */
     private BatonException send(String path, Json request) {
         try {
-            worker.deliveries.run(new Call(path, request, Clock.NEVER).write());
+            Call call = new Call(path, request, Clock.NEVER).write();
+            call.steady = path.equals("/v1/queue/return");
+            worker.deliveries.run(call);
             return null;
         } catch (BatonException e) {
             return e;

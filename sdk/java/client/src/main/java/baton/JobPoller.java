@@ -92,7 +92,7 @@ final class JobPoller {
             return pollSeveral(worker.freeSlots());
         }
         String name = routes.keySet().iterator().next();
-        if (lastSession != null && lastSession.loss() == null) {
+        if (lastSession != null && lastSession.isLive()) {
             if (!worker.outbox.isEmpty()) {
                 return acknowledgeAndClaim(lastSession, name);
             } else if (hasBacklog) {
@@ -254,7 +254,7 @@ final class JobPoller {
     private void abandon(Session session, Call poll, Json request) {
         Call call = new Call(poll.path, request.with("abandon", true), Clock.NEVER);
         call.requestId = poll.requestId;
-        jobsOf(session, session.run(call)).forEach(job -> new JobOutcome(worker, job).giveBack());
+        jobsOf(session, session.run(call, session.period())).forEach(job -> new JobOutcome(worker, job).giveBack());
     }
 
     private List<Job> jobsOf(Session session, Json response) {

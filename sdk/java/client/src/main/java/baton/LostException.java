@@ -25,7 +25,9 @@ public final class LostException extends BatonException {
         /** The claim on the job has ended, for example because the worker is stopping. */
         CLAIM_ENDED,
         /** The shard was not released within the drain timeout, or a client deleted the ownership. */
-        REVOKED
+        REVOKED,
+        /** The session is suspended, which needs a grace period. See {@link Hold#resume}. */
+        SUSPENDED
     }
 
     private final Code code;

@@ -21,7 +21,7 @@ public final class Once {
 
     /** Like {@link #run(Duration, Acquirable.Computation)}, without a timeout. */
     public <E extends Exception> byte[] run(Acquirable.Computation<byte[], E> task) throws E, InterruptedException {
-        return runUntil(Clock.NEVER, task);
+        return runWithin(Clock.NEVER, task);
     }
 
     /**
@@ -33,12 +33,12 @@ public final class Once {
      */
     public <E extends Exception> byte[] run(Duration timeout, Acquirable.Computation<byte[], E> task)
             throws E, InterruptedException {
-        return runUntil(Clock.after(timeout), task);
+        return runWithin(Clock.nanos(timeout), task);
     }
 
     /** Returns the stored result, if the task has completed. */
     public Optional<byte[]> get() {
-        return resultOf(read());
+        return resultOf(context.transport.read("/v3/kv/range", resultKey()));
     }
 
     /** Deletes the result, so that the task can run again. Returns whether there was one. */
@@ -46,15 +46,15 @@ public final class Once {
         return context.transport.write("/v1/once/forget", Json.of("once", name)).flag("forgotten");
     }
 
-    private <E extends Exception> byte[] runUntil(long deadline, Acquirable.Computation<byte[], E> task)
+    private <E extends Exception> byte[] runWithin(long timeout, Acquirable.Computation<byte[], E> task)
             throws E, InterruptedException {
-        Json before = read();
+        Acquisition acquisition = new Acquisition(context, Json.of("lock", prefix + "line"), true, 0, timeout);
+        Json before = acquisition.read("/v3/kv/range", resultKey());
         Optional<byte[]> stored = resultOf(before);
         if (stored.isPresent()) {
             return stored.get();
         }
-        Hold acquired = new Acquisition(context, Json.of("lock", prefix + "line"), true, 0, deadline).run();
-        return Acquirable.<byte[], E>perform(acquired, hold -> {
+        return Acquirable.<byte[], E>perform(acquisition.run(), hold -> {
             Optional<byte[]> earlier = get();
             if (earlier.isEmpty()) {
                 earlier = replay(before.object("header").number("revision"), hold);
@@ -89,9 +89,9 @@ public final class Once {
         }
     }
 
-    /** Reads the key, because {@code /v1/once/get} does not report the revision. */
-    private Json read() {
-        return context.transport.read("/v3/kv/range", Writes.key(prefix + "result"));
+    /** The result is read as a key, because {@code /v1/once/get} does not report the revision. */
+    private Json resultKey() {
+        return Writes.key(prefix + "result");
     }
 
     private static Optional<byte[]> resultOf(Json range) {

@@ -2,7 +2,9 @@ package baton;
 
 import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.LinkedHashMap;
 import java.util.List;
+import java.util.Map;
 import java.util.Set;
 import java.util.function.Consumer;
 
@@ -30,7 +32,12 @@ final class Scope {
     private boolean ended;
     private volatile boolean callback;
     private volatile LostException loss;
-    private volatile boolean signalled;
+    /** The last loss whose signals are complete. */
+    private volatile LostException signalled;
+    /** Whether the loss of an enclosing scope has reached this one, which is final. */
+    private volatile boolean orphaned;
+    /** The last suspension that was undone. A slow thread may still report it. */
+    private volatile LostException undone;
 
     /** Creates a scope outside the tree. {@code signal} must not block, and may be called more than once. */
     Scope(Context context, String name, Grant grant, Consumer<LostException> signal) {
@@ -139,32 +146,53 @@ final class Scope {
 
     /** Signals a loss to this scope and its dependents. If a call fails halfway, the next one completes it. */
     void lose(LostException cause) {
-        if (!signalled) {
-            List<Scope> lost = markLost(cause);
-            lost.forEach(scope -> scope.signal.accept(scope.loss));
-            lost.forEach(scope -> scope.signalled = true);
+        if (signalled == null || signalled != loss) {
+            Map<Scope, LostException> lost = markLost(cause);
+            lost.forEach((scope, own) -> scope.signal.accept(own));
+            lost.forEach((scope, own) -> scope.signalled = own);
+        }
+    }
+
+    boolean isOrphaned() {
+        return orphaned;
+    }
+
+    boolean hasUndone(LostException cause) {
+        return cause == undone;
+    }
+
+    /** Undoes the suspension of this scope alone. Returns false if it has been lost in another way. */
+    boolean undo(LostException suspension) {
+        synchronized (TREE) {
+            if (loss != suspension || orphaned) {
+                return false;
+            }
+            undone = suspension;
+            loss = null;
+            return true;
         }
     }
 
     /** Precedes the signals, so that an interrupted thread finds all of its scopes lost. */
-    private List<Scope> markLost(LostException cause) {
+    private Map<Scope, LostException> markLost(LostException cause) {
         LostException inherited = cause.about(name);
         List<Scope> subtree = new ArrayList<>(List.of(this));
-        List<Scope> lost = new ArrayList<>();
+        Map<Scope, LostException> lost = new LinkedHashMap<>();
         Set<Scope> inLostCallback = new HashSet<>();
         synchronized (TREE) {
-            for (int i = 0; i < subtree.size(); i++) {
+            for (int i = 0; i < subtree.size() && !hasUndone(cause); i++) {
                 Scope scope = subtree.get(i);
                 subtree.addAll(scope.inner);
                 boolean enclosed = inLostCallback.contains(scope.outer);
                 if (enclosed || scope.context == context) {
-                    lost.add(scope);
                     if (enclosed || scope.callback) {
                         inLostCallback.add(scope);
                     }
                     if (scope.loss == null) {
                         scope.loss = scope == this ? cause : inherited;
                     }
+                    scope.orphaned |= scope != this;
+                    lost.put(scope, scope.loss);
                 }
             }
         }

@@ -7,6 +7,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
@@ -14,11 +15,15 @@ import java.util.concurrent.locks.LockSupport;
  * A lease that this client renews, and the holds and jobs that depend on it.
  *
  * <p>The deadline counts from when the last successful renewal was sent. Once it has passed, the session has ended for
- * good, whatever a late response says.
+ * good, whatever a late response says. With a grace period, it is first suspended.
  */
 final class Session {
     /** The timer stops during a system suspend, so it reads the clock at least this often. */
     static final long CLOCK_CHECK_INTERVAL = Clock.millis(500);
+
+    /** A backup can contain a session that has since expired. */
+    private static final LostException RESTORED =
+            new LostException(LostException.Code.SESSION_EXPIRED, "the cluster was reset or restored");
 
     final long id;
     final Claims claims = new Claims();
@@ -29,6 +34,8 @@ final class Session {
 
     private final long ttl;
     private final long renewalInterval;
+    private final long grace;
+    private final String incarnation;
     private final Transport transport;
     private final Threads threads;
     private final StateTracker states;
@@ -37,19 +44,31 @@ final class Session {
     private final Set<Long> unreleased = ConcurrentHashMap.newKeySet();
 
     private final Set<Member> members = new HashSet<>();
-    private final Set<Call> calls = new HashSet<>();
+    private final Period lifetime = new Period();
+    private final Waiters awaitingVerdict = new Waiters();
     private final CountDownLatch ended = new CountDownLatch(1);
+    /** Ends with a suspension or the loss. A renewal that confirms a suspended session begins a new one. */
+    private volatile Period period = new Period();
+
+    private Future<?> timer;
     private long lastHoldId;
     private long deadline;
     private long atRiskFrom;
     private LostException loss;
-    private boolean revoked;
+    private boolean revoking;
+    private volatile boolean revoked;
     private boolean mayOwnShards;
     private boolean endedWithOnlyClaims;
 
     /** A hold or a job. The session is not closed while it has members, because their work may still be running. */
     interface Member {
         void lose(LostException cause);
+
+        /** Applies the start or the end of a suspension. */
+        void refresh();
+
+        /** Gives up a member that is still suspended, or still running, a grace period after {@code suspended}. */
+        default void endGrace(Period suspended) {}
 
         default void update(Json holdStatus) {}
 
@@ -74,6 +93,11 @@ final class Session {
         }
         stopMargin = Math.max(context.settings.stopMargin, ttl - safe);
         renewalInterval = (long) (ttl / 3 * Math.min(1, (double) (ttl - stopMargin) / safe));
+        incarnation = opened.text("cluster_incarnation");
+        grace = incarnation.isEmpty() ? 0 : context.settings.sessionGrace;
+        if (grace != context.settings.sessionGrace) {
+            Threads.LOG.log(Level.WARNING, "ignoring sessionGrace: the server does not support it; upgrade batond");
+        }
         countFrom(sentAt, opened);
     }
 
@@ -95,16 +119,56 @@ final class Session {
         return session;
     }
 
-    /** Reads the clock, and returns why the session has ended, or null if it is alive. */
+    /** Reads the clock, and returns why the session has ended, or null if it is live or suspended. */
     LostException loss() {
         long now = Clock.nowWithSuspend();
+        boolean inGrace;
         synchronized (this) {
-            if (loss != null || now < deadline) {
+            inGrace = now - deadline < grace;
+            if (loss != null || now < deadline || inGrace && period.cause() != null) {
                 return loss;
+            } else if (inGrace) {
+                Period suspended = period;
+                threads.schedule(Math.max(grace, stopMargin), () -> endGrace(suspended));
+                suspended.end(new LostException(
+                        LostException.Code.SUSPENDED, "the session could not be renewed in time, and is suspended"));
             }
         }
-        end(new LostException(LostException.Code.RENEWAL_FAILED, "the session could not be renewed in time"));
+        if (inGrace) {
+            refresh();
+            Threads.LOG.log(Level.WARNING, "the session is suspended, and its holds are not valid");
+        } else {
+            end(new LostException(LostException.Code.RENEWAL_FAILED, "the session could not be renewed in time"));
+        }
         return loss();
+    }
+
+    /** Reads the clock, and returns the latest period, which has ended unless the session is live. */
+    Period period() {
+        loss();
+        return period;
+    }
+
+    boolean isLive() {
+        return period().cause() == null;
+    }
+
+    /** Waits while the session is suspended. Returns false if {@code until} passes first. */
+    boolean awaitVerdict(long until) throws InterruptedException {
+        return awaitingVerdict.await(until, () -> isLive() || loss() != null);
+    }
+
+    private void refresh() {
+        members().forEach(Member::refresh);
+        awaitingVerdict.wake();
+        states.update();
+    }
+
+    /** A confirmed session would otherwise keep its suspended holds forever. */
+    private void endGrace(Period suspended) {
+        if (loss() == null) {
+            members().forEach(member -> member.endGrace(suspended));
+        }
     }
 
     synchronized long deadline() {
@@ -114,28 +178,34 @@ final class Session {
     synchronized SessionState state() {
         if (loss != null) {
             return SessionState.LOST;
+        } else if (period.cause() != null) {
+            return SessionState.SUSPENDED;
         }
         return Clock.now() < atRiskFrom ? SessionState.CONNECTED : SessionState.AT_RISK;
     }
 
-    private synchronized long untilNextState() {
-        long untilAtRisk = Clock.until(atRiskFrom);
-        return untilAtRisk > 0 ? untilAtRisk : Clock.until(deadline);
-    }
-
     private void watchClock() {
         if (loss() == null) {
-            long delay = Math.min(untilNextState(), CLOCK_CHECK_INTERVAL);
+            scheduleClockCheck();
             states.update();
-            threads.schedule(delay, this::watchClock);
         }
+    }
+
+    private synchronized void scheduleClockCheck() {
+        long next = Clock.now() < atRiskFrom ? atRiskFrom : Clock.plus(deadline, period.cause() == null ? 0 : grace);
+        if (timer != null) {
+            timer.cancel(false);
+        }
+        timer = threads.schedule(Math.min(Clock.until(next), CLOCK_CHECK_INTERVAL), this::watchClock);
     }
 
     private void renew(long openedAt) {
         long due = openedAt + renewalInterval;
         while (!awaitEnd(due)) {
             members().forEach(Member::resumeRelease);
-            Call call = renewalCall(deadline());
+            boolean live = isLive();
+            Call call = renewalCall(live ? deadline() : Clock.NEVER);
+            call.steady = !live;
             try {
                 Json renewed = run(call);
                 extend(call.sentAt, renewed);
@@ -143,7 +213,7 @@ final class Session {
                 due = call.sentAt + renewalInterval;
             } catch (BatonException e) {
                 report("cannot renew the session", e);
-                due = Clock.after(ttl / 10);
+                due = Clock.after(isLive() ? ttl / 10 : Math.min(ttl / 10, Task.RETRY_PAUSE));
             }
         }
         // The thread that ended the session may have failed halfway, and this thread is supervised.
@@ -186,10 +256,23 @@ final class Session {
         mayOwnShards = true;
     }
 
-    private synchronized void extend(long sentAt, Json renewed) {
-        if (Clock.nowWithSuspend() < deadline) {
-            countFrom(sentAt, renewed);
+    private void extend(long sentAt, Json renewed) {
+        if (!isLive() && !renewed.text("cluster_incarnation").equals(incarnation)) {
+            end(RESTORED);
         }
+        synchronized (this) {
+            boolean live = period.cause() == null;
+            if (loss == null && Clock.nowWithSuspend() - deadline < (live ? 0 : grace)) {
+                countFrom(sentAt, renewed);
+            }
+            if (live || loss != null || Clock.now() >= deadline) {
+                return;
+            }
+            period = new Period();
+            scheduleClockCheck();
+        }
+        refresh();
+        Threads.LOG.log(Level.INFO, "the cluster has confirmed the suspended session");
     }
 
     /** Applies the response to a successful attempt to open or renew. */
@@ -242,7 +325,7 @@ final class Session {
     }
 
     private void report(String what, BatonException error) {
-        if (loss() == null) {
+        if (isLive()) {
             Threads.LOG.log(Level.WARNING, what + ": " + error.getMessage());
         }
     }
@@ -258,12 +341,16 @@ final class Session {
 
     /** Runs a call that is cancelled when the session ends. */
     Json runInterruptibly(Call call) throws InterruptedException {
-        synchronized (this) {
-            calls.add(call);
-            if (loss != null) {
-                call.cancel();
-            }
-        }
+        return runInterruptibly(call, lifetime);
+    }
+
+    Json run(Call call, Period span) {
+        return Threads.uninterruptibly(() -> runInterruptibly(call, span));
+    }
+
+    /** Runs a call that is cancelled when {@code span} ends. */
+    Json runInterruptibly(Call call, Period span) throws InterruptedException {
+        span.add(call);
         try {
             return transport.runInterruptibly(call);
         } catch (LostException e) {
@@ -272,9 +359,7 @@ final class Session {
             }
             throw e;
         } finally {
-            synchronized (this) {
-                calls.remove(call);
-            }
+            span.remove(call);
         }
     }
 
@@ -304,23 +389,29 @@ final class Session {
         }
     }
 
-    void removeHold(long holdId) {
-        remove(holds.remove(holdId));
+    void removeHold(long holdId, Member hold) {
+        holds.remove(holdId);
+        remove(hold);
     }
 
     /**
-     * Ends a hold on the server, and returns the loss that the server reports, or null. A release that does not arrive
-     * by {@code until} continues in the background, because the renewals would otherwise keep the hold forever.
+     * Ends a hold on the server, and returns the loss that the server reports, or null. The release moves to the
+     * background at {@code until}, when the session is not live, or if {@code interruptible} after an interrupt.
      */
-    LostException release(long holdId, long until) {
+    LostException release(long holdId, long until, boolean interruptible) {
         unreleased.add(holdId);
         try {
-            Json response = run(releaseCall(holdId, until));
+            Call call = releaseCall(holdId, until);
+            Json response = interruptible ? runInterruptibly(call, period) : run(call, period);
             confirmRelease(holdId);
             return response.has("lost") ? LostException.from(response.object("lost")) : null;
         } catch (LostException e) {
             confirmRelease(holdId);
             return e;
+        } catch (InterruptedException e) {
+            releaseLater(holdId);
+            Thread.currentThread().interrupt();
+            return null;
         } catch (BatonException e) {
             releaseLater(holdId);
             return null;
@@ -329,17 +420,42 @@ final class Session {
 
     void releaseLater(long holdId) {
         unreleased.add(holdId);
-        if (loss() == null) {
-            threads.background(() -> {
-                try {
-                    run(releaseCall(holdId, Clock.NEVER));
-                    confirmRelease(holdId);
-                } catch (BatonException e) {
-                    report("cannot release a hold", e);
-                    threads.schedule(ttl / 3, () -> releaseLater(holdId));
+        cleanUp(releaseCall(holdId, Clock.NEVER), () -> confirmRelease(holdId));
+    }
+
+    /**
+     * Delivers a release in the background, even after the session is lost. A new Raft leader extends every lease, so
+     * whatever the client leaves behind blocks others for another TTL.
+     */
+    void cleanUp(Call call, Runnable onDelivery) {
+        threads.cleanUp(() -> {
+            try {
+                deliver(call);
+                onDelivery.run();
+            } catch (BatonException e) {
+                if (loss() == null) {
+                    report("cannot release, retrying", e);
+                    threads.schedule(Task.RETRY_PAUSE, () -> cleanUp(call, onDelivery));
                 }
-            });
+            }
+        });
+    }
+
+    private void deliver(Call call) {
+        if (mayExistOnServer()) {
+            call.steady = true;
+            try {
+                transport.run(call);
+            } catch (LostException e) {
+                if (e.code() == LostException.Code.SESSION_EXPIRED) {
+                    end(e);
+                }
+            }
         }
+    }
+
+    private synchronized boolean mayExistOnServer() {
+        return !revoked && (loss == null || loss == RESTORED || loss.code() != LostException.Code.SESSION_EXPIRED);
     }
 
     private void confirmRelease(long holdId) {
@@ -364,6 +480,7 @@ final class Session {
                 return false;
             }
             loss = cause;
+            period.end(cause);
             // Anything but a claim has to expire once its loss is signalled.
             endedWithOnlyClaims = cause.code() == LostException.Code.RENEWAL_FAILED
                     && holds.isEmpty()
@@ -380,23 +497,38 @@ final class Session {
         LostException cause;
         synchronized (this) {
             cause = loss;
-            calls.forEach(Call::cancel);
+            period.end(cause);
+            lifetime.end(cause);
             closeIfUnused();
         }
         members().forEach(member -> member.lose(cause));
+        awaitingVerdict.wake();
         states.update();
     }
 
     private void closeIfUnused() {
-        if (loss != null && loss.code() != LostException.Code.SESSION_EXPIRED && members.isEmpty() && !revoked) {
-            threads.background(() -> revoke(transport, id));
+        if (loss != null && mayExistOnServer() && members.isEmpty() && !revoking) {
+            // In a thread of its own, the call overtakes the releases that it makes unnecessary.
+            threads.create("cleanup", threads.supervised(this::closeLost)).start();
+            revoking = true;
+        }
+    }
+
+    private void closeLost() {
+        try {
+            Call call = new Call("/v1/session/close", request(), Clock.NEVER);
+            call.lane = Call.Lane.URGENT;
+            deliver(call);
             revoked = true;
+        } catch (BatonException e) {
+            Threads.LOG.log(Level.DEBUG, "cannot close the lost session, so it will expire: " + e.getMessage());
         }
     }
 
     /** Ends the session and releases its holds. If some are still in use, it leaves those to expire with the lease. */
     void close(Set<Grant> inUse) {
         Set<Long> unused = new HashSet<>(holds.keySet());
+        unused.addAll(unreleased);
         boolean needed = false;
         for (Grant grant : inUse) {
             needed |= grant.session == this;

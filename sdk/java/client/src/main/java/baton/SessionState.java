@@ -11,5 +11,7 @@ public enum SessionState {
     /** The session has ended, and its holds are lost. The state lasts until a new session opens. */
     LOST,
     /** The client has been closed, and has stopped waiting for running work. */
-    CLOSED
+    CLOSED,
+    /** The deadline has passed, but not the {@linkplain Client.Builder#sessionGrace grace period}. */
+    SUSPENDED
 }

@@ -35,6 +35,8 @@ final class Settings {
     final long closeTimeout;
     /** 0 selects the server's margin. */
     final long stopMargin;
+    /** 0 disables suspension. */
+    final long sessionGrace;
 
     private String label;
 
@@ -59,6 +61,7 @@ final class Settings {
         Duration ttl;
         Duration closeTimeout;
         Duration stopMargin;
+        Duration sessionGrace;
         String label;
     }
 
@@ -118,6 +121,8 @@ final class Settings {
             throw new InvalidException("invalid " + (given.stopMargin == null ? "BATON_STOP_MARGIN " : "stopMargin ")
                     + margin + ": must be at most half of the TTL " + Duration.ofNanos(ttl) + "; raise the TTL");
         }
+        Duration grace = or(given.sessionGrace, () -> env.duration("BATON_SESSION_GRACE", true), Duration.ZERO);
+        sessionGrace = Clock.millis(Arguments.millis("sessionGrace", grace));
         label = or(given.label, () -> env.text("BATON_LABEL"), null);
     }
 

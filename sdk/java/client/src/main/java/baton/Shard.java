@@ -33,7 +33,7 @@ public final class Shard {
         id = listed.text("shard");
         this.deadline = deadline;
         hold = new Hold(context, session, Json.of("lock", "baton.recipes/shards/" + group + "/owners/" + id), this);
-        hold.register();
+        hold.registerShard();
         hold.merge(
                 Json.of("state", "HELD")
                         .with("fencing_token", listed.number("fencing_token"))

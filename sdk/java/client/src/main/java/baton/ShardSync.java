@@ -62,7 +62,7 @@ final class ShardSync {
     }
 
     private synchronized boolean isDone() {
-        return leaving && left && unfinished == 0;
+        return leaving && unfinished == 0 && (left || session.state() == SessionState.SUSPENDED);
     }
 
     private synchronized void cancelPollIfDone() {
@@ -79,9 +79,14 @@ final class ShardSync {
         String version = "0";
         try {
             while (session.loss() == null && !isDone()) {
+                Period period = session.period();
+                if (period.cause() != null) {
+                    Threads.uninterruptibly(() -> session.awaitVerdict(Clock.after(Session.CLOCK_CHECK_INTERVAL)));
+                    continue;
+                }
                 Call call = nextPoll(version);
                 try {
-                    Json response = session.run(call);
+                    Json response = session.run(call, period);
                     tracksFailures = response.flag("has_job_options");
                     apply(response, call.sentAt + Clock.millis(response.number("safe_ms")), onGrant);
                     version = response.text("version");
@@ -89,7 +94,7 @@ final class ShardSync {
                     if (ShardWorker.isFinal(e)) {
                         throw e;
                     } else if (!isDone()) {
-                        pauseAfter("sync", e);
+                        pauseAfter(e);
                     }
                 }
             }
@@ -183,7 +188,7 @@ final class ShardSync {
         }
     }
 
-    /** Ends an ownership on the server, once, and retries for as long as the session lives. */
+    /** Ends an ownership on the server, once. Waits for the cluster until the session is suspended or lost. */
     void release(Shard shard, String error) {
         if (shard.released.compareAndSet(false, true)) {
             context.threads
@@ -199,24 +204,30 @@ final class ShardSync {
                     .filter(other -> other.error().equals(release.error()))
                     .limit(RELEASE_BATCH)
                     .toList();
-            while (!batch.isEmpty() && session.loss() == null) {
-                Json request = request()
-                        .with("shards", batch.stream().map(Release::message).toList())
-                        .with("error", tracksFailures && !release.error().isEmpty() ? release.error() : null);
+            List<Json> shards = batch.stream().map(Release::message).toList();
+            String error = tracksFailures && !release.error().isEmpty() ? release.error() : null;
+            if (!batch.isEmpty()) {
                 try {
-                    session.run(context.transport.newCall("/v1/shards/release", request));
-                    break;
+                    session.run(releaseCall(shards, error), release.shard().hold.period);
                 } catch (BatonException e) {
-                    pauseAfter("release", e);
+                    // An outage is not the worker's failure, and must not make the server delay the shards.
+                    session.cleanUp(releaseCall(shards, e.isRefusal() ? error : null), () -> {});
                 }
             }
             batch.forEach(unreleased::remove);
         }
     }
 
-    private void pauseAfter(String action, BatonException error) {
-        if (session.loss() == null) {
-            String what = "cannot " + action + " the shards of group \"" + group + "\", retrying: ";
+    private Call releaseCall(List<Json> shards, String error) {
+        Call call =
+                new Call("/v1/shards/release", request().with("shards", shards).with("error", error), Clock.NEVER);
+        call.steady = true;
+        return call;
+    }
+
+    private void pauseAfter(BatonException error) {
+        if (session.isLive()) {
+            String what = "cannot sync the shards of group \"" + group + "\", retrying: ";
             Threads.LOG.log(Level.WARNING, what + error.getMessage());
             session.awaitEnd(Clock.after(context.settings.ttl / 20));
         }

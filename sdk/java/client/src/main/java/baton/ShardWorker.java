@@ -134,7 +134,7 @@ public final class ShardWorker implements AutoCloseable {
                     fail(loss.about(current));
                 }
                 // Leaving first keeps the released shards from being granted to this worker again.
-                current.release(Transport.SHORT);
+                current.release(Transport.ALLOWANCE);
                 sync.leave();
                 // Handlers that outlive their session must not delay the next term.
                 while (term.isAlive() && current.session.loss() == null) {

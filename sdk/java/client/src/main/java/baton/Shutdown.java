@@ -68,6 +68,14 @@ final class Shutdown {
         waiters.put(hold, Thread.currentThread());
     }
 
+    /** Unlike an acquisition, the wait for a verdict ends with the shutdown even in running work. */
+    synchronized void addResumption(Hold hold) {
+        waiters.put(hold, null);
+        if (closer != null) {
+            hold.dismiss(CLOSING);
+        }
+    }
+
     synchronized void removeWaiter(Hold hold) {
         waiters.remove(hold);
     }

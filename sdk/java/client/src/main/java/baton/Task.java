@@ -8,7 +8,7 @@ import java.util.concurrent.TimeUnit;
 /** The thread of a worker, candidate or watch, which runs until it is stopped or the client is closed. */
 final class Task {
     /** Pause before a background task retries after an error. */
-    static final long RETRY_PAUSE = Clock.millis(1000);
+    static final long RETRY_PAUSE = Clock.millis(500);
 
     private final Context context;
     private final String name;

@@ -26,6 +26,7 @@ final class Threads {
     private final ScheduledThreadPoolExecutor timer =
             new ScheduledThreadPoolExecutor(1, new ThreadPoolExecutor.DiscardPolicy());
     private final ExecutorService background = pool("background", 1);
+    private final ThreadPoolExecutor cleanups = pool("cleanup", Batch.CALLS_MAX);
     private final ExecutorService callbacks = pool("callbacks", 1);
     private final ExecutorService listeners = pool("listeners", 1);
     private final ExecutorService requests = Executors.newCachedThreadPool(task -> create("request", task));
@@ -34,6 +35,8 @@ final class Threads {
         this.supervisor = supervisor;
         timer.setRemoveOnCancelPolicy(true);
         staff(timer, "timer");
+        cleanups.setKeepAliveTime(1, TimeUnit.SECONDS);
+        cleanups.allowCoreThreadTimeOut(true);
     }
 
     /** Returns a task that restarts {@code task} after a failure. It must be safe to run {@code task} again. */
@@ -51,7 +54,7 @@ final class Threads {
     }
 
     /** Returns a fixed pool. After its shutdown, tasks run in the calling thread, so that no signal is dropped. */
-    ExecutorService pool(String name, int size) {
+    ThreadPoolExecutor pool(String name, int size) {
         ThreadPoolExecutor pool = new ThreadPoolExecutor(
                 size, size, 0, TimeUnit.SECONDS, new LinkedBlockingQueue<>(), (task, closed) -> task.run());
         staff(pool, name);
@@ -76,9 +79,14 @@ final class Threads {
         return timer.schedule(supervised(task), nanos, TimeUnit.NANOSECONDS);
     }
 
-    /** Runs a task that makes calls, such as the retry of a release. */
+    /** Runs a task that makes calls, such as the recovery of a registration. */
     void background(Runnable task) {
         background.execute(supervised(task));
+    }
+
+    /** Runs a release in the background. Enough of them run concurrently to fill a batch. */
+    void cleanUp(Runnable task) {
+        cleanups.execute(supervised(task));
     }
 
     /** Runs a task that sends a request, without waiting for other tasks. Throws after {@link #close}. */
@@ -108,6 +116,7 @@ final class Threads {
     void close(boolean join) {
         timer.shutdownNow();
         background.shutdown();
+        cleanups.shutdown();
         requests.shutdown();
         callbacks.shutdown();
         listeners.shutdown();

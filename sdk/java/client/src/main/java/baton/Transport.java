@@ -21,6 +21,8 @@ import java.util.stream.Collectors;
 final class Transport {
     /** Time for a call that must not delay its caller for long. It allows for one silent endpoint. */
     static final long SHORT = Clock.millis(3000);
+    /** Time beyond its timeout that a wait has for the cluster's responses. */
+    static final long ALLOWANCE = Clock.millis(1000);
     /** Maximum number of requests in flight for a path that serves batches. */
     static final int PATH_REQUESTS_MAX = 4;
 
@@ -62,6 +64,8 @@ final class Transport {
     private final AtomicLong failovers = new AtomicLong();
     /** The highest value of {@link #failovers} at which an endpoint has served a call. */
     private final AtomicLong lastServed = new AtomicLong(-1);
+    /** When an endpoint last served a call. */
+    private volatile long servedAt = -1;
     /** When the session's stream may open on the current endpoint. */
     private volatile long settled = Clock.now();
 
@@ -141,9 +145,8 @@ final class Transport {
         return Batch.accepts(call) && Clock.until(unbatchedUntil) <= 0 ? pathQueues.get(call.path) : pool;
     }
 
-    /** Returns whether a member has just served another call from the queue of {@code call}. */
-    boolean isServingOthers(Call call) {
-        return queueOf(call).hasServedSince(Clock.now() - Math.min(Http.ATTEMPT_TIMEOUT, settings.timeout / 2));
+    boolean hasServedSince(long time) {
+        return servedAt >= time;
     }
 
     private Endpoint endpointAt(long position) {
@@ -216,17 +219,23 @@ final class Transport {
 
     /** Reads a stream until a message satisfies {@code isLast}. Returns false if {@code deadline} passes first. */
     boolean await(String path, Json body, long deadline, Predicate<Json> isLast) throws InterruptedException {
-        Call call = new Call(path, body, firstResponseDeadline(deadline)).stream(isLast.negate());
+        long[] heard = {-1};
+        Call call = new Call(path, body, firstResponseDeadline(deadline)).stream(message -> {
+            heard[0] = Clock.now();
+            return !isLast.test(message);
+        });
         call.streamDeadline = deadline;
         try {
             runInterruptibly(call);
             return true;
         } catch (UnavailableException e) {
-            if (call.messages > 0) {
-                return false;
+            if (call.messages == 0) {
+                throw e;
             }
-            throw e;
         }
+        // A stream that is silent or down cannot tell a timeout from an outage.
+        return heard[0] < deadline
+                && isLast.test(runInterruptibly(new Call(path, body, Clock.after(ALLOWANCE)).stream(first -> false)));
     }
 
     /**
@@ -235,7 +244,8 @@ final class Transport {
      */
     long firstResponseDeadline(long deadline) {
         long remaining = Clock.until(deadline);
-        return Clock.after(remaining <= 0 ? settings.timeout : Math.min(settings.timeout, Math.max(remaining, SHORT)));
+        return Clock.after(
+                remaining <= 0 ? settings.timeout : Math.min(settings.timeout - ALLOWANCE, remaining) + ALLOWANCE);
     }
 
     UnavailableException unavailable(String reason) {
@@ -249,6 +259,7 @@ final class Transport {
     }
 
     private void noteServed(Call call, Endpoint endpoint, long position) {
+        servedAt = Clock.now();
         lastFailures.remove(endpoint);
         if (position > Math.max(0, lastServed.get())) {
             settled = Clock.after(Math.min(CONGESTION_FACTOR * call.connecting, CONGESTION_DELAY_MAX));
@@ -337,7 +348,7 @@ final class Transport {
 
         /** Makes one attempt. Returns null, after any backoff, if the call should be retried. */
         Json attempt() throws InterruptedException {
-            call.patience = Math.min(PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
+            call.patience = Math.min(call.steady ? 1 : PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
             messages = call.messages;
             delay = 0;
             Json response = call.lane == Call.Lane.POOLED ? attemptInTurn(queueOf(call)) : conclude(send(call));

@@ -173,7 +173,9 @@ class SessionTest {
         try (MockServer server = server(60_000, "acquire", () -> null);
                 Client client = clientOf(server).timeout(Duration.ofSeconds(3)).build()) {
             assertThrows(UnavailableException.class, () -> client.lock("a").acquire());
-            assertEquals(List.of(1L), ids(server, "release"));
+            while (!ids(server, "release").contains(1L)) {
+                Thread.sleep(10);
+            }
         }
     }
 

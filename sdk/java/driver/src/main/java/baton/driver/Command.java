@@ -10,9 +10,12 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
-/** One line of the runner's protocol, which is a JSON object without nesting, and the events that respond to it. */
+/** One line of the runner's protocol, which is a JSON object of scalars and string arrays, and its events. */
 record Command(Map<String, String> fields) {
-    private static final Pattern FIELD = Pattern.compile("\"(\\w+)\"\\s*:\\s*(?:\"((?:[^\"\\\\]++|\\\\.)*+)\"|(\\w+))");
+    private static final String TEXT = "(?:[^\"\\\\]++|\\\\.)*+";
+    private static final Pattern STRING = Pattern.compile("\"(" + TEXT + ")\"");
+    private static final Pattern FIELD =
+            Pattern.compile("\"(\\w+)\"\\s*:\\s*(?:" + STRING + "|(\\w+|\\[(?:[\\s,]|\"" + TEXT + "\")*+]))");
     private static final Pattern ESCAPE = Pattern.compile("\\\\u(\\p{XDigit}{4})|\\\\.");
 
     static Command parse(String line) {
@@ -34,6 +37,13 @@ record Command(Map<String, String> fields) {
 
     String text(String name) {
         return fields.get(name);
+    }
+
+    String[] texts(String name) {
+        return STRING.matcher(text(name))
+                .results()
+                .map(each -> unescape(each.group(1)))
+                .toArray(String[]::new);
     }
 
     /** Decodes a payload, which has one character per byte. */

@@ -1,13 +1,17 @@
 package baton.driver;
 
+import baton.Acquirable;
 import baton.BatonException;
 import baton.Client;
 import baton.DistributedLock;
+import baton.Election;
 import baton.Grant;
 import baton.Hold;
 import baton.Job;
 import baton.KeyValue;
 import baton.KeyWatch;
+import baton.LostException;
+import baton.Names;
 import baton.Shard;
 import baton.ShardConfig;
 import baton.ShardOwners;
@@ -37,6 +41,9 @@ public final class Driver {
     private final CompletableFuture<Void> closed = new CompletableFuture<>();
     private final AtomicInteger lastWork = new AtomicInteger();
     private final Map<Integer, Work> works = new ConcurrentHashMap<>();
+    /** The {@code acquire} command of each bare hold. */
+    private final Map<Integer, Command> acquires = new ConcurrentHashMap<>();
+
     private final Map<Integer, BatonException> failedPuts = new ConcurrentHashMap<>();
     private final Map<Integer, CompletableFuture<Void>> cancellations = new ConcurrentHashMap<>();
 
@@ -82,9 +89,17 @@ public final class Driver {
             case "stats" -> command.emit("done", "tasks", Thread.activeCount());
             case "shard_of" ->
                 command.emit("done", "shard", ShardOwners.shardOf(command.text("key"), command.number("count")));
+            case "name" -> command.emit("done", "name", Names.of(command.texts("parts")));
             case "owner_of" -> respond(command, () -> findOwner(command));
             case "push" -> respond(command, () -> Jobs.push(client, command));
             case "nest" -> work(command).inbox().add(command);
+            case "resume" -> {
+                if (acquires.containsKey(command.number("work"))) {
+                    new Thread(() -> resumeBare(command)).start();
+                } else {
+                    work(command).inbox().add(command);
+                }
+            }
             case "finish" -> complete(command, () -> work(command).inbox().add(command));
             case "cancel" ->
                 complete(command, () -> cancellation(command.number("target")).complete(null));
@@ -117,7 +132,7 @@ public final class Driver {
         String name = command.text("name");
         switch (op) {
             case "lock" -> lock(command);
-            case "acquire" -> begin(command, client.lock(name).detached().acquire());
+            case "acquire" -> acquire(command);
             case "release" -> hold(command).close();
             case "check" -> {
                 Thread.sleep(command.millis("stall_ms").orElse(Duration.ZERO).toMillis());
@@ -151,9 +166,52 @@ public final class Driver {
         }
     }
 
+    private void acquire(Command command) throws InterruptedException {
+        Acquirable resource = client.lock(command.text("name"));
+        if (command.flag("election")) {
+            Election election = client.election(command.text("name"));
+            if (command.text("priority") != null) {
+                election = election.priority(command.number("priority"));
+            }
+            resource = election.campaign(command.text("value"));
+        }
+        Hold hold = resource.detached().acquire();
+        int number = begin(command, hold).number();
+        acquires.put(number, command);
+        watchBare(hold, number);
+    }
+
+    private void watchBare(Hold hold, int number) {
+        Command acquire = acquires.get(number);
+        if (acquire.flag("watch")) {
+            hold.whenLost().thenRun(() -> acquire.emit("signal", "work", number));
+        }
+    }
+
+    private void resumeBare(Command command) {
+        if (resume(command)) {
+            watchBare(hold(command), command.number("work"));
+        }
+    }
+
+    /** Returns whether the hold is valid again. */
+    private boolean resume(Command command) {
+        try {
+            hold(command).resume();
+            command.emit("done", "token", Long.toString(hold(command).token()));
+            return true;
+        } catch (LostException | InterruptedException e) {
+            command.emitError("done", e);
+            return false;
+        }
+    }
+
     private void lock(Command command) throws InterruptedException {
         cancellation(command.number("id")).thenRun(Thread.currentThread()::interrupt);
         DistributedLock lock = client.lock(command.text("name"));
+        if (command.flag("shared")) {
+            lock = lock.shared();
+        }
         Optional<Duration> timeout = command.flag("try") ? Optional.of(Duration.ZERO) : command.millis("timeout_ms");
         if (command.flag("blind")) {
             try (Hold hold = timeout.isPresent() ? lock.acquire(timeout.get()) : lock.acquire()) {
@@ -296,7 +354,7 @@ public final class Driver {
         serve(work, () -> command.emit("signal", "work", work.number()));
     }
 
-    /** Serves a work's commands until {@code finish}, and reports the first interrupt. */
+    /** Serves a work's commands until {@code finish}, and reports the first interrupt since the last resumption. */
     private void serve(Work work, Runnable onInterrupt) throws InterruptedException {
         boolean signalled = false;
         Command next = null;
@@ -305,6 +363,8 @@ public final class Driver {
                 Command received = work.inbox().take();
                 if (received.text("op").equals("nest")) {
                     complete(received, () -> nest(received));
+                } else if (received.text("op").equals("resume") && resume(received)) {
+                    signalled = false;
                 }
                 next = received;
             } catch (InterruptedException e) {

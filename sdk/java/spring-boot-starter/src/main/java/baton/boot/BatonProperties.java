@@ -14,6 +14,8 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
  * @param ttl How long holds outlive a crash of this process, such as 30s or 1m30s. The default is 10s.
  * @param stopMargin Minimum time between the loss signal and the expiry of the session. At most half of the TTL. The
  *     default is a tenth.
+ * @param sessionGrace How long the session is suspended, instead of lost, once its deadline has passed. The default is
+ *     0, which disables suspension.
  * @param label Text that operators see beside the holds. The default has the user, host, PID and program.
  * @param commandTimeout Timeout of a call, including its retries. The default is 10s.
  * @param dialTimeout Timeout of a first connection attempt. The default is 1.5s.
@@ -33,6 +35,7 @@ record BatonProperties(
         String endpointOrder,
         String ttl,
         String stopMargin,
+        String sessionGrace,
         String label,
         String commandTimeout,
         String dialTimeout,
@@ -53,6 +56,7 @@ record BatonProperties(
         given.put("ENDPOINT_ORDER", endpointOrder);
         given.put("TTL", ttl);
         given.put("STOP_MARGIN", stopMargin);
+        given.put("SESSION_GRACE", sessionGrace);
         given.put("LABEL", label);
         given.put("COMMAND_TIMEOUT", commandTimeout);
         given.put("DIAL_TIMEOUT", dialTimeout);

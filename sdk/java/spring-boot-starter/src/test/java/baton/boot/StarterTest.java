@@ -66,6 +66,12 @@ class StarterTest {
     }
 
     @Test
+    void theGracePeriodHasAProperty() {
+        start(Map.of("baton.session-grace", "1m"));
+        assertEquals("1m", context.getBean(BatonProperties.class).variables().get("BATON_SESSION_GRACE"));
+    }
+
+    @Test
     void theEndpointOrderHasAProperty() {
         start(Map.of("baton.endpoint-order", "listed"));
         assertEquals(

@@ -152,7 +152,7 @@ class ElectionTest {
         Candidate candidate = client.election("waiting").run("b", term -> {});
         await(() -> queueLength(server, "waiting") == 2);
         candidate.close();
-        assertEquals(1, queueLength(server, "waiting"));
+        await(() -> queueLength(server, "waiting") == 1);
     }
 
     @Test

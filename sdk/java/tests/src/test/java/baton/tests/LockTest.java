@@ -44,6 +44,25 @@ import org.junit.jupiter.api.extension.ExtendWith;
 @ExtendWith(BatonExtension.class)
 class LockTest {
     @Test
+    void aStatusNamesTheHolderOfANestedName(Client client) throws Exception {
+        try (Hold nested = client.lock("docs/intro").acquire()) {
+            LockStatus status = client.lock("docs").status();
+            assertEquals(List.of(), status.holders());
+            assertEquals(nested.token(), status.blockers().get(0).token());
+            assertTrue(status.blockers().get(0).key().startsWith("docs/intro/"));
+            assertEquals(Optional.empty(), client.election("docs").leader());
+        }
+    }
+
+    @Test
+    void aSemaphoreCanBeDeletedOnlyWhileIdle(Client client) throws Exception {
+        DistributedSemaphore semaphore = client.semaphore("deleted", 2);
+        semaphore.run(hold -> assertThrows(ConflictException.class, semaphore::delete));
+        assertTrue(semaphore.delete());
+        assertEquals(OptionalInt.empty(), semaphore.status().limit());
+    }
+
+    @Test
     void threadsOfOneClientExcludeEachOtherWithGrowingTokens(Client client) throws Exception {
         AtomicInteger inside = new AtomicInteger();
         AtomicLong lastToken = new AtomicLong();
@@ -103,7 +122,7 @@ class LockTest {
             return null;
         });
         assertThrows(InterruptedException.class, () -> other.lock("interrupted").acquire());
-        assertEquals(1, queueLength(server, "interrupted"));
+        await(() -> queueLength(server, "interrupted") == 1);
     }
 
     @Test

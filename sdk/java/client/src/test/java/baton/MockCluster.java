@@ -1,0 +1,68 @@
+package baton;
+
+import static baton.MockServer.response;
+
+import java.io.IOException;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.FutureTask;
+
+/** A server that grants every hold, and whose responses a test can replace at any time. */
+final class MockCluster implements AutoCloseable {
+    /** The response of a server that hangs. */
+    static final String SILENCE = "";
+
+    static final String OK = response(200, "{}");
+    static final String HELD = response(200, "{'state':'HELD','fencing_token':'5'}");
+    static final String WAITING = response(200, "{'state':'WAITING','fencing_token':'5'}");
+    static final String REFUSAL = MockServer.error("OVERLOADED");
+
+    final MockServer server;
+
+    private final Map<String, String> responses = new ConcurrentHashMap<>();
+
+    MockCluster(int ttlMillis) throws IOException {
+        respond("session/open", session(ttlMillis, "1"));
+        respond("session/renew", session(ttlMillis, "1"));
+        respond("session/watch", MockServer.stream("{}"));
+        respond("session/acquire", HELD);
+        server = new MockServer(request -> responses.getOrDefault(request.path(), OK));
+    }
+
+    static String session(int ttlMillis, String incarnation) {
+        return response(
+                200,
+                "{'session':'1','ttl_ms':" + ttlMillis + ",'safe_ms':" + ttlMillis + ",'cluster_incarnation':'"
+                        + incarnation + "'}");
+    }
+
+    void respond(String rpc, String response) {
+        responses.put("/v1/" + rpc, response);
+    }
+
+    /** Returns the hold ID of each request to a session's RPC. */
+    List<Long> ids(String rpc) {
+        return server.requestsTo("/v1/session/" + rpc).stream()
+                .map(request -> request.body().number("id"))
+                .toList();
+    }
+
+    void awaitRequests(String rpc, int count) throws InterruptedException {
+        while (server.requestsTo("/v1/" + rpc).size() < count) {
+            Thread.sleep(10);
+        }
+    }
+
+    static <T> FutureTask<T> inThread(Callable<T> work) {
+        FutureTask<T> task = new FutureTask<>(work);
+        new Thread(task).start();
+        return task;
+    }
+
+    @Override
+    public void close() throws IOException {
+        server.close();
+    }
+}
