@@ -200,8 +200,7 @@ class Entry(Tenure):
         self.updated = Signal()
         # The body of Acquire.
         self.body: Json = {}
-        # Whether the server has ended the ID, which then needs no release.
-        self.refused = False
+        self.needs_release = True
         self._streamed = False
         self._warning = ""
         # Fires when the release begins.
@@ -508,6 +507,7 @@ class Session:
         """Releases the other holds and waiters of a session that is left to expire."""
         for entry in self._entries.values():
             if entry not in kept:
+                entry.needs_release = False
                 self.clean_up(self._release_request(entry))
         deadline = now() + timeout
         while self._unreleased and await wait_any(deadline, self._vacated):
@@ -560,7 +560,7 @@ class Session:
             entry.merge(await self._transport.send(request), streamed=False)
         except (Busy, Conflict) as error:
             # The server has ended the ID, so an earlier attempt that arrives late has no effect either.
-            entry.refused = error.reason in ("BUSY", "STALE_HOLD_ID")
+            entry.needs_release = error.reason not in ("BUSY", "STALE_HOLD_ID")
             if error.reason == "STALE_HOLD_ID":
                 return False
             raise
@@ -586,7 +586,7 @@ class Session:
         del self._entries[entry.id]
         entry.released._set()
         self._vacated._pulse()
-        if entry.refused or self._transport.closed:
+        if not entry.needs_release or self._transport.closed:
             return
         request = self._release_request(entry)
         if timeout is not None:
@@ -607,7 +607,9 @@ class Session:
                 # The process may be about to exit.
                 await wait_any(now() + ALLOWANCE, delivery, self.period.ended)
             raise
-        except Exception:
+        except Exception as error:
+            if not isinstance(error, (BatonError, Interrupted)):
+                log.exception("a release of session %s failed; retrying", self.id)
             self.clean_up(request)
             return
         self._forget_release(request)
