@@ -1,5 +1,7 @@
 """Waiting, raw API calls, and a scriptable HTTP server and proxy."""
 
+from __future__ import annotations
+
 import contextlib
 import http.client
 import http.server
@@ -7,10 +9,12 @@ import json
 import socket
 import threading
 import time
+from collections.abc import Callable
 from concurrent.futures import Future
 from dataclasses import dataclass
 
 import baton
+from baton._core import timing
 
 PATIENCE = 60
 KINDS = ["lock", "semaphore", "leader", "job", "shard"]
@@ -232,3 +236,23 @@ class Proxy(Mock):
             while part := response.read1():
                 yield b"%x\r\n%s\r\n" % (len(part), part)
             yield b"0\r\n\r\n"
+
+
+def shorten_ttl(proxy: Proxy, **opened: object) -> Callable[[baton.Client | baton.aio.Client], None]:
+    """Makes new sessions renew often, and returns a function that makes one miss its deadline, but not its lease."""
+
+    def open_session(request: Seen) -> bytes:
+        with connect(proxy._upstream) as connection:
+            connection.request("POST", request.path, json.dumps(request.body))
+            return reply({**json.load(connection.getresponse()), "ttl_ms": 1500, **opened})
+
+    def miss_deadline(client: baton.Client | baton.aio.Client) -> None:
+        refused = threading.Event()
+        proxy.rules["/v1/session/renew"] = lambda request: refused.set() or reply(b"", 502)
+        # No earlier renewal can succeed after this one.
+        assert refused.wait(PATIENCE)
+        getattr(client, "_inner", client)._engine()._session._deadline = timing.now()
+        assert client.state in ("suspended", "lost")
+
+    proxy.rules["/v1/session/open"] = open_session
+    return miss_deadline

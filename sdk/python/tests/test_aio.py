@@ -105,7 +105,7 @@ def test_cancellation_at_any_step_leaves_the_lock_free(baton_server, run, name):
             task.cancel()
             await asyncio.wait([task])
             assert task.cancelled() or task.exception() is None
-            assert line(baton_server, name) == []
+            await asyncio.to_thread(await_line, baton_server, name, 0)
 
     run(test)
 

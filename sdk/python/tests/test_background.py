@@ -4,10 +4,11 @@ import asyncio
 import logging
 
 import pytest
-from support import PATIENCE, await_line, background, dead_endpoint, eventually, line
+from support import PATIENCE, await_line, background, dead_endpoint, eventually
 
 import baton
-from baton._core.session import Entry, Session
+from baton._core.session import Entry
+from baton._core.transport import Transport
 
 
 def break_method(monkeypatch, owner, method, failures):
@@ -32,8 +33,8 @@ def test_waiter_is_granted_after_the_watch_has_failed(baton_server, client, othe
 
 def test_release_is_delivered_after_its_task_has_failed(baton_server, client, name, monkeypatch):
     with client.lock(name):
-        break_method(monkeypatch, Session, "_send_release", iter([MemoryError()]))
-    assert line(baton_server, name) == []
+        break_method(monkeypatch, Transport, "send", iter([MemoryError(), MemoryError()]))
+    await_line(baton_server, name, 0)
 
 
 def test_view_reloads_after_its_task_has_failed(client, name, monkeypatch):

@@ -192,7 +192,8 @@ def test_interrupt_at_any_call_leaves_the_lock_free(baton_server, client, name):
     use()
     step = 0
     while interrupt_at(step):
-        assert (step, line(baton_server, name), lock.locked()) == (step, [], False)
+        assert (step, lock.locked()) == (step, False)
+        await_line(baton_server, name, 0)
         step += 1
     assert step > 20
 

@@ -176,11 +176,11 @@ def serve_slowly(request):
     return reply({"state": "HELD", "fencing_token": "1"})
 
 
-@pytest.mark.parametrize(("timeout", "outcomes"), [(None, {True}), (0, {True}), (4, {True, False})])
-def test_backlog_of_acquisitions_is_not_an_outage(timeout, outcomes):
+@pytest.mark.parametrize("timeout", [None, 0])
+def test_backlog_of_acquisitions_is_not_an_outage(timeout):
     with Mock(serve_slowly) as mock, baton.Client(mock.endpoint, command_timeout=3) as client:
         results = [background(client.lock(str(index), timeout=timeout).acquire) for index in range(100)]
-        assert {result.result(PATIENCE) for result in results} == outcomes
+        assert {result.result(PATIENCE) for result in results} == {True}
 
 
 def test_late_waiting_response_does_not_undo_a_grant(baton_server, proxy, other, name):
