@@ -104,7 +104,7 @@ async def _try_across_outage(t: Trial, env: dict[str, str]) -> None:
     await witness.signalled()
     witness.finish()
     # Lets a second attempt overtake the clean-up of the first.
-    proxy.latency, proxy.delayed = 0.5, rb"/v1/session/(release|close|renew)"
+    proxy.latency, proxy.delayed = 1, rb"/v1/session/(release|close|renew)"
     proxy.reset()
     await driver.wait(f"the start or end of {attempt}", lambda: attempt.works or attempt.result)
     for work in attempt.works:

@@ -99,7 +99,7 @@ class Probes:
                 name = rng.choice((_TAKEN, _SHARED, self._unused("lock")))
                 limit: dict[str, object] = {"try": True} if is_try else {"timeout_ms": rng.choice((1, 200))}
                 await self._lock(client, name, shared=name == _SHARED, **limit)
-            await asyncio.sleep(rng.uniform(0, 0.6))
+            await asyncio.sleep(rng.uniform(0, 2))
 
     async def _lock(self, client: Client, name: str, **fields: object) -> None:
         command = client.driver.send("lock", name=name, **fields)
