@@ -254,6 +254,11 @@ impl Client {
         is_failing.then(|| endpoints.failures())
     }
 
+    /// Returns the client's [`Options::request_timeout`].
+    pub fn request_timeout(&self) -> std::time::Duration {
+        self.shared.core.options.request_timeout
+    }
+
     /// Replaces the endpoints of this client and its clones. Retained endpoints keep their connections. Open streams to removed
     /// endpoints continue until their connection closes.
     ///

@@ -18,8 +18,8 @@ use crate::simulation::chance;
 
 /// Initial backoff after a failure. It doubles with each consecutive failure.
 const BACKOFF_FIRST: Duration = Duration::from_millis(25);
-/// Maximum backoff, before jitter.
-const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// Maximum backoff, before jitter. It bounds how late a client notices the end of an outage.
+const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 type Opening = Shared<BoxFuture<'static, Result<Connection, String>>>;
 

@@ -32,7 +32,7 @@
 //! A client keeps one connection to each endpoint that it uses. It starts with a random endpoint and stays there as long as
 //! that endpoint responds. It fails over to a random one if the endpoint is unreachable, does not respond to a read within
 //! [`Options::attempt_timeout`], or reports that it has no leader. A failed endpoint is skipped for a backoff period that grows
-//! from 25 ms to 1 s (with jitter), so a dead endpoint is not tried first every time.
+//! from 25 ms to 500 ms (with jitter), so a dead endpoint is not tried first every time.
 //!
 //! Requests require a leader: a member that has none rejects them immediately instead of waiting for an election. Serializable
 //! reads and requests about a single member are exempt.

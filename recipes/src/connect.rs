@@ -15,10 +15,11 @@ use crate::{Error, Session, SessionBuilder, SessionManager};
 
 /// Prefixes of the variables, in order of precedence.
 const PREFIXES: [&str; 3] = ["BATON_", "BATONCTL_", "ETCDCTL_"];
-const BATON_ONLY: [&str; 5] = [
+const BATON_ONLY: [&str; 6] = [
     "ENDPOINT_ORDER",
     "TTL",
     "STOP_MARGIN",
+    "SESSION_GRACE",
     "LABEL",
     "CLOSE_TIMEOUT",
 ];
@@ -58,7 +59,7 @@ impl SessionBuilder {
     /// Returns a builder with a new client, both configured by the environment. Sends no request.
     ///
     /// Each setting `X` is the first of `BATON_X`, `BATONCTL_X` and `ETCDCTL_X` that is not empty.
-    /// The last five have only the first form. Durations are written like `2s` or `1m30s`.
+    /// The last six have only the first form. Durations are written like `2s` or `1m30s`.
     ///
     /// | `X` | Meaning | Default |
     /// | --- | --- | --- |
@@ -73,6 +74,7 @@ impl SessionBuilder {
     /// | `ENDPOINT_ORDER` | `listed` starts with the first endpoint | `random` |
     /// | `TTL` | [`ttl`](Self::ttl) | 10 s |
     /// | `STOP_MARGIN` | [`margin`](Self::margin), if above its default | A tenth of the TTL |
+    /// | `SESSION_GRACE` | [`grace`](Self::grace) | 0, for none |
     /// | `LABEL` | [`label`](Self::label) | User, host, PID and program |
     /// | `CLOSE_TIMEOUT` | [`close_timeout`](Self::close_timeout) | 30 s |
     ///
@@ -236,6 +238,7 @@ impl Settings {
         let label = self.get("LABEL").map(|it| it.value.clone());
         let mut builder = Session::builder(&self.client()?)
             .ttl(ttl)
+            .grace(self.duration("SESSION_GRACE")?.unwrap_or_default())
             .label(label.unwrap_or_else(default_label));
         if let Some(margin) = self.margin(ttl)? {
             builder = builder.margin(margin);
@@ -441,6 +444,7 @@ mod tests {
             ("BATON_TTL", "10", "with a unit"),
             ("ETCDCTL_DIAL_TIMEOUT", "0", "positive"),
             ("BATON_CLOSE_TIMEOUT", "-1s", "non-negative"),
+            ("BATON_SESSION_GRACE", "60", "with a unit"),
             ("BATON_STOP_MARGIN", "6s", "half of the TTL"),
             ("BATON_ENDPOINTS", "a:b", "must be a number"),
             ("BATON_ENDPOINT_ORDER", "near", "random or listed"),

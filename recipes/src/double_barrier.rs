@@ -12,6 +12,7 @@ use baton_recipes_core::double_barrier::{EnterStep, Layout, LeaveStep, State, Un
 use parking_lot::Mutex as Lock;
 use tokio::sync::OwnedSemaphorePermit;
 
+use crate::deadline::{ALLOWANCE, within};
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::response::revision;
@@ -275,6 +276,7 @@ impl DoubleBarrier {
                     let shutdown = &self.inner.session.shared().shutdown;
                     return Ok(Inside {
                         _in_use: shutdown.register_guard(self.inner.name.as_str().into(), None),
+                        lost: self.inner.session.lost(),
                         key,
                         generation: state.generation,
                         roster: state
@@ -309,8 +311,8 @@ impl DoubleBarrier {
             return entered;
         }
         let inner = &self.inner;
-        // Waiters do not watch every arrival, so refresh the state. After a second, fall back to the last one read.
-        let _ = tokio::time::timeout(Duration::from_secs(1), inner.read_all()).await;
+        // Waiters do not watch every arrival, and in an outage they see none.
+        within(ALLOWANCE, inner.session.client(), inner.read_all()).await?;
         let mut here: Vec<String> = {
             let last = inner.last.lock();
             last.members
@@ -344,6 +346,7 @@ pub struct Inside {
     key: MemberKey,
     generation: u64,
     roster: Vec<String>,
+    lost: Lost,
     _in_use: Option<Running>,
 }
 
@@ -370,7 +373,7 @@ impl Inside {
 
     /// Resolves when the session has ended. The other members then count this member as having left.
     pub fn lost(&self) -> Lost {
-        self.key.inner.session.lost()
+        self.lost.clone()
     }
 
     /// Leaves the barrier, and waits until all other members have left or died.
@@ -424,7 +427,7 @@ struct MemberKey {
 impl MemberKey {
     async fn new(inner: Arc<Inner>) -> Result<Self, Error> {
         let session = inner.session.shared();
-        session.check_alive()?;
+        session.live().await?;
         let turns = session.turns(&String::from_utf8_lossy(&inner.layout.member(&inner.me)).into());
         let mut lost = session.lost();
         let turn = tokio::select! {
@@ -468,7 +471,7 @@ impl Drop for MemberKey {
         self.inner.session.shared().spawn(async move {
             let session = inner.session.shared();
             let request = || session.client.txn(txn.clone());
-            if let Err(error) = session.until_settled(request).await {
+            if let Err(error) = session.settle_until(session.abandoned(), request).await {
                 let key = inner.layout.member(&inner.me);
                 tracing::debug!(
                     key = &*String::from_utf8_lossy(&key),
@@ -574,7 +577,7 @@ impl Inner {
                 None => std::future::pending().await,
             }
         };
-        let mut lost = self.session.lost();
+        let mut lost = self.session.shared().lost();
         tokio::select! {
             biased;
             _ = &mut lost => Ok(()),

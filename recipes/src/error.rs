@@ -16,7 +16,8 @@ pub enum Error {
     /// The session, the wait or the hold has ended.
     #[error("{0}")]
     Lost(LossReason),
-    /// The wait timed out. The waiter's key is deleted in the background.
+    /// The resource was still busy at the timeout. The waiter's key is deleted in the background.
+    /// An acquisition that times out in an outage fails with [`Client`](Self::Client) instead.
     #[error("not acquired within {0:?}")]
     TimedOut(Duration),
     /// A fenced write was rejected because the hold had ended. The write had no effect.

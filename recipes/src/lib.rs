@@ -56,6 +56,7 @@ mod contention;
 mod counter;
 #[cfg(feature = "cron")]
 mod cron;
+mod deadline;
 mod dedup;
 mod directory;
 mod double_barrier;

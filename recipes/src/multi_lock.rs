@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
 
-use crate::hold::{Hold, Kind};
+use crate::hold::{Hold, Kind, resume_method};
 use crate::{Acquire, Error, Grant, Name, Session};
 
 /// Several locks that are held together: all of them, or none. Cheap to clone.
@@ -84,6 +84,8 @@ impl Deref for MultiGuard {
 }
 
 impl MultiGuard {
+    resume_method!();
+
     /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
@@ -95,8 +97,8 @@ impl MultiGuard {
     /// Dropping the future doesn't stop the release.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The keys are gone
-    /// in both cases.
+    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
+    /// before the response arrives. The release then continues in the background.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await
     }

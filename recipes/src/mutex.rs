@@ -8,7 +8,7 @@ use baton_client::{Client, Get, Txn};
 use baton_recipes_core::wait_queue::{keys, lock, txn};
 use bytes::Bytes;
 
-use crate::hold::{Hold, Kind};
+use crate::hold::{Hold, Kind, resume_method};
 use crate::labels::is_denied;
 use crate::response::revision;
 use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, Token};
@@ -170,6 +170,8 @@ impl Deref for MutexGuard {
 }
 
 impl MutexGuard {
+    resume_method!();
+
     /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
@@ -181,8 +183,8 @@ impl MutexGuard {
     /// Dropping the future doesn't stop the release.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
-    /// in both cases.
+    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
+    /// before the response arrives. The release then continues in the background.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await
     }

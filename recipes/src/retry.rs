@@ -12,7 +12,7 @@ pub(crate) const OUTAGE: &str = "baton_recipes::outage";
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 /// Longest pause between two attempts.
-pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(1);
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_millis(500);
 
 /// Exponential backoff between attempts.
 pub(crate) struct Backoff(Duration);
@@ -50,7 +50,7 @@ pub(crate) fn is_transient(error: &ClientError) -> bool {
 /// Whether work that ended with this error may succeed with a live session, once the cluster is reachable.
 pub(crate) fn is_outage(error: &Error) -> bool {
     match error {
-        Error::Lost(reason) => matches!(reason, LossReason::DeadlinePassed | LossReason::Revoked),
+        Error::Lost(reason) => reason.is_unconfirmed() || *reason == LossReason::Revoked,
         Error::Client(error) => {
             is_transient(error) || error.refusal().is_some_and(|it| it.is_lease_not_found())
         }

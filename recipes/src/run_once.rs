@@ -8,6 +8,7 @@ use baton_client::{Delete, Get, Watch, WatchError};
 use baton_recipes_core::run_once;
 use bytes::Bytes;
 
+use crate::deadline::Deadline;
 use crate::hold::Kind;
 use crate::name::check_segment;
 use crate::retry::is_transient;
@@ -46,7 +47,8 @@ impl RunOnce {
     }
 
     /// Limits how long [`run`](Self::run) waits for another caller, after which it fails with
-    /// [`Error::TimedOut`]. A timeout of zero tries once.
+    /// [`Error::TimedOut`]. As with [`Acquire::timeout`], requests get 1 s more, and a timeout of
+    /// zero tries once.
     #[must_use]
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
@@ -85,14 +87,14 @@ impl RunOnce {
         T: AsRef<[u8]>,
         E: From<Error>,
     {
-        if let Some(result) = self.result().await? {
+        let deadline = self.timeout.map(Deadline::after);
+        if let Some(result) =
+            Deadline::bound(deadline, self.session.client(), self.result()).await?
+        {
             return Ok(result);
         }
-        let turn = match self.timeout {
-            Some(timeout) => self.acquire().timeout(timeout).await?,
-            None => self.acquire().await?,
-        };
-        self.run_locked(turn, work).await
+        let turn = self.acquire().until(deadline).await?;
+        self.run_locked(turn, deadline, work).await
     }
 
     /// Like [`run`](Self::run), but returns `None` instead of waiting if another caller is running the task.
@@ -111,7 +113,7 @@ impl RunOnce {
         let Some(hold) = self.acquire().hold_if_free().await? else {
             return Ok(None);
         };
-        let result = self.run_locked(MutexGuard::from(hold), work).await?;
+        let result = self.run_locked(MutexGuard::from(hold), None, work).await?;
         Ok(Some(result))
     }
 
@@ -127,6 +129,7 @@ impl RunOnce {
     async fn run_locked<F, T, E>(
         &self,
         turn: MutexGuard,
+        deadline: Option<Deadline>,
         work: impl FnOnce(Grant) -> F,
     ) -> Result<Bytes, E>
     where
@@ -135,24 +138,9 @@ impl RunOnce {
         E: From<Error>,
     {
         let _running = turn.begin_work()?;
-        let lock = self.lock();
-        // Another caller may have completed the task during the wait.
-        if let Some(result) = self.result().await? {
+        let completed = self.completed_during_wait(&turn);
+        if let Some(result) = Deadline::bound(deadline, self.session.client(), completed).await? {
             return Ok(result);
-        }
-        let mut lost = turn.lost();
-        let forgotten = tokio::select! {
-            biased;
-            reason = &mut lost => return Err(Error::Lost(reason).into()),
-            forgotten = self.forgotten_result(&lock, turn.grant().token().revision()) => forgotten,
-        };
-        match forgotten {
-            Ok(Some(result)) => return Ok(result),
-            Err(WatchError::Failed(error)) if is_transient(&error) => {
-                return Err(Error::from(error).into());
-            }
-            // Without the history, the current state decides: the task is not done.
-            Ok(None) | Err(_) => {}
         }
         let result = turn
             .enclose(Vec::new(), work(turn.grant().clone()))
@@ -169,6 +157,24 @@ impl RunOnce {
         };
         session.retry("store result", keep).await??;
         Ok(result)
+    }
+
+    /// Returns the result if another caller has completed the task during the wait for `turn`.
+    async fn completed_during_wait(&self, turn: &MutexGuard) -> Result<Option<Bytes>, Error> {
+        if let Some(result) = self.result().await? {
+            return Ok(Some(result));
+        }
+        let lock = self.lock();
+        let forgotten = tokio::select! {
+            biased;
+            reason = turn.lost() => return Err(Error::Lost(reason)),
+            forgotten = self.forgotten_result(&lock, turn.token().revision()) => forgotten,
+        };
+        match forgotten {
+            Err(WatchError::Failed(error)) if is_transient(&error) => Err(error.into()),
+            // Without the history, the current state decides: the task is not done.
+            forgotten => Ok(forgotten.unwrap_or_default()),
+        }
     }
 
     /// Searches the history for a result that existed during the wait of the lock's holder, which began at `enqueued`.

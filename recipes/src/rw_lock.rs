@@ -5,7 +5,7 @@ use std::ops::Deref;
 use baton_client::Compare;
 use baton_recipes_core::wait_queue::{keys, txn};
 
-use crate::hold::{Entry, Hold, Kind};
+use crate::hold::{Entry, Hold, Kind, resume_method};
 use crate::mutex::LockInfo;
 use crate::{Acquire, Error, Grant, Name, Session};
 
@@ -133,6 +133,8 @@ impl Deref for WriteGuard {
 }
 
 impl ReadGuard {
+    resume_method!();
+
     /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
@@ -167,14 +169,16 @@ impl ReadGuard {
     /// Dropping the future doesn't stop the release.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
-    /// in both cases.
+    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
+    /// before the response arrives. The release then continues in the background.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await
     }
 }
 
 impl WriteGuard {
+    resume_method!();
+
     /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
@@ -198,8 +202,8 @@ impl WriteGuard {
     /// Dropping the future doesn't stop the release.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
-    /// in both cases.
+    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
+    /// before the response arrives. The release then continues in the background.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await
     }

@@ -92,7 +92,7 @@ impl Drop for Operation {
     }
 }
 
-/// Counts a session's change to `connected`, `at_risk`, `lost` or `closed`.
+/// Counts a session's change to `connected`, `at_risk`, `suspended`, `lost` or `closed`.
 pub(crate) fn count_transition(state: &'static str) {
     counter!("baton.client.session.transitions", "baton.state" => state).increment(1);
 }

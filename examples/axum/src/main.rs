@@ -3,7 +3,7 @@
 use std::env;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -48,11 +48,13 @@ async fn serve(baton: SessionManager) -> anyhow::Result<()> {
 
 async fn export(State(baton): State<SessionManager>) -> Result<(), (StatusCode, String)> {
     let unavailable = |error: Error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
-    let session = baton.session().await.map_err(unavailable)?;
+    // One deadline also bounds opening the session in an outage.
+    let deadline = Instant::now() + Duration::from_secs(10);
+    let session = baton.session_by(deadline).await.map_err(unavailable)?;
     session
         .mutex("axum.export")
         .lock()
-        .timeout(Duration::from_secs(10))
+        .deadline(deadline)
         .run(async |held| work("export", &held).await)
         .await
         .map_err(unavailable)

@@ -295,7 +295,7 @@ impl Cron {
         let left = Duration::from_secs(time).saturating_sub(now());
         tokio::select! {
             biased;
-            reason = self.session.lost() => Err(Error::Lost(reason)),
+            reason = self.session.shared().lost() => Err(Error::Lost(reason)),
             () = self.session.shared().shutdown.closing() => Err(Error::Lost(crate::LossReason::Closed)),
             () = sleep(left.min(SLEEP_MAX)) => Ok(()),
         }

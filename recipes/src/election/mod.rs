@@ -9,12 +9,13 @@ use std::time::Duration;
 
 use baton_client::Get;
 use bytes::Bytes;
+use futures_util::future::select;
 use futures_util::stream::BoxStream;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 use tracing::Instrument;
 
-use crate::hold::{Hold, Kind};
+use crate::hold::{Hold, Kind, resume_method};
 use crate::mutex::{LockInfo, Waiter};
 use crate::response::revision;
 use crate::retry::Backoff;
@@ -130,7 +131,8 @@ impl Election {
     }
 
     /// Campaigns in the background for as long as the session lives, and again after each loss. Dropping the latch resigns in the
-    /// background. A [shutdown](Session::shutdown) waits until a latch that leads is dropped.
+    /// background. A [shutdown](Session::shutdown) waits until a latch that leads is dropped. After
+    /// a [suspension](crate::SessionBuilder::grace), the latch resumes its leadership by itself.
     pub fn latch(&self, value: impl AsRef<[u8]>) -> LeaderLatch {
         let (current, receiver) = watch::channel(None);
         let (stop, stopped) = oneshot::channel();
@@ -151,6 +153,9 @@ impl Election {
     /// dropped at whatever point it has reached. After that, and whenever `work` returns `Continue`, the candidate resigns and
     /// joins the end of the queue again. When `work` returns `Break`, the call returns.
     ///
+    /// A [suspension](crate::SessionBuilder::grace) drops `work` too. If the cluster confirms the
+    /// leadership, `work` runs again with the same fencing token.
+    ///
     /// A [shutdown](Session::shutdown) does not drop `work`. It fires the leadership's
     /// [loss signal](Grant::lost), and the candidate resigns once `work` has returned.
     ///
@@ -169,8 +174,13 @@ impl Election {
         F: Future<Output = ControlFlow<T>>,
     {
         let value = Bytes::copy_from_slice(value.as_ref());
+        let mut resumed = None;
         loop {
-            let leadership = match self.campaign(&value).await {
+            let campaigned = match resumed.take() {
+                Some(hold) => Ok(Leadership { hold }),
+                None => self.campaign(&value).await,
+            };
+            let leadership = match campaigned {
                 // The candidate's key was deleted, but the session is alive.
                 Err(Error::Lost(LossReason::Removed)) => continue,
                 campaigned => Arc::new(campaigned?),
@@ -183,6 +193,13 @@ impl Election {
                 () = self.session.shared().shutdown.closing_with(false) => ControlFlow::Continue(()),
                 done = leadership.enclose(Vec::new(), work) => done.unwrap_or(ControlFlow::Continue(())),
             };
+            if done.is_continue()
+                && leadership.is_suspended()
+                && let Ok(hold) = leadership.hold.resumed().await
+            {
+                resumed = Some(hold);
+                continue;
+            }
             // Release explicitly, because `work` may have leaked a clone of the `Arc`.
             let _ = leadership.hold.release().await;
             if let ControlFlow::Break(result) = done {
@@ -239,12 +256,12 @@ async fn run_latch(
         let campaign = tokio::select! {
             biased;
             _ = &mut stopped => {
-                let _ = withdrawn.await;
+                select(withdrawn, election.session.lost()).await;
                 return;
             }
             campaign = election.campaign(&value).over(over) => campaign,
         };
-        let leadership = match campaign {
+        let mut leadership = match campaign {
             Ok(leadership) => leadership,
             Err(Error::Lost(LossReason::Removed)) => continue,
             Err(Error::Lost(_) | Error::Invalid(_)) => return,
@@ -255,17 +272,22 @@ async fn run_latch(
             }
         };
         backoff = Backoff::new();
-        current.send_replace(Some(leadership.grant().clone()));
         let term = async {
-            leadership.lost().await;
-            current.send_replace(None);
-            // In a shutdown, work that began after `is_leader` may still be running.
-            leadership.ended().await
+            loop {
+                current.send_replace(Some(leadership.grant().clone()));
+                leadership.lost().await;
+                current.send_replace(None);
+                // In a shutdown, work that began after `is_leader` may still be running.
+                leadership.ended().await;
+                if !leadership.is_suspended() || leadership.resume().await.is_err() {
+                    break;
+                }
+            }
         };
         let is_over = tokio::select! {
             biased;
             _ = &mut stopped => true,
-            _ = term => false,
+            () = term => false,
         };
         if is_over {
             current.send_replace(None);
@@ -302,6 +324,8 @@ impl Deref for Leadership {
 }
 
 impl Leadership {
+    resume_method!();
+
     /// Returns the fencing token of this leadership.
     pub fn term(&self) -> Token {
         self.token()
@@ -328,8 +352,8 @@ impl Leadership {
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the leadership had already ended, or if the session ends before the response arrives. The key
-    /// is gone in both cases.
+    /// [`Error::Lost`] if the leadership had already ended, or if the session is lost or suspended
+    /// before the response arrives. The release then continues in the background.
     pub async fn resign(self) -> Result<i64, Error> {
         self.hold.release().await
     }

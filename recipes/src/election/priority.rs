@@ -6,10 +6,11 @@ use baton_recipes_core::wait_queue::{Position, election, if_free, keys, status};
 use bytes::Bytes;
 
 use super::{Election, Leadership};
+use crate::deadline::Deadline;
 use crate::hold::{Entry, Hold, Kind, Request, foreign_keys};
 use crate::labels::Labels;
 use crate::response::{reads, revision};
-use crate::retry::{Backoff, is_transient_watch, watch_failure};
+use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 use crate::{Acquire, Error, Fence, SessionId};
 
 /// A candidate that waits with a priority.
@@ -42,6 +43,7 @@ impl Acquire<Leadership> {
                       name,
                       value,
                       max_hold,
+                      deadline,
                       is_try,
                   }| {
                 let election = Election {
@@ -53,7 +55,7 @@ impl Acquire<Leadership> {
                     match is_try {
                         true => election.try_with_priority(&value, priority).await,
                         false => election
-                            .wait_with_priority(&value, priority)
+                            .wait_with_priority(&value, priority, deadline)
                             .await
                             .map(Some),
                     }
@@ -93,18 +95,37 @@ impl Election {
             .await
     }
 
-    async fn wait_with_priority(&self, value: &[u8], priority: u16) -> Result<Hold, Error> {
+    async fn wait_with_priority(
+        &self,
+        value: &[u8],
+        priority: u16,
+        deadline: Option<Deadline>,
+    ) -> Result<Hold, Error> {
         let kind = Kind::Candidate { priority };
         let candidacy = Acquire::<Hold>::new(&self.session, self.name(), kind);
-        let candidacy = candidacy.value(value).await?;
-        let lost = candidacy.grant.lost();
-        let in_turn = self.lead_in_turn(value, candidacy.grant.fence());
-        let leadership = tokio::select! {
+        let mut candidacy = candidacy.value(value).await?;
+        let fence = candidacy.grant.fence().clone();
+        // The candidacy is a position in a queue, which a suspension does not cost.
+        let lost = async {
+            loop {
+                candidacy.grant.lost().await;
+                if let Err(error) = candidacy.resume().await {
+                    break error;
+                }
+            }
+        };
+        let led = tokio::select! {
             biased;
-            leadership = in_turn => leadership?,
-            reason = lost => return Err(Error::Lost(reason)),
+            led = self.lead_in_turn(value, &fence, deadline) => led,
+            error = lost => return Err(error),
             error = foreign_keys::until_collision(self.session.shared(), self.name()) => return Err(error),
         };
+        // A wait in an outage also reaches its timeout, so the cluster must have responded since.
+        if let Err(Error::TimedOut(_)) = led {
+            self.session.shared().live().await?;
+            candidacy.release().await?;
+        }
+        let leadership = led?;
         // The leader need not wait for its candidacy to be deleted.
         self.session.shared().spawn(async move {
             let _ = candidacy.release().await;
@@ -112,7 +133,12 @@ impl Election {
         Ok(leadership)
     }
 
-    async fn lead_in_turn(&self, value: &[u8], candidacy: &Fence) -> Result<Hold, Error> {
+    async fn lead_in_turn(
+        &self,
+        value: &[u8],
+        candidacy: &Fence,
+        deadline: Option<Deadline>,
+    ) -> Result<Hold, Error> {
         let key = Bytes::from(candidacy.key.clone());
         let is_best = election::if_best(self.name.as_str(), &key, candidacy.token.revision());
         let is_best: Vec<_> = is_best
@@ -122,14 +148,20 @@ impl Election {
         let mut backoff = Backoff::new();
         loop {
             // After a handover, this finds and resumes the leader's key.
-            if let Some(hold) = self
-                .campaign(value)
-                .attempt(Entry::If(is_best.clone()))
-                .await?
-            {
-                return Ok(hold);
+            let attempt = self.campaign(value).attempt(Entry::If(is_best.clone()));
+            match attempt.await {
+                Ok(Some(hold)) => return Ok(hold),
+                Ok(None) => {}
+                // An outage must not cost the candidacy.
+                Err(Error::Client(error)) if is_transient(&error) => {}
+                Err(error) => return Err(error),
             }
-            match self.wait_for_blocker(candidacy).await {
+            let waited = tokio::select! {
+                biased;
+                error = Deadline::passed(deadline) => return Err(error),
+                waited = self.wait_for_blocker(candidacy) => waited,
+            };
+            match waited {
                 Ok(true) => backoff = Backoff::new(),
                 Ok(false) => backoff.pause().await,
                 Err(error) if is_transient_watch(&error) => {

@@ -8,6 +8,7 @@ use baton_client::BootInstant;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
 use tracing::Span;
 
 use super::attempt::{Attempt, OnEnqueued, Position};
@@ -16,6 +17,7 @@ use super::kind::Kind;
 use super::owner::Hold;
 use super::reservation::Reservation;
 use super::waiter::Entry;
+use crate::deadline::{Deadline, within};
 use crate::session::Enclosing;
 use crate::telemetry::Stage;
 use crate::{Error, LossReason, Name, Session};
@@ -34,6 +36,8 @@ pub struct Acquire<G> {
     kind: Kind,
     value: Bytes,
     timeout: Option<Duration>,
+    /// The end of the timeout, once that has started.
+    deadline: Option<Deadline>,
     max_hold: Option<Duration>,
     on_enqueued: Option<OnEnqueued>,
     over: Option<oneshot::Sender<()>>,
@@ -48,6 +52,7 @@ pub(crate) struct Request {
     pub(crate) name: Name,
     pub(crate) value: Bytes,
     pub(crate) max_hold: Option<Duration>,
+    pub(crate) deadline: Option<Deadline>,
     pub(crate) is_try: bool,
 }
 
@@ -75,6 +80,7 @@ impl<G> Acquire<G> {
             kind,
             value: Bytes::new(),
             timeout: None,
+            deadline: None,
             max_hold: None,
             on_enqueued: None,
             over: None,
@@ -83,9 +89,23 @@ impl<G> Acquire<G> {
         }
     }
 
-    /// Gives up after this time, with [`Error::TimedOut`]. A timeout of zero tries once.
+    /// Stops waiting after this time, with [`Error::TimedOut`]. A timeout of zero tries once.
+    ///
+    /// Requests get 1 s more, so a short timeout still acquires a free lock. If the cluster has not
+    /// responded by then, the error is [`baton_client::Error::Unavailable`] instead.
     pub fn timeout(mut self, timeout: Duration) -> Self {
-        self.timeout = Some(timeout);
+        (self.timeout, self.deadline) = (Some(timeout), None);
+        self
+    }
+
+    /// Like [`timeout`](Self::timeout), for a point in time that earlier steps can share, such as
+    /// [opening the session](crate::SessionManager::session_by).
+    pub fn deadline(self, deadline: impl Into<Instant>) -> Self {
+        self.until(Some(Deadline::at(deadline.into())))
+    }
+
+    pub(crate) fn until(mut self, deadline: Option<Deadline>) -> Self {
+        (self.timeout, self.deadline) = (deadline.map(|it| it.timeout), deadline);
         self
     }
 
@@ -200,19 +220,22 @@ impl<G> Acquire<G> {
         result
     }
 
-    async fn hold_in_time(self, entry: Entry) -> Result<Option<Hold>, Error> {
-        self.session.shared().check_alive()?;
-        let timeout = self.timeout.filter(|_| entry == Entry::Wait);
-        if entry == Entry::Wait && timeout.is_none() {
-            Enclosing::current().check_deadlock(self.session.id(), &self.names)?;
+    async fn hold_in_time(mut self, entry: Entry) -> Result<Option<Hold>, Error> {
+        self.deadline = self.deadline.or_else(|| self.timeout.map(Deadline::after));
+        let (shared, deadline) = (self.session.shared().clone(), self.deadline);
+        if let Some(reason) = shared.lost().now() {
+            return Err(Error::Lost(reason));
         }
-        let (session, is_candidate) = (self.session.clone(), self.is_candidate());
-        let hold = session.shared().acquire(is_candidate, self.attempt(entry));
-        match timeout {
-            None => hold.await,
-            Some(time) => tokio::time::timeout(time, hold)
-                .await
-                .unwrap_or(Err(Error::TimedOut(time))),
+        let is_try = entry != Entry::Wait;
+        if !is_try && deadline.is_none() {
+            Enclosing::current().check_deadlock(shared.id, &self.names)?;
+        }
+        let is_candidate = self.is_candidate();
+        let hold = Box::pin(shared.acquire(is_candidate, self.attempt(entry)));
+        let client = &shared.client;
+        match is_try && deadline.is_none() {
+            true => within(client.request_timeout(), client, hold).await,
+            false => Deadline::bound(deadline, client, hold).await,
         }
     }
 
@@ -224,16 +247,19 @@ impl<G> Acquire<G> {
                 name: self.names[0].clone(),
                 value: self.value,
                 max_hold: self.max_hold,
+                deadline: self.deadline,
                 is_try: entry != Entry::Wait,
             };
             return procedure(request).await;
         }
         let began = BootInstant::now();
+        let (shared, waits) = (self.session.shared(), entry == Entry::Wait);
         let reservation = tokio::select! {
             biased;
-            reason = self.session.lost() => return Err(Error::Lost(reason)),
-            reservation = Reservation::take(self.session.shared(), self.kind, &self.names, entry == Entry::Wait) => reservation,
+            reason = shared.lost() => return Err(Error::Lost(reason)),
+            reservation = Reservation::take(shared, self.kind, &self.names, waits, self.deadline) => reservation,
         };
+        let period = shared.live().await?;
         // A candidate with a priority leads with the key that a handover would create.
         if self.kind == Kind::Election
             && matches!(entry, Entry::If(_))
@@ -249,7 +275,8 @@ impl<G> Acquire<G> {
             on_enqueued: self.on_enqueued,
             over: self.over,
             max_hold: self.max_hold,
-            has_timeout: self.timeout.is_some(),
+            deadline: self.deadline,
+            period,
             began,
             parent: Span::current(),
             enclosing: Enclosing::current(),

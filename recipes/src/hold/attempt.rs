@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use baton_client::{BootInstant, Txn};
 use bytes::Bytes;
-use futures_util::future::{join, select_all};
-use tokio::sync::{mpsc, oneshot, watch};
+use futures_util::future::{OptionFuture, join, select_all};
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::sleep;
 use tracing::Span;
 
 use super::deadlock::NestedWait;
@@ -16,10 +17,12 @@ use super::kind::Kind;
 use super::limit::Limit;
 use super::reservation::Reservation;
 use super::step::Step;
+use super::tenure::{Tenure, confirm};
 use super::waiter::{EnterError, Entry, Progress, Waiter};
+use crate::deadline::Deadline;
 use crate::response::{reads, revision};
-use crate::session::{Enclosing, Shared, label_of};
-use crate::telemetry::Stage;
+use crate::session::{Enclosing, Period, Shared, label_of};
+use crate::telemetry::{Operation, Stage};
 use crate::{Error, LossReason, Name, Token};
 
 /// A position in a wait queue: the number of waiters and holders ahead at the time of joining.
@@ -37,7 +40,9 @@ pub(super) struct Attempt {
     /// Dropped when the task ends.
     pub(super) over: Option<oneshot::Sender<()>>,
     pub(super) max_hold: Option<Duration>,
-    pub(super) has_timeout: bool,
+    pub(super) deadline: Option<Deadline>,
+    /// The period in which the attempt began.
+    pub(super) period: Arc<Period>,
     pub(super) began: BootInstant,
     /// The caller's span.
     pub(super) parent: Span,
@@ -53,11 +58,10 @@ pub(super) struct Granted {
     /// In the order of the names.
     pub(super) keys: Vec<String>,
     pub(super) signals: Signals,
-    pub(super) commands: mpsc::UnboundedSender<Command>,
 }
 
 /// `None` means that the conditions for joining did not hold.
-type Reply = oneshot::Sender<Result<Option<Granted>, Error>>;
+pub(super) type Reply = oneshot::Sender<Result<Option<Granted>, Error>>;
 
 /// A command from the holder to its task.
 pub(super) enum Command {
@@ -65,6 +69,8 @@ pub(super) enum Command {
     Release(oneshot::Sender<Result<i64, Error>>),
     /// Release only the first key.
     ReleaseFirst(Reply),
+    /// Grant the hold again once the cluster has confirmed it. A loss is reported by its signal.
+    Resume(Reply),
     /// End the hold with this transaction. Its failure branch must read the holder's key and the key that would replace it.
     EndBy(Txn, oneshot::Sender<Result<Option<i64>, Error>>),
 }
@@ -75,6 +81,7 @@ impl Attempt {
         shared: Arc<Shared>,
         mut reservation: Reservation,
         mut reply: Reply,
+        mut commands: mpsc::UnboundedReceiver<Command>,
     ) {
         let kind = self.kind.label();
         let _over = self.over;
@@ -127,8 +134,9 @@ impl Attempt {
             let key = waiter.keys().next().cloned().unwrap_or_default();
             let mut nested = NestedWait::new(shared.clone(), key, progress.token);
             // A wait with a timeout ends by itself, and an idle worker blocks no holder.
-            let can_deadlock =
-                !self.has_timeout && self.kind != Kind::Queue && self.enclosing.includes(shared.id);
+            let can_deadlock = self.deadline.is_none()
+                && self.kind != Kind::Queue
+                && self.enclosing.includes(shared.id);
             let deadlock =
                 async { Box::pin(nested.until_deadlock(&self.enclosing, &self.names)).await };
             let waited = tokio::select! {
@@ -138,39 +146,49 @@ impl Attempt {
                 waited = waiter.wait(&mut progress) => Some(waited),
                 error = collision => Some(Err(error)),
                 error = deadlock, if can_deadlock => Some(Err(error)),
+                error = Deadline::passed(self.deadline) => Some(Err(error)),
             };
             if !matches!(waited, Some(Ok(()))) {
-                if let Some(Err(error)) = waited {
-                    let _ = reply.send(Err(error));
-                }
-                let _permit = shared.withdrawals.acquire().await;
-                let _ = waiter.leave(Some(progress.token)).await;
-                return;
+                let error = waited.and_then(Result::err);
+                return withdraw(&shared, &mut waiter, progress.token, reply, error).await;
             }
+        }
+        let mut period = self.period;
+        if period.loss().is_some() {
+            let confirmed = tokio::select! {
+                biased;
+                () = reply.closed() => Err(None),
+                confirmed = Box::pin(confirm(&shared, waiter.exists_txn(progress.token))) => confirmed.map_err(Some),
+            };
+            period = match confirmed {
+                Ok(period) => period,
+                Err(error) => {
+                    return withdraw(&shared, &mut waiter, progress.token, reply, error).await;
+                }
+            };
         }
         let now = BootInstant::now();
         metrics::histogram!("baton_recipes_wait_seconds", "recipe" => kind)
             .record(now.since(self.began).as_secs_f64());
         let (_task, token) = (shared.shutdown.hold_task(), progress.token);
-        let mut operation = self.kind.observe(Stage::Hold, &self.names[0], &self.parent);
-        operation.iter().for_each(|it| it.set_token(token));
         let terms = Terms {
-            span: operation
-                .as_ref()
-                .map_or_else(Span::none, |it| it.span.clone()),
-            kind,
-            is_leader: self.kind == Kind::Election,
+            kind: self.kind,
             names: &self.names,
             enclosing: &self.enclosing,
             limit: Limit::new(now, self.max_hold),
+            parent: &self.parent,
+            period,
         };
-        let reason = serve_hold(&shared, &mut waiter, progress, reservation, reply, terms).await;
-        if let Some(mut operation) = operation.take() {
-            operation.outcome = match reason {
-                Some(LossReason::Released | LossReason::Closed | LossReason::Detached) => "ok",
-                _ => "lost",
-            };
-        }
+        serve_hold(
+            &shared,
+            &mut waiter,
+            progress,
+            reservation,
+            reply,
+            &mut commands,
+            terms,
+        )
+        .await;
         if shared.shutdown.must_release(token) && !self.enclosing.includes(shared.id) {
             waiter.try_remove(token).await;
         }
@@ -179,70 +197,103 @@ impl Attempt {
     }
 }
 
+/// Removes a waiter from its queues, and reports `error` meanwhile.
+async fn withdraw(
+    shared: &Shared,
+    waiter: &mut Waiter,
+    token: Token,
+    mut reply: Reply,
+    error: Option<Error>,
+) {
+    let mut settled = shared.settled.subscribe();
+    let report = async {
+        let Some(error) = error else { return };
+        // A wait in an outage also reaches its timeout, so the cluster must have responded since.
+        if matches!(error, Error::TimedOut(_)) {
+            tokio::select! {
+                biased;
+                _ = settled.changed() => {}
+                () = reply.closed() => {}
+            }
+        }
+        let _ = reply.send(Err(error));
+    };
+    let leave = async {
+        let _permit = shared.withdrawals.acquire().await;
+        let _ = waiter.leave(Some(token)).await;
+    };
+    join(report, leave).await;
+}
+
 /// The properties of a hold that never change.
 struct Terms<'a> {
-    kind: &'static str,
-    /// A leader's work has no end of its own, so a shutdown tells it to stop.
-    is_leader: bool,
+    kind: Kind,
     names: &'a [Name],
     enclosing: &'a Enclosing,
     limit: Limit,
-    span: Span,
+    /// The caller's span.
+    parent: &'a Span,
+    /// The period of the first grant.
+    period: Arc<Period>,
 }
 
-/// Serves the holder's commands until the hold ends, and returns the reason.
+/// Serves the holder's commands until the hold ends.
 async fn serve_hold(
     shared: &Shared,
     waiter: &mut Waiter,
     mut progress: Progress,
     mut reservation: Reservation,
     mut reply: Reply,
+    commands: &mut mpsc::UnboundedReceiver<Command>,
     terms: Terms<'_>,
-) -> Option<LossReason> {
-    let (kind, limit) = (terms.kind, terms.limit);
+) {
+    let (kind, limit, token) = (terms.kind.label(), terms.limit, progress.token);
     let count_loss = |reason| {
         metrics::counter!(
             "baton_recipes_holds_lost_total", "recipe" => kind, "reason" => label_of(reason)
         )
         .increment(1);
     };
-    loop {
-        let (lost, stop) = (watch::Sender::new(None), watch::Sender::new(None));
-        let (commands, mut received) = mpsc::unbounded_channel();
+    let observe = || {
+        let operation = terms
+            .kind
+            .observe(Stage::Hold, &terms.names[0], terms.parent);
+        operation.inspect(|it| it.set_token(token))
+    };
+    let mut operation = observe();
+    let mut tenure = Tenure::new(terms.period.clone());
+    'hold: loop {
+        let span = operation.as_ref().map(|it| it.span.clone());
         let granted = Granted {
-            token: progress.token,
+            token,
             blocked_at: progress.blocked_at,
             limit,
-            span: terms.span.clone(),
+            span: span.unwrap_or_else(Span::none),
             keys: waiter
                 .keys()
                 .map(|key| String::from_utf8_lossy(key).into_owned())
                 .collect(),
-            signals: Signals {
-                lost: lost.subscribe(),
-                stop: stop.subscribe(),
-            },
-            commands,
+            signals: tenure.signals(),
         };
-        // If the caller has gone, this drops the command sender, and the loop below releases.
+        // If the caller has gone, so has the command sender, and the loop below releases.
         let _ = reply.send(Ok(Some(granted)));
         // The first reason is final, and the limit can pass before its timer fires.
         let signal = |reason: LossReason| {
             let reason = limit.loss().unwrap_or(reason);
-            let is_first = fire(&lost, reason);
-            fire(&stop, reason);
-            if is_first && reason == LossReason::MaxHold {
+            if tenure.end(reason) && reason == LossReason::MaxHold {
                 count_loss(reason);
                 tracing::warn!(session = %shared.id, name = %terms.names[0], "hold lost: {reason}");
             }
         };
+        let (mut suspended_at, mut resuming) = (None, None::<Reply>);
         loop {
             // The keys stay until the holder releases them, because its work may still be running.
             let forward_loss = async {
+                // A leader's work has no end of its own, so a shutdown tells it to stop.
                 let step_down = async {
-                    if terms.is_leader {
+                    if terms.kind == Kind::Election {
                         shared.shutdown.closing_with(true).await;
-                        fire(&stop, LossReason::Closed);
+                        tenure.step_down();
                     }
                 };
                 join(async { signal(terms.enclosing.lost().await) }, step_down).await;
@@ -253,50 +304,102 @@ async fn serve_hold(
                 signal(LossReason::MaxHold);
                 limit.passed(shared.margin).await;
             };
+            // A confirmed session would keep a forgotten hold forever.
+            let expiry = suspended_at
+                .filter(|_| !terms.enclosing.is_lost())
+                .map(|at| Limit::new(at, Some(shared.grace.max(shared.margin))));
+            let confirmation = resuming
+                .is_some()
+                .then(|| Box::pin(confirm(shared, waiter.exists_txn(token))));
+            let may_suspend = suspended_at.is_none() && !shared.grace.is_zero();
             let command = tokio::select! {
                 biased;
-                command = received.recv() => command,
+                LossReason::Suspended = tenure.period.lost(), if may_suspend => {
+                    signal(LossReason::Suspended);
+                    record(&mut operation, tenure.loss());
+                    suspended_at = Some(BootInstant::now());
+                    continue;
+                }
+                command = commands.recv() => command,
                 reason = waiter.hold_ends(&mut progress) => {
                     signal(reason);
+                    record(&mut operation, tenure.loss());
                     if limit.loss().is_none() {
                         count_loss(reason);
                     }
-                    if reason == LossReason::Removed {
-                        tracing::warn!(session = %shared.id, token = %progress.token, "hold lost: {reason}");
-                        // The key is gone, but a create still in flight could bring it back.
-                        let _ = waiter.leave(Some(progress.token)).await;
+                    match reason {
+                        LossReason::Removed => tracing::warn!(session = %shared.id, %token, "hold lost: {reason}"),
+                        LossReason::DeadlinePassed => Box::pin(work_stopped(shared, commands, limit)).await,
+                        _ => break 'hold,
                     }
-                    return *lost.borrow();
+                    // Even if a key is gone, a create still in flight could bring it back.
+                    let _ = waiter.leave(Some(token)).await;
+                    break 'hold;
                 }
                 () = overdue => {
-                    let _ = waiter.leave(Some(progress.token)).await;
-                    return *lost.borrow();
+                    let _ = waiter.leave(Some(token)).await;
+                    break 'hold;
                 }
                 () = forward_loss => unreachable!("the future stays pending until it is dropped"),
+                () = expiry.unwrap_or_default().passed(Duration::ZERO) => {
+                    signal(LossReason::DeadlinePassed);
+                    count_loss(LossReason::DeadlinePassed);
+                    let _ = waiter.leave(Some(token)).await;
+                    break 'hold;
+                }
+                Some(confirmed) = OptionFuture::from(confirmation) => {
+                    let caller = resuming.take().filter(|it| !it.is_closed());
+                    match (confirmed, caller, tenure.loss()) {
+                        (Ok(period), Some(caller), None | Some(LossReason::Suspended)) => {
+                            // Otherwise a late renewal has prevented the suspension.
+                            if !Arc::ptr_eq(&period, &tenure.period) {
+                                (tenure, operation) = (Tenure::new(period), observe());
+                            }
+                            reply = caller;
+                            break;
+                        }
+                        (Ok(_), ..) => continue,
+                        (Err(error), ..) => {
+                            tracing::warn!(session = %shared.id, %token, "cannot resume the hold: {error}");
+                            let reason = match error {
+                                Error::Lost(reason) => reason,
+                                _ => LossReason::DeadlinePassed,
+                            };
+                            signal(reason);
+                            count_loss(reason);
+                            let _ = waiter.leave(Some(token)).await;
+                            break 'hold;
+                        }
+                    }
+                }
             };
             let leave = async |waiter: &mut Waiter| {
                 signal(LossReason::Released);
-                waiter.leave(Some(progress.token)).await
+                waiter.leave(Some(token)).await
             };
             match command {
                 None => {
                     metrics::counter!("baton_recipes_dropped_releases_total", "recipe" => kind)
                         .increment(1);
+                    // Blocking work can outlive the future that a suspension has dropped.
+                    if let Some(at) = suspended_at {
+                        sleep(at.plus(shared.margin).remaining()).await;
+                    }
                     let _ = leave(waiter).await;
-                    // Before `lost`, which the session's next attempt waits for.
+                    // Before the signals, which the session's next attempt waits for.
                     drop(reservation);
-                    return *lost.borrow();
+                    break 'hold;
                 }
                 Some(Command::Release(released)) => {
                     signal(LossReason::Released);
-                    let left = waiter.release(progress.token).await;
+                    let left = waiter.release(token).await;
                     // Before the reply, so that the caller can reacquire at once.
                     drop(reservation);
                     let _ = released.send(left);
-                    return *lost.borrow();
+                    break 'hold;
                 }
                 Some(Command::EndBy(txn, ended)) => {
-                    let end = end_by(shared, txn, progress.token).await;
+                    let end = end_by(shared, txn, token).await;
                     if let Ok(None) | Err(Error::Client(_)) = end {
                         let _ = ended.send(end);
                         continue;
@@ -304,27 +407,51 @@ async fn serve_hold(
                     let _ = leave(waiter).await;
                     drop(reservation);
                     let _ = ended.send(end);
-                    return *lost.borrow();
+                    break 'hold;
                 }
                 Some(Command::ReleaseFirst(next)) => {
                     signal(LossReason::Released);
-                    if let Err(error) = waiter.release_first(progress.token).await {
+                    if let Err(error) = waiter.release_first(token).await {
                         let _ = next.send(Err(error));
-                        let _ = waiter.leave(Some(progress.token)).await;
-                        return *lost.borrow();
+                        let _ = waiter.leave(Some(token)).await;
+                        break 'hold;
                     }
                     reservation.release_first();
-                    reply = next;
+                    (tenure, reply) = (Tenure::new(tenure.period.clone()), next);
                     break;
                 }
+                Some(Command::Resume(caller)) => resuming = Some(caller),
             }
         }
     }
+    record(&mut operation, tenure.loss());
 }
 
-/// Fires a signal, and returns whether it had not fired before.
-fn fire(signal: &watch::Sender<Option<LossReason>>, reason: LossReason) -> bool {
-    signal.send_if_modified(|it| it.is_none() && it.replace(reason).is_none())
+/// Ends the span and the metrics of a hold, unless they have ended.
+fn record(operation: &mut Option<Operation>, loss: Option<LossReason>) {
+    if let Some(mut operation) = operation.take() {
+        operation.outcome = match loss {
+            Some(LossReason::Released | LossReason::Closed | LossReason::Detached) => "ok",
+            _ => "lost",
+        };
+    }
+}
+
+/// Waits until the keys of a hold whose session has missed its deadline may be deleted: the holder
+/// has let go, and blocking work that outlives its future has had the margin.
+async fn work_stopped(
+    shared: &Shared,
+    commands: &mut mpsc::UnboundedReceiver<Command>,
+    limit: Limit,
+) {
+    let released =
+        async { while !matches!(commands.recv().await, None | Some(Command::Release(_))) {} };
+    tokio::select! {
+        biased;
+        _ = shared.abandoned() => {}
+        () = limit.passed(shared.margin) => {}
+        _ = join(released, sleep(shared.margin)) => {}
+    }
 }
 
 /// Runs the transaction of [`Command::EndBy`]. Returns `None` if the hold continues.

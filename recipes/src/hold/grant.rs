@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::limit::Limit;
 use crate::response::revision;
 use crate::retry::Backoff;
-use crate::session::{Enclosing, Holder, Running, Work};
+use crate::session::{Enclosing, Holder, Period, Running, Work};
 use crate::{Error, Fence, LossReason, Lost, Name, Session, SessionId, Token};
 
 /// The signals that a hold's task sends to the holder.
@@ -22,6 +22,8 @@ pub(crate) struct Signals {
     pub(crate) lost: watch::Receiver<Option<LossReason>>,
     /// Also fires when a shutdown tells a leader to step down.
     pub(crate) stop: watch::Receiver<Option<LossReason>>,
+    /// The period in which the grant is valid.
+    pub(crate) period: Arc<Period>,
 }
 
 /// A handle to a hold, for fenced writes and for detecting its loss. Clones may outlive the hold; their calls then return errors.
@@ -55,7 +57,7 @@ impl Holder for GrantInner {
     fn loss(&self) -> Option<LossReason> {
         let own = *self.signals.lost.borrow();
         own.or_else(|| self.limit.loss())
-            .or_else(|| self.session.shared().loss())
+            .or_else(|| self.signals.period.loss())
     }
 
     fn lost(&self) -> Lost {
@@ -63,7 +65,7 @@ impl Holder for GrantInner {
     }
 
     fn remaining(&self) -> Duration {
-        self.session.remaining().min(self.limit.remaining())
+        self.signals.period.remaining().min(self.limit.remaining())
     }
 }
 
@@ -104,12 +106,16 @@ impl Grant {
 
     /// Makes the session's next request for the same names wait for the release in the background.
     pub(super) fn note_drop(&self) {
-        if self.inner.signals.lost.borrow().is_none() {
+        if matches!(self.ended().now(), None | Some(LossReason::Suspended)) {
             self.session()
                 .shared()
                 .dropped_guards
                 .add(self.names(), &self.inner.signals.lost);
         }
+    }
+
+    pub(super) fn period(&self) -> &Period {
+        &self.inner.signals.period
     }
 
     pub(super) fn enclosing(&self) -> &Enclosing {
@@ -139,7 +145,8 @@ impl Grant {
     /// Resolves when the hold ends: it was released, its key was deleted, its session ended, its maximum hold time passed, or an
     /// enclosing hold was lost. A session's deadline passes before the server can grant the lock to another client.
     ///
-    /// A leader also gets this signal when a [shutdown](Session::shutdown) begins. Cancel safe.
+    /// A [suspension](crate::SessionBuilder::grace) fires it too, and a leader also gets this
+    /// signal when a [shutdown](Session::shutdown) begins. Cancel safe.
     pub fn lost(&self) -> Lost {
         Lost::new(self.inner.signals.stop.clone())
     }
@@ -216,6 +223,22 @@ impl Grant {
     /// Like [`lost`](Self::lost), but outlasts the request to step down.
     pub(crate) fn ended(&self) -> Lost {
         self.inner.lost()
+    }
+
+    /// Whether a suspension is all that keeps this from being held.
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.inner.loss() == Some(LossReason::Suspended) && !self.enclosing().is_lost()
+    }
+
+    /// Resolves when the hold has ended and cannot be resumed. Cancel safe.
+    pub(super) async fn lost_for_good(&self) -> LossReason {
+        let mut lost = self.inner.signals.lost.clone();
+        let is_final = |it: &Option<_>| it.is_some_and(|it| it != LossReason::Suspended);
+        let reason = lost.wait_for(is_final).await.ok().and_then(|it| *it);
+        match reason {
+            Some(reason) => reason,
+            None => self.session().shared().lost().await,
+        }
     }
 
     fn client(&self) -> &Client {

@@ -23,6 +23,7 @@ mod limit;
 mod owner;
 mod reservation;
 mod step;
+mod tenure;
 mod waiter;
 
 pub use acquire::Acquire;
@@ -33,5 +34,6 @@ pub(crate) use grant::Signals;
 pub(crate) use kind::Kind;
 pub(crate) use limit::Limit;
 pub use owner::Hold;
+pub(crate) use owner::resume_method;
 pub(crate) use step::limit_of;
 pub(crate) use waiter::Entry;

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{Instrument, Span};
 
-use super::attempt::{Attempt, Command, Granted};
+use super::attempt::{Attempt, Command, Granted, Reply};
 use super::grant::Grant;
 use super::reservation::Reservation;
 use crate::session::{Enclosing, Running};
@@ -29,9 +29,33 @@ impl std::fmt::Debug for Hold {
 
 impl Drop for Hold {
     fn drop(&mut self) {
-        self.grant.note_drop();
+        // A resumed or downgraded hold has a new owner.
+        if self.commands.strong_count() == 1 {
+            self.grant.note_drop();
+        }
     }
 }
+
+/// Defines the `resume` method of a guard with the field `hold`.
+macro_rules! resume_method {
+    () => {
+        /// Waits for the verdict on a [suspension](crate::SessionBuilder::grace). If the cluster
+        /// confirms the hold, the guard is valid again, with the same fencing token and a new
+        /// [loss signal](crate::Grant::lost). Earlier signals, clones of the earlier
+        /// [`Grant`](crate::Grant) and nested holds stay lost. A valid guard returns at once.
+        ///
+        /// Stop the work first. A guard that is neither resumed nor dropped within the grace period
+        /// is released. Cancel safe.
+        ///
+        /// # Errors
+        /// [`Error::Lost`](crate::Error::Lost) if the hold has ended, or the session is shutting
+        /// down.
+        pub async fn resume(&mut self) -> Result<(), crate::Error> {
+            self.hold.resume().await
+        }
+    };
+}
+pub(crate) use resume_method;
 
 impl Hold {
     /// Spawns the attempt's task and waits for its result. Returns `None` if the conditions for joining did not hold.
@@ -41,24 +65,26 @@ impl Hold {
         reservation: Reservation,
     ) -> Result<Option<Self>, Error> {
         let (reply, response) = oneshot::channel();
+        let (commands, received) = mpsc::unbounded_channel();
         let (names, enclosing) = (attempt.names.clone(), attempt.enclosing.clone());
-        tokio::spawn(attempt.run(session.shared().clone(), reservation, reply));
-        Self::granted(session, names, enclosing, response).await
+        tokio::spawn(attempt.run(session.shared().clone(), reservation, reply, received));
+        let granted = tokio::select! {
+            biased;
+            // The task is dropped if the runtime shuts down.
+            granted = response => granted.unwrap_or(Err(Error::Lost(LossReason::Closed)))?,
+            // The task's cleanup outlasts the session.
+            reason = session.shared().lost() => return Err(Error::Lost(reason)),
+        };
+        Ok(granted.map(|granted| Self::new(session, names, enclosing, granted, commands)))
     }
 
-    async fn granted(
+    fn new(
         session: &Session,
         names: Vec<Name>,
         enclosing: Enclosing,
-        response: oneshot::Receiver<Result<Option<Granted>, Error>>,
-    ) -> Result<Option<Self>, Error> {
-        let Ok(granted) = response.await else {
-            // The task was dropped, so the runtime is shutting down.
-            return Err(Error::Lost(LossReason::Closed));
-        };
-        let Some(granted) = granted? else {
-            return Ok(None);
-        };
+        granted: Granted,
+        commands: mpsc::UnboundedSender<Command>,
+    ) -> Self {
         let fence = |(name, key): (&Name, String)| Fence {
             name: name.as_str().to_owned(),
             key,
@@ -67,7 +93,7 @@ impl Hold {
         };
         let fences = names.iter().zip(granted.keys).map(fence).collect();
         let shutdown = &session.shared().shutdown;
-        Ok(Some(Self {
+        Self {
             in_use: Mutex::new(shutdown.register_guard(names[0].clone(), Some(granted.token))),
             grant: Grant::new(
                 granted.limit,
@@ -79,8 +105,8 @@ impl Hold {
                 enclosing,
             ),
             span: granted.span,
-            commands: granted.commands,
-        }))
+            commands,
+        }
     }
 
     /// See [`Acquire::run`](crate::Acquire::run). Inside, waiting for `locks` is a deadlock.
@@ -109,7 +135,7 @@ impl Hold {
         Ok(result)
     }
 
-    /// Releases the hold and waits until its keys are gone.
+    /// Releases the hold, and waits until its keys are gone or the session is lost or suspended.
     pub(crate) async fn release(&self) -> Result<i64, Error> {
         let nested = self.grant.enclosing().check();
         let released = self.send(Command::Release).await;
@@ -117,14 +143,20 @@ impl Hold {
         self.in_use.lock().take();
         let revision = released?;
         match self.grant.ended().now() {
-            Some(reason @ LossReason::MaxHold) => Err(Error::Lost(reason)),
+            Some(reason @ (LossReason::MaxHold | LossReason::Suspended)) => {
+                Err(Error::Lost(reason))
+            }
             _ => nested.map(|()| revision),
         }
     }
 
-    /// Resolves when the hold's task has ended.
+    /// Resolves when the hold's task or its session has ended.
     pub(crate) async fn ended(&self) {
-        self.commands.closed().await;
+        tokio::select! {
+            biased;
+            () = self.commands.closed() => {}
+            _ = self.grant.session().shared().lost() => {}
+        }
     }
 
     /// Ends the hold with a transaction. Returns `None`, and keeps holding, if the transaction's conditions fail.
@@ -141,19 +173,54 @@ impl Hold {
         if self.commands.send(command(reply)).is_err() {
             return Err(reason());
         }
-        response.await.unwrap_or_else(|_| Err(reason()))
+        tokio::select! {
+            biased;
+            result = response => result.unwrap_or_else(|_| Err(reason())),
+            reason = self.grant.session().lost() => Err(Error::Lost(reason)),
+        }
     }
 
     /// Releases the first key and returns the hold of the remaining keys.
     pub(crate) async fn release_first(self) -> Result<Self, Error> {
-        let (reply, response) = oneshot::channel();
-        let reason = || Error::Lost(self.grant.ended().now().unwrap_or(LossReason::Closed));
-        if self.commands.send(Command::ReleaseFirst(reply)).is_err() {
-            return Err(reason());
+        let reason = || self.grant.ended().now().unwrap_or(LossReason::Closed);
+        tokio::select! {
+            biased;
+            LossReason::Suspended = self.grant.period().lost() => Err(Error::Lost(LossReason::Suspended)),
+            hold = self.regrant(Command::ReleaseFirst) => hold?.ok_or_else(|| Error::Lost(reason())),
         }
-        let names = self.grant.names().to_vec();
-        let enclosing = self.grant.enclosing().clone();
-        let hold = Self::granted(self.grant.session(), names, enclosing, response).await?;
-        hold.ok_or_else(reason)
+    }
+
+    /// See [`MutexGuard::resume`](crate::MutexGuard::resume).
+    pub(crate) async fn resume(&mut self) -> Result<(), Error> {
+        if !self.grant.is_held() {
+            *self = self.resumed().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits for the verdict on a suspended hold, and returns its new owner.
+    pub(crate) async fn resumed(&self) -> Result<Self, Error> {
+        self.grant.enclosing().check()?;
+        let resumed = async {
+            tokio::select! {
+                biased;
+                Ok(Some(hold)) = self.regrant(Command::Resume) => Ok(hold),
+                reason = self.grant.lost_for_good() => Err(Error::Lost(reason)),
+            }
+        };
+        let shared = self.grant.session().shared();
+        let hold = Box::pin(shared.acquire(true, resumed)).await?;
+        self.in_use.lock().take();
+        Ok(hold)
+    }
+
+    /// Sends a command that ends in a new grant. Returns `None` if the task does not reply.
+    async fn regrant(&self, command: fn(Reply) -> Command) -> Result<Option<Self>, Error> {
+        let (reply, response) = oneshot::channel();
+        let _ = self.commands.send(command(reply));
+        let granted = response.await.unwrap_or(Ok(None))?;
+        let (session, commands) = (self.grant.session(), self.commands.clone());
+        let (names, enclosing) = (self.grant.names().to_vec(), self.grant.enclosing().clone());
+        Ok(granted.map(|granted| Self::new(session, names, enclosing, granted, commands)))
     }
 }

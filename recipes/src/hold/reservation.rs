@@ -9,6 +9,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::kind::Kind;
 use crate::Name;
+use crate::deadline::Deadline;
 use crate::session::{KeyNumber, Shared};
 
 /// The positions that an attempt will take, which no other caller of the session uses meanwhile.
@@ -24,7 +25,13 @@ pub(super) struct Reservation {
 }
 
 impl Reservation {
-    pub(super) async fn take(shared: &Shared, kind: Kind, names: &[Name], waits: bool) -> Self {
+    pub(super) async fn take(
+        shared: &Shared,
+        kind: Kind,
+        names: &[Name],
+        waits: bool,
+        deadline: Option<Deadline>,
+    ) -> Self {
         let (mut reservation, mode, lease) = (Self::default(), kind.mode(), shared.id.lease());
         let turn = match kind {
             Kind::Queue => Some(names[0].clone()),
@@ -39,7 +46,12 @@ impl Reservation {
             return reservation;
         }
         if waits && matches!(mode, Mode::Exclusive | Mode::Downgradable) {
-            reservation.joining = shared.turns(&names[0]).acquire_owned().await.ok();
+            // At the deadline, the allowance must be left for asking the cluster.
+            reservation.joining = tokio::select! {
+                biased;
+                turn = shared.turns(&names[0]).acquire_owned() => turn.ok(),
+                _ = Deadline::passed(deadline) => None,
+            };
         }
         shared.dropped_guards.released(names).await;
         for name in names.iter().map(Name::as_str) {

@@ -156,7 +156,7 @@ impl Waiter {
                         // The conditions imply that it holds, even if the session has older keys in the queue.
                         progress.step = Step::Hold;
                     }
-                    while *entry != Entry::Wait && progress.step == Step::Reread {
+                    while progress.step == Step::Reread {
                         let refreshed = self.refresh(&mut progress, None).await;
                         self.has_unknown_create |= refreshed.is_err();
                         refreshed?;
@@ -192,6 +192,8 @@ impl Waiter {
                         return Err(EnterError::Taken);
                     }
                     self.shared.marker_seen(marker);
+                    // Every cleanup that is already queued would cancel the retry, too.
+                    drop(self.shared.marker_lock().await);
                 }
                 Err(error) => match error.outcome() {
                     Outcome::Unknown => {
@@ -390,6 +392,14 @@ impl Waiter {
             false => Step::Gone,
         };
         Ok(())
+    }
+
+    /// Returns a linearizable read that succeeds if all of the waiter's keys exist.
+    pub(super) fn exists_txn(&self, token: Token) -> Txn {
+        self.keys().fold(Txn::new(), |txn, key| {
+            txn.when(Compare::created_at(key, token.revision()))
+                .then(Get::key(key).keys_only())
+        })
     }
 
     /// Returns the number of waiters ahead in the longest queue.
@@ -606,7 +616,7 @@ impl Waiter {
     /// Deletes the waiter's keys and cancels any create in flight. Returns a revision at which the keys were gone.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ends first, which deletes the keys, too.
+    /// [`Error::Lost`] if the session is [abandoned](Shared::abandoned) first.
     pub(super) async fn leave(&mut self, token: Option<Token>) -> Result<i64, Error> {
         self.own.clear();
         let started = BootInstant::now();
@@ -646,7 +656,7 @@ impl Waiter {
             attempts += 1;
             self.shared.client.txn(txn.clone())
         };
-        let response = self.shared.until_settled(request).await?;
+        let response = shared.settle_until(shared.abandoned(), request).await?;
         let at = revision(response.header.as_ref());
         if has_unknown_create {
             self.shared.marker_seen(at);
@@ -701,7 +711,7 @@ impl Waiter {
                 .or_else(self.shared.get_marker());
             let txn = self.keys().map(Delete::key).fold(txn, Txn::then);
             let request = || self.shared.client.txn(txn.clone());
-            let response = self.shared.until_settled(request).await?;
+            let response = shared.settle_until(shared.abandoned(), request).await?;
             let at = revision(response.header.as_ref());
             if response.succeeded {
                 self.shared.marker_seen(at);

@@ -51,10 +51,10 @@ impl Queue {
                 biased;
                 jobs = self.wait_as_head(limit) => return jobs,
                 reason = removed => {
-                    if reason != LossReason::Removed {
+                    if !matches!(reason, LossReason::Removed | LossReason::Suspended) {
                         return Err(Error::Lost(reason));
                     }
-                    tracing::info!(queue = self.name(), "this worker was removed from the wait queue; rejoining at the back");
+                    tracing::info!(queue = self.name(), "rejoining the wait queue at the back: {reason}");
                 }
             }
         }

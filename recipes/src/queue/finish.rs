@@ -20,7 +20,7 @@ use crate::dedup::TxnOutcome;
 use crate::response::revision;
 use crate::retry::is_transient;
 use crate::wall_clock::{after_ms, millis, now_ms, system_time};
-use crate::{Error, Fence, Token};
+use crate::{Error, Fence, Lost, Token};
 
 /// The outcome of a failed attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -302,8 +302,8 @@ impl Claim {
     }
 
     /// Releases the claim, retrying for as long as the session lives. If the release is not confirmed within the session's margin,
-    /// renewals pause until it is, so that the claim expires with the session.
-    pub(super) async fn release(&self) -> Result<(), Error> {
+    /// renewals pause until it is, so that the claim expires with the session. Gives up at `lost`.
+    pub(super) async fn release(&self, lost: Lost) -> Result<(), Error> {
         let inner = &self.queue.inner;
         let client = inner.session.client();
         let (request, id) = (self.return_request(Duration::ZERO), RequestId::random());
@@ -323,7 +323,7 @@ impl Claim {
             };
             client.txn(Txn { request }).await.map(drop)
         };
-        let released = inner.session().until_settled(&release).await;
+        let released = inner.session().settle_until(lost, &release).await;
         self.queue.or_after_deadline(released, &release).await
     }
 
@@ -337,7 +337,7 @@ impl Claim {
                 return;
             }
         }
-        if let Err(error) = self.release().await {
+        if let Err(error) = self.release(self.queue.inner.session().abandoned()).await {
             tracing::debug!(queue, %job, "cannot release the job; it is requeued when its session ends: {error}");
         }
     }

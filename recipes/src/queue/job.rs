@@ -22,7 +22,7 @@ use super::monitor::Monitor;
 use super::new_job::NewJob;
 use super::rpc::is_stale;
 use crate::name::check_segment;
-use crate::session::{Holder, Running};
+use crate::session::{Holder, Period, Running};
 use crate::task::run_detached;
 use crate::{Error, Fence, LossReason, Lost, SessionId, Token};
 
@@ -38,6 +38,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 #[must_use = "the job returns to its queue when this is dropped"]
 pub struct Job {
     pub(super) claim: Arc<Claim>,
+    /// A suspension loses the job for good.
+    pub(super) period: Arc<Period>,
     /// Built on first use, like `monitor`, because most jobs need neither.
     fence: OnceLock<Box<Fence>>,
     monitor: OnceLock<Monitor>,
@@ -73,6 +75,7 @@ impl Job {
         };
         let job = Self {
             _in_use: queue.worker.is_none().then(register).flatten(),
+            period: queue.inner.session().period(),
             claim: Arc::new(claim),
             fence: OnceLock::new(),
             monitor: OnceLock::new(),
@@ -92,7 +95,13 @@ impl Job {
     }
 
     fn monitor(&self) -> &Monitor {
-        let start = || Monitor::start(&self.claim, self.is_settled.load(Relaxed));
+        let start = || {
+            Monitor::start(
+                &self.claim,
+                self.is_settled.load(Relaxed),
+                self.period.lost(),
+            )
+        };
         self.monitor.get_or_init(start)
     }
 
@@ -183,7 +192,7 @@ impl Job {
         if self.loss().is_some() {
             return Duration::ZERO;
         }
-        let session = self.claim.queue.inner.session.remaining();
+        let session = self.period.remaining();
         self.time_left().map_or(session, |left| left.min(session))
     }
 
@@ -213,7 +222,7 @@ impl Job {
     /// Resolves when the session ends, the [time limit](Self::time_limit) expires, or the job is cancelled or purged
     /// ([`LossReason::Removed`]). Stop working on the job then.
     pub fn lost(&self) -> Lost {
-        let (monitor, session) = (self.monitor(), self.claim.queue.inner.session.lost());
+        let (monitor, session) = (self.monitor(), self.period.lost());
         // The monitor's task may not have seen the end of the session yet.
         match monitor.loss().is_none() && session.now().is_some() {
             true => session,
@@ -224,7 +233,7 @@ impl Job {
     /// The reason for which the claim is known to be lost.
     pub(super) fn loss(&self) -> Option<LossReason> {
         let own = self.monitor.get().and_then(Monitor::loss);
-        own.or_else(|| self.claim.queue.inner.session.lost().now())
+        own.or_else(|| self.period.lost().now())
     }
 
     /// Restarts the [time limit](Self::time_limit), if there is one. This does not block. If the server enforces the
@@ -339,7 +348,8 @@ impl Job {
     /// Returns the job to its old position and waits for confirmation. Dropping the job does the same in the background.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ended first, which also releases the job.
+    /// [`Error::Lost`] if the session is lost or suspended first. The release then continues in the
+    /// background.
     pub async fn release(self) -> Result<(), Error> {
         run_detached(async move { self.report_release().await }).await
     }
@@ -371,8 +381,8 @@ impl Job {
     }
 
     pub(super) async fn report_release(&self) -> Result<(), Error> {
-        self.settle();
-        self.claim.release().await
+        let lost = self.claim.queue.inner.session.lost();
+        self.report(self.claim.release(lost)).await
     }
 
     /// Records that the worker is about to report an outcome.
@@ -399,7 +409,7 @@ impl Holder for Job {
     }
 
     fn loss(&self) -> Option<LossReason> {
-        Job::loss(self).or_else(|| self.claim.queue.inner.session().loss())
+        Job::loss(self).or_else(|| self.period.loss())
     }
 
     fn lost(&self) -> Lost {
@@ -414,7 +424,9 @@ impl Holder for Job {
 impl Drop for Job {
     fn drop(&mut self) {
         let session = self.claim.queue.inner.session();
-        if *self.is_settled.get_mut() || self.loss().is_some() || !session.is_alive() {
+        let may_be_claimed = self.loss().is_none_or(LossReason::is_unconfirmed)
+            && session.abandoned().now().is_none();
+        if *self.is_settled.get_mut() || !may_be_claimed {
             return;
         }
         let reason = std::thread::panicking().then_some("the worker panicked");

@@ -24,12 +24,18 @@ pub(super) struct Monitor {
 }
 
 impl Monitor {
-    pub(super) fn start(claim: &Arc<Claim>, is_ending: bool) -> Self {
+    pub(super) fn start(claim: &Arc<Claim>, is_ending: bool, session_lost: Lost) -> Self {
         let timer = claim.time_limit().map(Timer::start);
         let (is_ending, changes) = watch::channel(is_ending);
         let (notify, lost) = watch::channel(None);
         let session = claim.queue.inner.session();
-        session.spawn(run(claim.clone(), timer.clone(), changes, notify));
+        session.spawn(run(
+            claim.clone(),
+            timer.clone(),
+            changes,
+            notify,
+            session_lost,
+        ));
         Self {
             is_ending,
             timer,
@@ -65,8 +71,8 @@ async fn run(
     timer: Option<Timer>,
     mut changes: watch::Receiver<bool>,
     notify: watch::Sender<Option<LossReason>>,
+    mut session_lost: Lost,
 ) {
-    let mut session_lost = claim.queue.inner.session.lost();
     let reason = {
         let removed = async {
             sleep(WATCH_AFTER).await;

@@ -11,10 +11,10 @@ use tokio::sync::oneshot;
 use super::finish::Claim;
 use super::handle::{Queue, malformed};
 use super::job::Job;
-use crate::Error;
 use crate::retry::Backoff;
 use crate::session::{Cleanup, Shared};
 use crate::task::run_detached;
+use crate::{Error, LossReason};
 
 impl Queue {
     /// Waits for the next available job and claims it. Waiting workers are served in FIFO order.
@@ -37,8 +37,28 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let pop = self.wait_for_jobs(most.clamp(1, BATCH_MAX));
-        self.inner.session().acquire(false, pop).await
+        self.claim_while_live(|| self.wait_for_jobs(most.clamp(1, BATCH_MAX)))
+            .await
+    }
+
+    /// Repeats `claim` after the verdict if a suspension loses its jobs, which are released.
+    async fn claim_while_live<F>(&self, claim: impl Fn() -> F) -> Result<Vec<Job>, Error>
+    where
+        F: Future<Output = Result<Vec<Job>, Error>>,
+    {
+        let session = self.inner.session();
+        let is_suspended = |job: &Job| job.period.loss() == Some(LossReason::Suspended);
+        let claims = async {
+            loop {
+                session.live().await?;
+                let jobs = claim().await?;
+                if !jobs.iter().any(is_suspended) {
+                    return Ok(jobs);
+                }
+            }
+        };
+        // Boxed, because a worker's futures would exceed the compiler's recursion limit.
+        session.acquire(false, Box::pin(claims)).await
     }
 
     async fn wait_for_jobs(&self, limit: usize) -> Result<Vec<Job>, Error> {
@@ -73,8 +93,8 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        let try_pop = self.claim_available(most.clamp(1, BATCH_MAX));
-        self.inner.session().acquire(false, try_pop).await
+        self.claim_while_live(|| self.claim_available(most.clamp(1, BATCH_MAX)))
+            .await
     }
 
     async fn claim_available(&self, limit: usize) -> Result<Vec<Job>, Error> {

@@ -90,8 +90,8 @@ impl Queue {
     where
         F: Future<Output = Result<T, ClientError>>,
     {
-        let (Err(Error::Lost(LossReason::DeadlinePassed)), Some(phase)) = (&result, &self.worker)
-        else {
+        let is_unconfirmed = matches!(&result, Err(Error::Lost(it)) if it.is_unconfirmed());
+        let Some(phase) = self.worker.as_ref().filter(|_| is_unconfirmed) else {
             return result;
         };
         let (mut phase, mut backoff) = (phase.clone(), Backoff::new());

@@ -12,7 +12,7 @@ use baton_recipes_core::wait_queue::semaphore::{self, client_permits_of, limit_k
 use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use tokio::sync::OnceCell;
 
-use crate::hold::{Hold, Kind, limit_of};
+use crate::hold::{Hold, Kind, limit_of, resume_method};
 use crate::labels::Labels;
 use crate::name::check_segment;
 use crate::response::{reads, revision};
@@ -244,6 +244,8 @@ impl Deref for Permit {
 }
 
 impl Permit {
+    resume_method!();
+
     /// Returns a handle to the hold that can be shared but cannot release it.
     pub fn grant(&self) -> &Grant {
         &self.hold.grant
@@ -320,8 +322,8 @@ impl Permit {
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the hold had already ended, or if the session ends before the response arrives. The key is gone
-    /// in both cases.
+    /// [`Error::Lost`] if the hold had already ended, or if the session is lost or suspended
+    /// before the response arrives. The release then continues in the background.
     pub async fn release(self) -> Result<i64, Error> {
         self.hold.release().await
     }

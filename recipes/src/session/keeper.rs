@@ -8,13 +8,13 @@ use baton_client::{BootInstant, Client, Renewal};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::sleep;
 
 use super::id::SessionId;
 use super::shared::Shared;
 use super::state::{LossReason, SessionState};
 use crate::Error;
-use crate::retry::{BACKOFF_MAX, Backoff};
+use crate::retry::{BACKOFF_MAX, Backoff, is_transient};
 use crate::telemetry::count_transition;
 use crate::timer::Alarm;
 
@@ -73,6 +73,8 @@ pub(super) struct Keeper {
     pub(super) sent: BootInstant,
     /// The latest deadline that a successful renewal has established.
     pub(super) until: BootInstant,
+    /// The cluster's incarnation when the session was opened, if the session has a grace period.
+    pub(super) incarnation: u64,
 }
 
 impl Drop for Keeper {
@@ -94,13 +96,22 @@ impl Keeper {
                 Ok(())
             }
             LossReason::Closed => self.revoke().await,
-            // The lease may still exist. Revoking it spares the waiters its expiry, but would take the safety margin from work
-            // that is still stopping. So wait until the application has closed the session or dropped its handles and guards.
+            // The lease may still exist, and a new Raft leader extends it. Revoking it spares the
+            // waiters its expiry, but must not overtake work that is still stopping. Work that
+            // only has a handle of the session gets the margin.
             LossReason::DeadlinePassed => {
-                let end = requested_end(&self.shared, &mut commands, &mut waiting);
-                match timeout(self.expired_at().remaining(), end).await {
-                    Ok(End::Closed | End::Dropped) => self.revoke().await,
-                    Ok(End::TimedOut | End::Detached) | Err(_) => Ok(()),
+                let stopped = async {
+                    sleep(self.until.plus(self.shared.margin).remaining()).await;
+                    self.shared.shutdown.idle().await;
+                };
+                let end = tokio::select! {
+                    biased;
+                    end = requested_end(&self.shared, &mut commands, &mut waiting) => end,
+                    () = stopped => End::Dropped,
+                };
+                match end {
+                    End::Closed | End::Dropped => self.revoke().await,
+                    End::TimedOut | End::Detached => Ok(()),
                 }
             }
             _ => Ok(()),
@@ -132,7 +143,8 @@ impl Keeper {
         } else {
             SessionState::Jeopardy { until }
         };
-        let before = *self.shared.state.borrow();
+        let period = self.shared.period();
+        let before = *period.state.borrow();
         match before {
             SessionState::Lost(_) => return,
             SessionState::Safe { .. } if !is_safe => {
@@ -150,7 +162,7 @@ impl Keeper {
             _ => {}
         }
         // `detach` sets the state from outside this task, and is final.
-        self.shared.state.send_if_modified(|current| {
+        period.state.send_if_modified(|current| {
             if matches!(current, SessionState::Lost(_)) {
                 return false;
             }
@@ -172,13 +184,14 @@ impl Keeper {
         let mut renewals = FuturesUnordered::new();
         let mut next = self.sent.plus(self.interval());
         let mut end = pin!(requested_end(&shared, commands, waiting));
+        let mut is_suspended = false;
         loop {
             let is_paused = *overdue.borrow_and_update() > 0;
-            let wake = if is_paused {
-                self.until
-            } else {
-                next.min(self.until)
+            let limit = match is_suspended {
+                true => self.until.plus(shared.grace),
+                false => self.until,
             };
+            let wake = if is_paused { limit } else { next.min(limit) };
             tokio::select! {
                 biased;
                 end = &mut end => {
@@ -191,43 +204,60 @@ impl Keeper {
                     return LossReason::Closed;
                 }
                 Some(result) = renewals.next() => match result {
+                    Ok(Some(renewal)) if is_suspended && !limit.remaining().is_zero() => {
+                        if deadline(renewal, shared.margin).remaining().is_zero() {
+                            next = BootInstant::now();
+                            continue;
+                        }
+                        self.extend_deadline(renewal);
+                        shared.confirm(self.until);
+                        is_suspended = false;
+                        renewals.clear();
+                    }
+                    Ok(_) if is_suspended => return LossReason::DeadlinePassed,
                     Ok(Some(renewal)) => {
                         self.extend_deadline(renewal);
                         self.publish(!is_paused);
                     }
                     Ok(None) => return LossReason::Revoked,
                     Err(error) => {
-                        let error: baton_client::Error = error;
                         tracing::debug!(session = %shared.id, "lease renewal failed: {error}");
                         self.publish(false);
                         let retry_at = BootInstant::now().plus(self.interval().min(BACKOFF_MAX) / 4);
                         next = next.min(retry_at);
                     }
                 },
-                () = shared.check.notified() => next = BootInstant::now(),
+                // Even while paused: a cleanup cannot settle once the lease is gone.
+                () = shared.check.notified() => {
+                    renewals.push(renew(&shared, is_suspended.then_some(self.incarnation)));
+                }
                 _ = overdue.changed() => {
                     self.publish(*overdue.borrow() == 0);
                 }
                 () = alarm.at(wake) => {
-                    if self.until.remaining().is_zero() {
-                        return LossReason::DeadlinePassed;
-                    }
-                    if !is_paused {
+                    if limit.remaining().is_zero() {
+                        if is_suspended || shared.grace.is_zero() {
+                            return LossReason::DeadlinePassed;
+                        }
+                        shared.suspend();
+                        is_suspended = true;
+                        // An ordinary renewal cannot tell a restored cluster from the original.
+                        renewals.clear();
+                        next = BootInstant::now();
+                    } else if !is_paused {
                         if !renewals.is_empty() {
                             self.publish(false);
                         }
                         self.sent = BootInstant::now();
                         next = self.sent.plus(self.interval());
-                        let client = shared.client.clone();
-                        let id = shared.id.0;
-                        renewals.push(async move { client.renew(id).await });
+                        renewals.push(renew(&shared, is_suspended.then_some(self.incarnation)));
                     }
                 }
             }
         }
     }
 
-    /// Returns when the lease will have expired, even if a renewal without a response has extended it.
+    /// Returns when the lease expires if no election extends it, even after a lost response.
     fn expired_at(&self) -> BootInstant {
         self.until.plus(self.shared.margin).plus(self.ttl)
     }
@@ -237,7 +267,7 @@ impl Keeper {
         // `close` reports an outage, whereas `shutdown` lets the process exit.
         let give_up = async {
             shared.shutdown.closing_with(true).await;
-            tokio::time::sleep(SHUTDOWN_REVOKE_TIMEOUT).await;
+            sleep(SHUTDOWN_REVOKE_TIMEOUT).await;
             tracing::warn!(session = %shared.id, "cannot revoke the lease: leaving it to expire");
         };
         tokio::select! {
@@ -248,25 +278,50 @@ impl Keeper {
     }
 }
 
-/// Revokes a lease. Retries until `expired_at`, when the lease has expired anyway.
+/// Renews the lease. Returns `None` if it is gone, or if the cluster has another `incarnation`.
+async fn renew(
+    shared: &Shared,
+    incarnation: Option<u64>,
+) -> Result<Option<Renewal>, baton_client::Error> {
+    let (client, ttl) = (&shared.client, shared.ttl);
+    let Some(incarnation) = incarnation else {
+        return client.renew(shared.id.0).await;
+    };
+    match client.renew_session(shared.id.0).await {
+        Ok((response, sent)) => {
+            Ok((response.cluster_incarnation == incarnation).then_some(Renewal { sent, ttl }))
+        }
+        Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Revokes a lease, and returns the last error at `expired_at`. In an outage, the attempts then
+/// continue in the background, because the next Raft leader extends the lease.
 pub(crate) async fn revoke(
     client: &Client,
     id: i64,
     expired_at: BootInstant,
 ) -> Result<(), baton_client::Error> {
     let mut backoff = Backoff::new();
-    loop {
-        let error = match client.revoke(id).await {
+    let error = loop {
+        match client.revoke(id).await {
             Ok(_) => return Ok(()),
             Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => {
                 return Ok(());
             }
-            Err(error) => error,
-        };
-        if expired_at.remaining().is_zero() {
-            tracing::warn!(session = %SessionId(id), "cannot revoke the lease: {error}");
-            return Err(error);
+            Err(error) if expired_at.remaining().is_zero() => break error,
+            Err(_) => backoff.pause().await,
         }
-        backoff.pause().await;
+    };
+    tracing::warn!(session = %SessionId(id), "cannot revoke the lease: {error}");
+    if is_transient(&error) {
+        let client = client.clone();
+        tokio::spawn(async move {
+            while client.revoke(id).await.is_err_and(|it| is_transient(&it)) {
+                backoff.pause().await;
+            }
+        });
     }
+    Err(error)
 }

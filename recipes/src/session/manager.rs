@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use baton_client::Client;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
-use super::{Enclosing, LossReason, Session, SessionBuilder, SessionState};
+use super::{Enclosing, LossReason, Session, SessionBuilder};
+use crate::deadline::{Deadline, within};
 use crate::retry::{Backoff, is_outage};
 use crate::{Error, signals};
 
@@ -84,7 +86,8 @@ impl SessionManager {
     }
 
     /// Returns the current session if it is alive, and otherwise opens a new one. Concurrent
-    /// callers share one attempt, and its failure.
+    /// callers share one attempt, and its failure. A [suspended](SessionBuilder::grace) session is
+    /// not replaced: the call waits for its verdict, for at most the client's request timeout.
     ///
     /// Cancel safe: the attempt continues for the other callers.
     ///
@@ -101,8 +104,29 @@ impl SessionManager {
         }
     }
 
-    /// Runs `work` with a live session, and runs it again whenever it fails because its session expired or was revoked, or with a
-    /// transient client error. Waits for as long as the cluster is unreachable. Any other result of `work` is returned.
+    /// Like [`session`](Self::session), but returns at most 1 s after `deadline`. Pass the same
+    /// deadline to the [acquisition](crate::Acquire::deadline), to bound both in an outage.
+    ///
+    /// ```no_run
+    /// # use std::time::{Duration, Instant};
+    /// # use baton_recipes::{Error, SessionManager};
+    /// # async fn example(sessions: SessionManager) -> Result<(), Error> {
+    /// let deadline = Instant::now() + Duration::from_secs(5);
+    /// let lock = sessions.session_by(deadline).await?.mutex("export").lock();
+    /// lock.deadline(deadline).run(async |_| println!("exporting")).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// As [`session`](Self::session), and [`Error::Client`] if there is no session in time.
+    pub async fn session_by(&self, deadline: impl Into<Instant>) -> Result<Session, Error> {
+        let deadline = Deadline::at(deadline.into());
+        Deadline::bound(Some(deadline), self.client(), self.session()).await
+    }
+
+    /// Runs `work` with a live session, and runs it again whenever it fails because its session
+    /// expired, was suspended or was revoked, or with a transient client error. Waits for as long
+    /// as the cluster is unreachable. Any other result of `work` is returned.
     ///
     /// `work` is never cancelled, so it must end when its session does, as [`Election::lead`](crate::Election::lead) and
     /// [`Worker::run`](crate::Worker::run) do. Return the application's own errors inside `T`. Dropping the future drops `work`.
@@ -219,10 +243,7 @@ impl SessionManager {
     }
 
     async fn replace(&self) -> Result<Session, Error> {
-        let mut result = match self.current() {
-            Some(session) if !has_ended(&session).await => Ok(session),
-            _ => self.builder().open().await,
-        };
+        let mut result = self.current_or_new().await;
         self.inner.state.send_if_modified(|state| {
             state.opening = None;
             match &result {
@@ -234,20 +255,17 @@ impl SessionManager {
         });
         result
     }
-}
 
-/// Waits for the keep-alive task's verdict on a passed deadline. A late renewal can still extend it, and `close` would not reach
-/// the work of a replaced session.
-async fn has_ended(session: &Session) -> bool {
-    let mut state = session.state();
-    loop {
-        if matches!(*state.borrow_and_update(), SessionState::Lost(_)) {
-            return true;
+    /// Waits for the verdict on a passed deadline. A renewal can still save the session, and
+    /// `close` would not reach the work of a replaced one.
+    async fn current_or_new(&self) -> Result<Session, Error> {
+        if let Some(session) = self.current() {
+            let client = self.client();
+            match within(client.request_timeout(), client, session.shared().live()).await {
+                Err(Error::Lost(_)) => {}
+                verdict => return verdict.map(|_| session),
+            }
         }
-        if session.is_alive() {
-            return false;
-        }
-        // Cannot fail, because `session` owns the sender.
-        let _ = state.changed().await;
+        self.builder().open().await
     }
 }

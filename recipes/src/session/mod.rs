@@ -8,6 +8,7 @@ mod keeper;
 mod key_numbers;
 mod manager;
 mod nesting;
+mod period;
 mod shared;
 mod shared_reads;
 mod shutdown;
@@ -36,6 +37,7 @@ pub(crate) use keeper::revoke;
 pub(crate) use key_numbers::KeyNumber;
 pub use manager::SessionManager;
 pub(crate) use nesting::{Enclosing, Holder};
+pub(crate) use period::Period;
 pub(crate) use shared::{Cleanup, Shared};
 pub(crate) use shutdown::{Running, Work};
 pub(crate) use state::label_of;
@@ -65,6 +67,7 @@ pub struct SessionBuilder {
     margin: Option<Duration>,
     label: Option<String>,
     close_timeout: Duration,
+    grace: Duration,
 }
 
 impl SessionBuilder {
@@ -95,6 +98,20 @@ impl SessionBuilder {
         self
     }
 
+    /// Sets how long the session is *suspended* after its deadline before it is lost. The default
+    /// is zero, for no suspension. Needs a Baton cluster that reports its incarnation; on any
+    /// other, the session logs a warning and has no grace period.
+    ///
+    /// A suspension looks like a loss with [`LossReason::Suspended`]: all loss signals fire, and
+    /// nothing counts as held. If the cluster confirms the session in time, waiters keep their
+    /// positions, and guards can be [resumed](crate::MutexGuard::resume) with their fencing tokens.
+    /// Jobs and nested holds are lost for good. New acquisitions wait for the verdict.
+    #[doc(alias = "session_grace")]
+    pub fn grace(mut self, grace: Duration) -> Self {
+        self.grace = grace;
+        self
+    }
+
     /// Opens a new session and spawns a task that renews its lease.
     ///
     /// If this fails or the future is dropped early, an empty lease may remain until it expires.
@@ -102,7 +119,7 @@ impl SessionBuilder {
     /// # Errors
     /// [`Error::Invalid`] if the TTL or margin is out of range, [`Error::Client`] if the server rejects the request or can't be
     /// reached.
-    pub async fn open(self) -> Result<Session, Error> {
+    pub async fn open(mut self) -> Result<Session, Error> {
         if self.ttl.is_zero() {
             return Err(Error::Invalid(
                 "session TTL must not be zero: use one second or more".to_owned(),
@@ -117,7 +134,7 @@ impl SessionBuilder {
         margin_of(self.ttl.max(Duration::from_secs(1)), self.margin)?;
         let sent = BootInstant::now();
         let granted = self.client.grant(self.ttl, 0).await?;
-        let renewal = Renewal {
+        let mut renewal = Renewal {
             sent,
             ttl: Duration::from_secs(u64::try_from(granted.ttl).unwrap_or(0)),
         };
@@ -126,8 +143,14 @@ impl SessionBuilder {
         if let Some(label) = &self.label {
             marker = put_label(&self.client, id, label, renewal).await?;
         }
+        let incarnation = self.incarnation(id).await?;
+        // A grant that has waited out an outage would leave the session little or no time.
+        if BootInstant::now().since(sent) > renewal.ttl / 3 {
+            let renewed = self.client.renew(id.0).await?;
+            renewal = renewed.ok_or(Error::Lost(LossReason::DeadlinePassed))?;
+        }
         let client = self.client.clone();
-        match self.start(id, renewal, marker) {
+        match self.start(id, renewal, marker, incarnation) {
             Ok(session) => Ok(session),
             Err(error) => {
                 // If this fails, the empty lease expires.
@@ -163,26 +186,51 @@ impl SessionBuilder {
         };
         // Before the session exists, because dropping it would revoke the lease.
         let numbers = inheritance::take_over(&self.client, id.0).await?;
-        let session = self.start(id, renewal, marker)?;
+        let incarnation = self.incarnation(id).await?;
+        let session = self.start(id, renewal, marker, incarnation)?;
         for (directory, number) in numbers {
             session.shared().key_numbers.inherit(directory, number);
         }
         Ok(session)
     }
 
-    fn start(self, id: SessionId, renewal: Renewal, marker: i64) -> Result<Session, Error> {
+    /// Returns the cluster's incarnation if there is a grace period, which is turned off without
+    /// one.
+    async fn incarnation(&mut self, id: SessionId) -> Result<u64, Error> {
+        if self.grace.is_zero() {
+            return Ok(0);
+        }
+        let incarnation = match self.client.renew_session(id.0).await {
+            Err(error) if error.refusal().is_some_and(|it| it.is_unimplemented()) => 0,
+            renewed => renewed?.0.cluster_incarnation,
+        };
+        if incarnation == 0 {
+            self.grace = Duration::ZERO;
+            tracing::warn!(session = %id, "ignoring the grace period: the server is etcd or an older Baton");
+        }
+        Ok(incarnation)
+    }
+
+    fn start(
+        self,
+        id: SessionId,
+        renewal: Renewal,
+        marker: i64,
+        incarnation: u64,
+    ) -> Result<Session, Error> {
         let margin = margin_of(renewal.ttl, self.margin)?;
         let until = deadline(renewal, margin);
-        let (state, _) = watch::channel(SessionState::Safe { until });
-        let (lost, _) = watch::channel(None);
         let shared = Arc::new(Shared {
             client: self.client,
             id,
             label: self.label.unwrap_or_default(),
             ttl: renewal.ttl,
             margin,
-            state,
-            lost,
+            grace: self.grace,
+            period: watch::Sender::new(Arc::new(Period::new(until, self.grace))),
+            lost: watch::Sender::new(None),
+            abandoned: watch::Sender::new(None),
+            settled: watch::Sender::new(()),
             overdue: watch::channel(0).0,
             cleanups: watch::channel(0).0,
             check: tokio::sync::Notify::new(),
@@ -204,6 +252,7 @@ impl SessionBuilder {
             ttl: renewal.ttl,
             sent: renewal.sent,
             until,
+            incarnation,
         };
         tokio::spawn(keeper.run(receiver));
         Ok(Session {
@@ -242,7 +291,7 @@ impl fmt::Debug for Session {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Session")
             .field("id", &format_args!("{}", self.id()))
-            .field("state", &*self.shared().state.borrow())
+            .field("state", &*self.state().borrow())
             .finish_non_exhaustive()
     }
 }
@@ -256,6 +305,7 @@ impl Session {
             margin: None,
             label: None,
             close_timeout: Duration::from_secs(30),
+            grace: Duration::ZERO,
         }
     }
 
@@ -295,28 +345,26 @@ impl Session {
     }
 
     /// Returns a receiver of the session's state. To check whether the session is alive *now*, call [`is_alive`](Self::is_alive),
-    /// which reads the clock.
+    /// which reads the clock. A receiver stays `Lost` after a [suspension](SessionBuilder::grace):
+    /// call this again to follow a confirmed session.
     pub fn state(&self) -> watch::Receiver<SessionState> {
-        self.shared().state.subscribe()
+        self.shared().period().state.subscribe()
     }
 
     /// Resolves when the session has ended, at the latest at its deadline. The deadline passes before the server can grant the
-    /// session's locks to another client.
+    /// session's locks to another client. Also resolves at a [suspension](SessionBuilder::grace).
     pub fn lost(&self) -> Lost {
-        Lost::new(self.shared().lost.subscribe())
+        self.shared().period().lost()
     }
 
     /// Whether the lease is certain to exist, judging by the local clock and the renewals so far. Sends no request.
     pub fn is_alive(&self) -> bool {
-        self.shared().is_alive()
+        self.shared().period().loss().is_none()
     }
 
     /// Returns the time until the deadline; zero once the session has ended.
     pub fn remaining(&self) -> Duration {
-        match *self.shared().state.borrow() {
-            SessionState::Safe { until } | SessionState::Jeopardy { until } => until.remaining(),
-            SessionState::Lost(_) => Duration::ZERO,
-        }
+        self.shared().period().remaining()
     }
 
     /// Ends the session gracefully, and releases nothing that is in use.
@@ -355,8 +403,8 @@ impl Session {
     /// Dropping the future doesn't stop this.
     ///
     /// # Errors
-    /// [`Error::Client`] with the last failure if the server stayed unreachable for that long. The session's keys then expire
-    /// with the lease.
+    /// [`Error::Client`] with the last failure if the server stayed unreachable for that long. The
+    /// revocation then continues in the background.
     pub async fn close(self) -> Result<(), Error> {
         let (reply, response) = oneshot::channel();
         let _ = self.handle.commands.send(Command::Close(reply));

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::v1::Wait;
-use baton_client::{Client, Compare, Get, Put, Refusal, Txn, pb};
+use baton_client::{BootInstant, Client, Compare, Get, Put, Refusal, Txn, pb};
 use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
 use tokio::sync::{Semaphore, watch};
@@ -17,6 +17,7 @@ use super::dropped_guards::DroppedGuards;
 use super::id::SessionId;
 use super::key_numbers::KeyNumbers;
 use super::nesting::Enclosing;
+use super::period::Period;
 use super::shared_reads::SharedReads;
 use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
 use super::state::{LossReason, Lost, SessionState, label_of};
@@ -35,8 +36,16 @@ pub(crate) struct Shared {
     pub(super) label: String,
     pub(super) ttl: Duration,
     pub(crate) margin: Duration,
-    pub(super) state: watch::Sender<SessionState>,
+    /// Zero if the session is never suspended.
+    pub(crate) grace: Duration,
+    pub(super) period: watch::Sender<Arc<Period>>,
+    /// Fires when the session ends, but not when it is suspended.
     pub(super) lost: watch::Sender<Option<LossReason>>,
+    /// Fires when the keys need no more cleanup, which is later than `lost` after a passed
+    /// deadline.
+    pub(super) abandoned: watch::Sender<Option<LossReason>>,
+    /// Notified whenever a request has been [settled](Self::until_settled).
+    pub(crate) settled: watch::Sender<()>,
     /// Number of requests that were not [settled](Self::until_settled) within the margin. While there are any, the lease is not
     /// renewed: losing the session is better than leaving an orphan key.
     pub(super) overdue: watch::Sender<usize>,
@@ -65,32 +74,41 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn is_alive(&self) -> bool {
-        match *self.state.borrow() {
-            SessionState::Safe { until } | SessionState::Jeopardy { until } => {
-                !until.remaining().is_zero()
-            }
-            SessionState::Lost(_) => false,
-        }
+    /// Returns the current period, which may have ended.
+    pub(crate) fn period(&self) -> Arc<Period> {
+        self.period.borrow().clone()
     }
 
-    /// Returns why the session has ended, judging by the local clock too.
-    pub(crate) fn loss(&self) -> Option<LossReason> {
-        if let SessionState::Lost(reason) = *self.state.borrow() {
-            return Some(reason);
-        }
-        (!self.is_alive()).then_some(LossReason::DeadlinePassed)
-    }
-
+    /// Returns a period that has not ended. After the deadline, waits for the verdict of the
+    /// keep-alive task, because a renewal can still succeed. Cancel safe.
+    ///
     /// # Errors
     /// [`Error::Lost`] if the session has ended.
-    pub(crate) fn check_alive(&self) -> Result<(), Error> {
-        self.loss()
-            .map_or(Ok(()), |reason| Err(Error::Lost(reason)))
+    pub(crate) async fn live(&self) -> Result<Arc<Period>, Error> {
+        let mut periods = self.period.subscribe();
+        loop {
+            let period = periods.borrow_and_update().clone();
+            let mut state = period.state.subscribe();
+            if period.loss().is_none() {
+                return Ok(period);
+            }
+            tokio::select! {
+                biased;
+                reason = self.lost() => return Err(Error::Lost(reason)),
+                _ = periods.changed() => {}
+                _ = state.changed() => {}
+            }
+        }
     }
 
+    /// Resolves when the session has ended. Unlike the public signal, it ignores a suspension.
     pub(crate) fn lost(&self) -> Lost {
         Lost::new(self.lost.subscribe())
+    }
+
+    /// Resolves when cleanups may stop: the lease is gone, is being revoked, or must be left alone.
+    pub(crate) fn abandoned(&self) -> Lost {
+        Lost::new(self.abandoned.subscribe())
     }
 
     /// Resolves when a wait for a hold or a job must fail: an enclosing hold is lost, or the session is closing. Running work
@@ -102,7 +120,11 @@ impl Shared {
             reason = enclosing.lost() => reason,
             () = self.shutdown.closing(), if !is_served => LossReason::Closed,
         };
-        Error::Lost(self.loss().unwrap_or(reason))
+        let loss = self.period().loss();
+        Error::Lost(
+            loss.filter(|it| *it != LossReason::Suspended)
+                .unwrap_or(reason),
+        )
     }
 
     /// Runs a cancel-safe acquisition until it is [interrupted](Self::interrupted).
@@ -126,20 +148,51 @@ impl Shared {
         Ok(acquired)
     }
 
+    /// Ends the current period, but not the session.
+    pub(super) fn suspend(&self) {
+        self.period.send_if_modified(|period| {
+            if self.lost.borrow().is_none() {
+                let reason = LossReason::Suspended;
+                period.state.send_replace(SessionState::Lost(reason));
+                period.lost.send_replace(Some(reason));
+            }
+            false
+        });
+        tracing::warn!(session = %self.id, grace = ?self.grace, "session suspended: its deadline has passed");
+        count_transition("suspended");
+    }
+
+    /// Begins a new period in a suspended session.
+    pub(super) fn confirm(&self, until: BootInstant) {
+        self.period.send_if_modified(|period| {
+            let is_suspended = self.lost.borrow().is_none();
+            if is_suspended {
+                *period = Arc::new(Period::new(until, self.grace));
+            }
+            is_suspended
+        });
+        tracing::info!(session = %self.id, "suspended session confirmed");
+        count_transition("connected");
+    }
+
     /// Marks the session as lost. Returns the first reason that was recorded.
     pub(super) fn lose(&self, reason: LossReason) -> LossReason {
-        let mut final_reason = reason;
-        let first = self.state.send_if_modified(|state| {
-            if let SessionState::Lost(earlier) = *state {
-                final_reason = earlier;
-                return false;
+        let mut earlier = None;
+        // The period's lock orders this with a suspension or a confirmation on another thread.
+        self.period.send_if_modified(|period| {
+            earlier = *self.lost.borrow();
+            let first = earlier.unwrap_or(reason);
+            // In this order, so that a woken task sees the state, and leaves detached keys alone.
+            let (state, lost) = (&period.state, SessionState::Lost(first));
+            state.send_if_modified(|state| std::mem::replace(state, lost) != lost);
+            if reason != LossReason::DeadlinePassed {
+                self.abandoned.send_replace(Some(first));
             }
-            *state = SessionState::Lost(reason);
-            true
+            self.lost.send_replace(Some(first));
+            period.lost.send_replace(Some(first));
+            false
         });
-        // Notify after setting the state, so that a woken task sees it.
-        if first {
-            self.lost.send_replace(Some(reason));
+        if earlier.is_none() {
             match reason {
                 LossReason::Closed | LossReason::Detached => {
                     tracing::debug!(session = %self.id, "{reason}");
@@ -153,7 +206,7 @@ impl Shared {
             metrics::counter!("baton_recipes_sessions_ended_total", "reason" => label_of(reason))
                 .increment(1);
         }
-        final_reason
+        earlier.unwrap_or(reason)
     }
 
     /// Spawns cleanup work on the session's runtime, from any thread.
@@ -169,10 +222,7 @@ impl Shared {
 
     /// Waits briefly until no [cleanup](Cleanup) is in progress, but not beyond the session's deadline.
     pub(crate) async fn cleaned_up(&self) {
-        let remaining = match *self.state.borrow() {
-            SessionState::Safe { until } | SessionState::Jeopardy { until } => until.remaining(),
-            SessionState::Lost(_) => return,
-        };
+        let remaining = self.period().remaining();
         let mut cleanups = self.cleanups.subscribe();
         let done = cleanups.wait_for(|count| *count == 0);
         let _ = tokio::time::timeout(remaining.min(CLEANUP_TIMEOUT), done).await;
@@ -241,12 +291,24 @@ impl Shared {
     pub(crate) async fn retry<T, F>(
         &self,
         what: &str,
+        request: impl FnMut() -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, baton_client::Error>>,
+    {
+        self.retry_until(self.lost(), what, request).await
+    }
+
+    /// Like [`retry`](Self::retry), but gives up at `lost`.
+    pub(crate) async fn retry_until<T, F>(
+        &self,
+        mut lost: Lost,
+        what: &str,
         mut request: impl FnMut() -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, baton_client::Error>>,
     {
-        let mut lost = self.lost();
         let mut backoff = Backoff::new();
         loop {
             tokio::select! {
@@ -272,21 +334,37 @@ impl Shared {
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends first.
-    pub(crate) async fn until_settled<T, F>(
+    pub(crate) async fn until_settled<T, F>(&self, request: impl FnMut() -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, baton_client::Error>>,
+    {
+        self.settle_until(self.lost(), request).await
+    }
+
+    /// Like [`until_settled`](Self::until_settled), but gives up at `lost`. A cleanup in the
+    /// background passes [`abandoned`](Self::abandoned), because a new Raft leader extends the
+    /// lease of a lost session.
+    pub(crate) async fn settle_until<T, F>(
         &self,
+        mut lost: Lost,
         mut request: impl FnMut() -> F,
     ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, baton_client::Error>>,
     {
-        let mut lost = self.lost();
         let settled = async {
             let mut backoff = Backoff::new();
             let mut denied = None;
             loop {
                 match request().await {
-                    Ok(response) => return response,
+                    Ok(response) => {
+                        self.settled.send_replace(());
+                        return Ok(response);
+                    }
                     Err(error) => {
+                        if let Some(reason) = self.lost().now().filter(|_| !is_transient(&error)) {
+                            return Err(Error::Lost(reason));
+                        }
                         let refusal = error.refusal();
                         if refusal.is_some_and(Refusal::is_lease_not_found) {
                             self.check_now();
@@ -309,7 +387,7 @@ impl Shared {
             biased;
             // Checked first: the keys of a detached session must not be deleted.
             reason = &mut lost => Err(Error::Lost(reason)),
-            response = settled => Ok(response),
+            result = settled => result,
             () = late => unreachable!("the future stays pending until it is dropped"),
         }
     }

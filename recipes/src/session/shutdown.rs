@@ -15,7 +15,7 @@ pub(super) const CLEANUP_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) struct Shutdown {
     timeout: Duration,
-    /// Notifies only once the session is closing.
+    /// Notifies only once the session is closing or lost.
     state: watch::Sender<State>,
     /// The holds of the work that was still running at the timeout.
     abandoned: OnceLock<Vec<Token>>,
@@ -26,6 +26,7 @@ pub(crate) struct Shutdown {
 #[derive(Default)]
 struct State {
     is_closing: bool,
+    is_lost: bool,
     /// Whether guards count as running work, as in [`Session::shutdown`](crate::Session::shutdown).
     awaits_guards: bool,
     last_id: u64,
@@ -57,7 +58,7 @@ impl Drop for Running {
     fn drop(&mut self) {
         self.0.send_if_modified(|state| {
             state.running.remove(&self.1);
-            state.is_closing
+            state.is_closing || state.is_lost
         });
     }
 }
@@ -136,6 +137,13 @@ impl Shutdown {
         let idle = state.wait_for(|state| state.awaited().next().is_none());
         let limit = self.timeout.max(grace.unwrap_or_default());
         timeout(limit, idle).await.is_ok()
+    }
+
+    /// Waits until a lost session has no running work and no guard.
+    pub(super) async fn idle(&self) {
+        self.state.send_modify(|state| state.is_lost = true);
+        let mut state = self.state.subscribe();
+        let _ = state.wait_for(|state| state.running.is_empty()).await;
     }
 
     /// Gives up on the running work, whose holds then expire with the lease.

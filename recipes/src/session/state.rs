@@ -45,6 +45,17 @@ pub enum LossReason {
     /// The [maximum hold time](crate::Acquire::max_hold) passed. The session is still alive.
     #[error("the maximum hold time was exceeded")]
     MaxHold,
+    /// The deadline passed in a session with a [grace period](crate::SessionBuilder::grace). Stop
+    /// as after any loss. A guard may then be [resumed](crate::MutexGuard::resume).
+    #[error("the session was suspended: its deadline passed without a successful lease renewal")]
+    Suspended,
+}
+
+impl LossReason {
+    /// Whether only the local clock has decided, so that the lease and its keys may still exist.
+    pub(crate) fn is_unconfirmed(self) -> bool {
+        matches!(self, Self::DeadlinePassed | Self::Suspended)
+    }
 }
 
 /// The state of a session.
@@ -60,7 +71,8 @@ pub enum SessionState {
         /// The lease exists until this time, unless it is revoked.
         until: BootInstant,
     },
-    /// The session has ended permanently.
+    /// The session has ended permanently, or is [suspended](LossReason::Suspended). In both cases,
+    /// the receiver of this state never returns to `Safe`.
     Lost(LossReason),
 }
 
@@ -132,5 +144,6 @@ pub(crate) fn label_of(reason: LossReason) -> &'static str {
         LossReason::ShardRevoked => "shard revoked",
         LossReason::Enclosing => "enclosing",
         LossReason::MaxHold => "max hold",
+        LossReason::Suspended => "suspended",
     }
 }

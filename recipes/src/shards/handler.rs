@@ -47,7 +47,7 @@ impl Releaser {
             fencing_token: shard.token().revision(),
             ..v1::OwnedShard::default()
         };
-        // A term that has ended releases its shards by closing its session.
+        // A term that has finished has closed its session.
         let _ = self
             .sender
             .send((owned, error.chars().take(ERROR_CHARS_MAX).collect()));

@@ -87,7 +87,10 @@ impl Membership {
             error,
         };
         let attempt = || self.group.client.release_shards(&request);
-        self.session.shared().retry("shard release", attempt).await
+        let shared = self.session.shared();
+        shared
+            .retry_until(shared.abandoned(), "shard release", attempt)
+            .await
     }
 
     /// Deletes the registration. Returns whether another worker has replaced it.

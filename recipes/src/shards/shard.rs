@@ -91,6 +91,7 @@ impl Shard {
                 Signals {
                     lost: receiver.clone(),
                     stop: receiver,
+                    period: session.shared().period(),
                 },
                 created,
                 enclosing,

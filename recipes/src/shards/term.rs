@@ -84,10 +84,30 @@ impl Term {
 
     /// Waits for the handlers, and closes the session, which releases whatever it still has.
     pub(super) async fn finish(mut self) {
-        while self.running.join_next().await.is_some() {}
+        let mut running = std::mem::take(&mut self.running);
+        tokio::select! {
+            biased;
+            () = async { while running.join_next().await.is_some() {} } => {}
+            () = self.release_finished() => {}
+        }
         let session = self.membership.session;
-        // If the server is unreachable, the lease expires.
         let _ = timeout(session.remaining().max(CLOSE_TIMEOUT_MIN), session.close()).await;
+    }
+
+    /// Releases each shard once its handler has ended, so that a slow handler blocks no other
+    /// shard.
+    async fn release_finished(&mut self) {
+        self.phase = Phase::Left { is_replaced: false };
+        let mut ended = Vec::new();
+        loop {
+            while let Some(release) = self.next_write() {
+                let _ = release.await;
+            }
+            self.releases.recv_many(&mut ended, RELEASE_BATCH_MAX).await;
+            for (shard, error) in ended.drain(..) {
+                self.unreleased.entry(error).or_default().push(shard);
+            }
+        }
     }
 
     async fn follow(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {

@@ -238,7 +238,8 @@ impl ShardWorker {
     /// Opens a session, once it is known that the server supports shard groups and has this one.
     async fn open(&self) -> Result<Session, Error> {
         self.group.create(self.config.clone()).await?;
-        self.session.clone().open().await
+        // A suspension would lose the shards too, and only delay the next term.
+        self.session.clone().grace(Duration::ZERO).open().await
     }
 }
 

@@ -5,14 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_recipes::{Acquire, Error, Hold, Session};
+use baton_recipes::{Acquire, Hold, Session};
 use parking_lot::Mutex as Lock;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
 use crate::mutex_stress::{attempt_count, disturb_creates};
-use crate::support::{Server, on_both};
+use crate::support::{Server, is_timeout, on_both};
 
 /// The percentage of each resource that holders believe they hold.
 #[derive(Clone, Default)]
@@ -70,7 +70,7 @@ async fn attempt<G: From<Hold> + 'static>(
             drop(parts);
             Some(guard)
         }
-        Err(Error::TimedOut(_)) => None,
+        Err(error) if is_timeout(&error) => None,
         Err(error) => panic!("{error}"),
     }
 }

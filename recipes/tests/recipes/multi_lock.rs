@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_client::Watch;
 use baton_recipes::{Error, LossReason, MultiLock};
 
-use crate::support::{Server, on_both, spawn_waiter};
+use crate::support::{Server, is_timeout, on_both, spawn_waiter};
 
 on_both! {
     /// Each lock becomes available within the timeout, but all four take twice as long.
@@ -22,7 +22,7 @@ on_both! {
         for guard in guards {
             if let Ok(result) = tokio::time::timeout(TIMEOUT / 2, &mut all).await {
                 let error = result.unwrap_err();
-                assert!(matches!(error, Error::TimedOut(_)), "{error}");
+                assert!(is_timeout(&error), "{error}");
                 return;
             }
             guard.release().await.unwrap();

@@ -11,7 +11,9 @@ use futures_util::StreamExt;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::support::{Server, deletes, on_both, puts, spawn_waiter, wait_for_warning};
+use crate::support::{
+    Server, deletes, is_unavailable, on_both, puts, spawn_waiter, wait_for_warning,
+};
 
 /// Spawns an acquisition, and returns once it is queued behind another key.
 async fn waiting(session: &Session, name: &str) -> JoinHandle<Result<MutexGuard, Error>> {
@@ -112,7 +114,7 @@ on_both! {
         let (proxy, session) = server.proxied_session(Duration::from_secs(30)).await;
         proxy.always(Action::DropResponse, |path, message| puts(path, message, "m/"));
         let lock = session.mutex("m").lock().timeout(Duration::from_millis(200));
-        assert!(matches!(lock.await, Err(Error::TimedOut(_))));
+        assert!(is_unavailable(&lock.await.unwrap_err()));
         server.wait_for_count("m/", 0).await;
         assert!(session.is_alive());
     }
@@ -309,7 +311,7 @@ on_both! {
             Action::Pass
         });
         let lock = session.mutex("m").lock().timeout(Duration::from_millis(100));
-        assert!(matches!(lock.await, Err(Error::TimedOut(_))));
+        assert!(is_unavailable(&lock.await.unwrap_err()));
         is_withdrawn.wait_for(|is_withdrawn| *is_withdrawn).await.unwrap();
         // The next attempt starts only after the cleanup of the previous one.
         proxy.rule(|_, _| Action::Pass);

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use baton_client::Client;
-use baton_recipes::{Error, Session};
+use baton_recipes::Session;
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use parking_lot::Mutex as Lock;
 use rand::rngs::SmallRng;
 use rand::{Rng, SeedableRng};
 use tokio::task::JoinSet;
 
-use crate::support::{Server, on_both, puts};
+use crate::support::{Server, is_timeout, on_both, puts};
 
 const SESSIONS: usize = 8;
 const NAMES: usize = 4;
@@ -59,14 +59,14 @@ async fn attempt(session: Session, name: String, how: u32, wait: Duration, hold:
                 tokio::time::sleep(hold).await;
                 guard.release().await.unwrap();
             }
-            Err(error) => assert!(matches!(error, Error::TimedOut(_)), "{error}"),
+            Err(error) => assert!(is_timeout(&error), "{error}"),
         },
         2 => match election.campaign("me").timeout(wait).await {
             Ok(leadership) => {
                 // The release is dropped half way.
                 let _ = tokio::time::timeout(hold / 4, leadership.resign()).await;
             }
-            Err(error) => assert!(matches!(error, Error::TimedOut(_)), "{error}"),
+            Err(error) => assert!(is_timeout(&error), "{error}"),
         },
         3 => {
             let campaign = tokio::spawn(election.campaign("me").into_future());

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use baton_client::pb::request_op::Request;
 use baton_client::{Client, Get, Options, Watch, pb};
-use baton_recipes::{Acquire, Error, Hold, Position, Session};
+use baton_recipes::{Acquire, Error, Hold, Position, Session, SessionManager};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use baton_test_cluster::process::Program;
 pub use baton_test_cluster::programs::{baton, etcd};
@@ -68,6 +68,23 @@ impl Server {
         (proxy, Session::open(&client, ttl).await.unwrap())
     }
 
+    /// Opens a session through a proxy. Cutting the proxy makes it miss its deadline within 2 s,
+    /// while its lease stays, as it does in an outage of the cluster.
+    pub async fn session_for_outage(&self, grace: Duration) -> (Proxy, SessionManager, Session) {
+        const TTL: Duration = Duration::from_secs(4);
+        let (proxy, client) = self.proxy().await;
+        let builder = Session::builder(&client).ttl(TTL).margin(TTL / 2);
+        let sessions = SessionManager::new(builder.grace(grace));
+        let session = sessions.session().await.unwrap();
+        let (client, lease) = (self.client.clone(), session.id().lease());
+        tokio::spawn(async move {
+            while let Ok(Some(_)) = client.renew(lease).await {
+                tokio::time::sleep(TTL / 10).await;
+            }
+        });
+        (proxy, sessions, session)
+    }
+
     /// Returns the number of keys under `prefix`.
     pub async fn count(&self, prefix: &str) -> i64 {
         let keys = self.client.get(Get::prefix(prefix).count_only()).await;
@@ -116,6 +133,19 @@ where
     let acquire = tokio::spawn(acquire.into_future());
     assert!(position.await.unwrap() > Position(0));
     acquire
+}
+
+/// Whether an acquisition has failed because the cluster did not respond in time.
+pub fn is_unavailable(error: &Error) -> bool {
+    matches!(
+        error,
+        Error::Client(baton_client::Error::Unavailable { .. })
+    )
+}
+
+/// Whether an acquisition has reached its timeout, on a machine that may stall for the allowance.
+pub fn is_timeout(error: &Error) -> bool {
+    matches!(error, Error::TimedOut(_)) || is_unavailable(error)
 }
 
 /// Drops a value on a thread without a runtime.

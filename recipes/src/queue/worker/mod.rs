@@ -319,7 +319,7 @@ async fn supervise(
     control.0.send_replace(Phase::Draining);
     let grace = async {
         // The handlers have stopped with the session. Only their outcomes are left, which wait for the end of the outage.
-        if !is_requested && session.loss() == Some(LossReason::DeadlinePassed) {
+        if !is_requested && session.period().loss() == Some(LossReason::DeadlinePassed) {
             let _ = requested.await;
         }
         tokio::select! {

@@ -25,8 +25,8 @@ pub(super) async fn settle(
     let claiming = match (job.loss(), &verdict) {
         (None, _) => claiming,
         // The session is only presumed lost. The server knows whether the claim still exists.
-        (Some(LossReason::DeadlinePassed), Verdict::Ack | Verdict::AckWith(_)) => None,
-        (Some(reason @ LossReason::DeadlinePassed), _) => {
+        (Some(reason), Verdict::Ack | Verdict::AckWith(_)) if reason.is_unconfirmed() => None,
+        (Some(reason), _) if reason.is_unconfirmed() => {
             // A claim that expires would count as an attempt.
             let _ = job.report_release().await;
             return (Settled::Lost(reason), None);

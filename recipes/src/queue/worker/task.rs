@@ -13,7 +13,6 @@ use super::handler::{ActiveJob, Handling, Settled, Verdict};
 use super::isolation::{Isolation, Slot};
 use super::outcome::settle;
 use super::sources::Sources;
-use crate::Error;
 use crate::queue::Job;
 use crate::queue::ack_coalescing::AckCoalescer;
 use crate::queue::handle::{Phase, Queue};
@@ -22,6 +21,7 @@ use crate::queue::time_limit::WATCH_AFTER;
 use crate::session::{Enclosing, Work};
 use crate::task::{Task, panic_message};
 use crate::telemetry::{Operation, Stage};
+use crate::{Error, LossReason};
 
 /// How long closing the session waits beyond a worker's grace period, so that the worker can release its jobs.
 const RELEASE_TIME: Duration = Duration::from_secs(1);
@@ -72,9 +72,14 @@ impl Tasks {
             if job.phase() != Phase::Running {
                 return job.report_release().await;
             }
-            if let Some(reason) = self.queue.inner.session().loss() {
-                job.report_release().await?;
-                return Err(Error::Lost(reason));
+            match job.period.loss() {
+                None => {}
+                // Dropping the job releases it.
+                Some(LossReason::Suspended) => continue,
+                Some(reason) => {
+                    job.report_release().await?;
+                    return Err(Error::Lost(reason));
+                }
             }
             if job.claim.is_isolated {
                 Box::pin(self.run_alone(slot, &job)).await?;
@@ -112,6 +117,9 @@ impl Tasks {
         };
         if !job.claim.start().await? {
             job.settle();
+            return Ok(());
+        }
+        if job.period.loss().is_some() {
             return Ok(());
         }
         tracing::info!(queue = job.queue(), job = %job.id(), "the job is suspected of crashing its workers");

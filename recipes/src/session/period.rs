@@ -1,0 +1,52 @@
+//! The time from a session's opening or confirmation until its suspension or end.
+
+use std::time::Duration;
+
+use baton_client::BootInstant;
+use tokio::sync::watch;
+
+use super::state::{LossReason, Lost, SessionState};
+
+/// One uninterrupted stretch of a session. Holds, jobs and subscribers belong to a period, so a
+/// confirmation of the session revives none of them.
+pub(crate) struct Period {
+    pub(super) state: watch::Sender<SessionState>,
+    pub(super) lost: watch::Sender<Option<LossReason>>,
+    /// The loss that a passed deadline means.
+    at_deadline: LossReason,
+}
+
+impl Period {
+    pub(super) fn new(until: BootInstant, grace: Duration) -> Self {
+        Self {
+            state: watch::Sender::new(SessionState::Safe { until }),
+            lost: watch::Sender::new(None),
+            at_deadline: match grace.is_zero() {
+                true => LossReason::DeadlinePassed,
+                false => LossReason::Suspended,
+            },
+        }
+    }
+
+    /// Returns the time until the deadline; zero once the period has ended.
+    pub(crate) fn remaining(&self) -> Duration {
+        match *self.state.borrow() {
+            SessionState::Safe { until } | SessionState::Jeopardy { until } => until.remaining(),
+            SessionState::Lost(_) => Duration::ZERO,
+        }
+    }
+
+    /// Returns why the period has ended, judging by the local clock too.
+    pub(crate) fn loss(&self) -> Option<LossReason> {
+        match *self.state.borrow() {
+            SessionState::Safe { until } | SessionState::Jeopardy { until } => {
+                until.remaining().is_zero().then_some(self.at_deadline)
+            }
+            SessionState::Lost(reason) => Some(reason),
+        }
+    }
+
+    pub(crate) fn lost(&self) -> Lost {
+        Lost::new(self.lost.subscribe())
+    }
+}

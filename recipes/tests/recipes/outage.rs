@@ -1,0 +1,65 @@
+//! The rules of "Outages" in `docs/session-protocol.md`.
+
+use std::time::{Duration, Instant};
+
+use baton_recipes::{Error, LossReason, Session, SessionManager};
+
+use crate::support::{Server, is_unavailable, on_both, spawn_waiter};
+
+const SHORT: Duration = Duration::from_nanos(1);
+
+on_both! {
+    async fn a_short_timeout_acquires_what_is_free(server: Server) {
+        let session = server.session().await;
+        session.mutex("m").lock().timeout(SHORT).run(async |_| ()).await.unwrap();
+        session.election("e").campaign("").priority(1).timeout(SHORT).run(async |_| ()).await.unwrap();
+    }
+
+    async fn a_timeout_behind_a_holder_is_busy(server: Server) {
+        let _leader = server.session().await.election("e").campaign("").await.unwrap();
+        let election = server.session().await.election("e");
+        for campaign in [election.campaign(""), election.campaign("").priority(1)] {
+            let error = campaign.timeout(SHORT).await.unwrap_err();
+            assert!(matches!(error, Error::TimedOut(_)), "{error}");
+        }
+    }
+
+    async fn a_timeout_in_an_outage_is_not_busy(server: Server) {
+        let _guard = server.session().await.mutex("m").lock().await.unwrap();
+        let (proxy, session) = server.proxied_session(Duration::from_secs(600)).await;
+        let queued = spawn_waiter(session.mutex("m").lock().timeout(Duration::from_secs(1))).await;
+        proxy.cut();
+        let (sessions, once) = (SessionManager::new(Session::builder(session.client())), session.run_once("t").unwrap().timeout(SHORT));
+        let errors = tokio::join!(
+            async { queued.await.unwrap().unwrap_err() },
+            async { session.mutex("free").lock().timeout(SHORT).await.unwrap_err() },
+            async { once.run(async |_| Ok::<_, Error>("")).await.unwrap_err() },
+            async { sessions.session_by(Instant::now()).await.unwrap_err() },
+        );
+        assert!(<[Error; 4]>::from(errors.clone()).iter().all(is_unavailable), "{errors:?}");
+    }
+
+    async fn a_lost_session_releases_each_hold_when_its_work_has_stopped(server: Server) {
+        let (proxy, _sessions, session) = server.session_for_outage(Duration::ZERO).await;
+        let running = session.mutex("running").lock().await.unwrap();
+        let waiter = spawn_waiter(session.mutex("running").lock()).await;
+        let stopped = session.mutex("stopped").lock().await.unwrap();
+        proxy.cut();
+        assert_eq!(stopped.lost().await, LossReason::DeadlinePassed);
+        waiter.await.unwrap().unwrap_err();
+        stopped.release().await.unwrap_err();
+        proxy.heal();
+        server.wait_for_count("stopped/", 0).await;
+        server.wait_for_count("running/", 1).await;
+        running.fence().verify(&server.client).await.unwrap();
+    }
+
+    async fn a_lost_session_is_revoked_although_its_handles_exist(server: Server) {
+        let (proxy, _sessions, session) = server.session_for_outage(Duration::ZERO).await;
+        server.client.put(baton_client::Put::new("k", "").lease(session.id().lease())).await.unwrap();
+        proxy.cut();
+        session.lost().await;
+        proxy.heal();
+        server.wait_for_count("k", 0).await;
+    }
+}
