@@ -1,6 +1,7 @@
 //! The conformance driver for `baton-recipes`. `sdk/conformance/README.md` describes the protocol.
 
 mod connection;
+mod guard;
 mod jobs;
 mod protocol;
 mod work;
@@ -12,17 +13,19 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use baton_client::Watch;
-use baton_recipes::{ActiveJob, Config, Error, LeaderEvent, MutexGuard, Settled};
+use baton_recipes::{ActiveJob, Config, Error, LeaderEvent, Settled};
 use baton_recipes::{LossReason, Session, ShardConfig, ShardGroup, shard_of};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 
 use connection::Connection;
-use protocol::{Command, Failure, Lock, Outcome, Request, emit};
-use work::{Held, Instruction, Works};
+use guard::Guard;
+use protocol::{Acquire, Command, Failure, Lock, Outcome, Request, emit};
+use work::{Handle, Held, Instruction, Works};
 
 /// Longer than any scenario, so that a worker never drops a handler that is slow to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -81,18 +84,16 @@ impl Driver {
     /// Returns the fields of the command's `done` event.
     async fn execute(self: &Arc<Self>, id: u64, command: Command) -> Result<Value, Failure> {
         match command {
-            Command::Lock(lock) => {
-                let session = self.connection.session().await?;
-                self.lock(id, &session, lock).await?;
+            Command::Lock(lock) => self.lock(id, None, lock).await?,
+            Command::Acquire(acquire) => self.acquire(id, acquire).await?,
+            Command::Resume { work } => {
+                let grant = self.works.get(work).resume().await?;
+                return Ok(json!({"token": grant.token().get().to_string()}));
             }
-            Command::Acquire { name } => {
-                let guard = self.connection.session().await?.mutex(name).lock().await?;
-                self.works
-                    .start(id, Held::Lock(guard.grant().clone()), Some(guard));
-            }
+            Command::Name { parts } => return Ok(json!({"name": baton_recipes::name(parts)})),
             Command::Release { work } => {
                 // `release` consumes the guard, so a second release cannot be expressed.
-                let guard = self.works.get(work).guard.lock().take();
+                let guard = self.works.get(work).take_guard();
                 if let Some(guard) = guard {
                     guard.release().await?;
                 }
@@ -111,7 +112,7 @@ impl Driver {
                     reason = "the command is meant to block the runtime"
                 )]
                 std::thread::sleep(Duration::from_millis(stall_ms.unwrap_or(0)));
-                let is_held = match &self.works.get(work).held {
+                let is_held = match self.works.get(work).held() {
                     Held::Lock(grant) => grant.is_held(),
                     Held::Job(job) => job.is_held(),
                     Held::Shard(shard) => shard.check().map(|()| true)?,
@@ -120,7 +121,7 @@ impl Driver {
                     return Err(Failure::new("Lost", "is_held() returned false"));
                 }
             }
-            Command::Put { work, key, value } => match &self.works.get(work).held {
+            Command::Put { work, key, value } => match self.works.get(work).held() {
                 Held::Lock(grant) => _ = grant.put(key, value).await?,
                 Held::Shard(shard) => _ = shard.put(key, value).await?,
                 Held::Job(_) => unreachable!("job handlers do not write"),
@@ -128,7 +129,7 @@ impl Driver {
             Command::Nest { work, run, fields } => {
                 let (reply, result) = oneshot::channel();
                 let outer = self.works.get(work);
-                let nested = self.clone().nested(id, outer.held.clone(), run, fields);
+                let nested = self.clone().nested(id, outer.held(), run, fields);
                 let _ = outer
                     .instructions
                     .send(Instruction::Nest(Box::pin(async move {
@@ -188,7 +189,7 @@ impl Driver {
                 let idle = self.works.idle();
                 // A shutdown waits for every guard, so its caller drops its own first.
                 for work in &idle {
-                    drop(self.works.get(*work).guard.lock().take());
+                    drop(self.works.get(*work).take_guard());
                 }
                 if self.connection.close().await? {
                     for work in idle {
@@ -236,7 +237,7 @@ impl Driver {
                 let command = serde_json::from_value(Value::Object(fields))
                     .map_err(|error| Failure::new("Other", error))?;
                 return match command {
-                    Command::Lock(lock) => self.lock(id, &session, lock).await,
+                    Command::Lock(lock) => self.lock(id, Some(session), lock).await,
                     command => self.execute(id, command).await.map(drop),
                 };
             }
@@ -269,23 +270,64 @@ impl Driver {
         let _ = cancellation.wait_for(|cancelled| *cancelled).await;
     }
 
-    async fn lock(&self, id: u64, session: &Session, lock: Lock) -> Result<(), Failure> {
-        let mutex = session.mutex(lock.name);
-        let has_started = AtomicBool::new(false);
-        let body = |grant| {
-            has_started.store(true, Relaxed);
-            self.works
-                .start(id, Held::Lock(grant), None)
-                .run(lock.blind)
+    async fn acquire(&self, id: u64, acquire: Acquire) -> Result<(), Failure> {
+        let session = self.connection.session().await?;
+        let guard = if acquire.election {
+            let campaign = session.election(acquire.name).campaign(acquire.value);
+            Guard::Leader(match acquire.priority {
+                Some(priority) => campaign.priority(priority).await?,
+                None => campaign.await?,
+            })
+        } else {
+            Guard::Exclusive(session.mutex(acquire.name).lock().await?)
+        };
+        let work = self
+            .works
+            .start(id, Held::Lock(guard.grant().clone()), Some(guard));
+        if acquire.watch {
+            tokio::spawn(work.watch());
+        }
+        Ok(())
+    }
+
+    /// `outer` is the session of the work that the block is nested in.
+    async fn lock(&self, id: u64, outer: Option<Session>, lock: Lock) -> Result<(), Failure> {
+        let deadline = lock
+            .timeout_ms
+            .map(|ms| Instant::now() + Duration::from_millis(ms));
+        let session = async {
+            match (outer, deadline) {
+                (Some(session), _) => Ok(session),
+                (None, Some(deadline)) => {
+                    Ok(self.connection.sessions()?.session_by(deadline).await?)
+                }
+                (None, None) => self.connection.session().await,
+            }
         };
         // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs
         // a guard.
-        let mut request = mutex.lock();
-        if let Some(ms) = lock.timeout_ms.or(lock.is_try.then_some(0)) {
-            request = request.timeout(Duration::from_millis(ms));
-        }
         let ending = if lock.blind || lock.nests {
-            match request.run(body).await {
+            let (session, has_started) = (session.await?, AtomicBool::new(false));
+            let body = |grant| {
+                has_started.store(true, Relaxed);
+                self.works
+                    .start(id, Held::Lock(grant), None)
+                    .run(lock.blind)
+            };
+            let deadline = deadline.or_else(|| lock.is_try.then(Instant::now));
+            let result = match lock.shared {
+                true => {
+                    by(deadline, session.rw_lock(lock.name).read())
+                        .run(body)
+                        .await
+                }
+                false => {
+                    by(deadline, session.mutex(lock.name).lock())
+                        .run(body)
+                        .await
+                }
+            };
+            match result {
                 // The library has one error for a waiter and a holder whose session was closed.
                 Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
                     return Err(connection::closed());
@@ -298,15 +340,24 @@ impl Driver {
                 result => result?,
             }
         } else {
-            let guard: MutexGuard = tokio::select! {
-                guard = request => match guard {
-                    Err(Error::Lost(LossReason::Closed)) => return Err(connection::closed()),
-                    guard => guard?,
-                },
+            let guard = async {
+                match guard_of(session.await?, &lock, deadline).await {
+                    Err(Error::Lost(LossReason::Closed)) => Err(connection::closed()),
+                    guard => guard?.ok_or_else(|| Failure::new("Busy", "the lock is not free")),
+                }
+            };
+            let guard = tokio::select! {
+                guard = guard => guard?,
                 () = self.cancelled(id) => return Err(Failure::new("Cancelled", "the future was dropped")),
             };
-            let ending = body(guard.grant().clone()).await;
-            guard.release().await?;
+            let work = self
+                .works
+                .start(id, Held::Lock(guard.grant().clone()), Some(guard));
+            let guard = GuardOf(self.works.get(work.number));
+            let ending = work.run(false).await;
+            if let Some(guard) = guard.0.take_guard() {
+                guard.release().await?;
+            }
             ending
         };
         match ending.outcome {
@@ -416,6 +467,40 @@ impl Driver {
         };
         Ok(worker.run(handler, stop).await?)
     }
+}
+
+/// Drops the guard of a lock block with the block's future.
+struct GuardOf(Arc<Handle>);
+
+impl Drop for GuardOf {
+    fn drop(&mut self) {
+        self.0.take_guard();
+    }
+}
+
+fn by<G>(
+    deadline: Option<Instant>,
+    request: baton_recipes::Acquire<G>,
+) -> baton_recipes::Acquire<G> {
+    match deadline {
+        Some(deadline) => request.deadline(deadline),
+        None => request,
+    }
+}
+
+/// Acquires a lock in the bare form. Returns `None` if a try finds it busy.
+async fn guard_of(
+    session: Session,
+    lock: &Lock,
+    deadline: Option<Instant>,
+) -> Result<Option<Guard>, Error> {
+    let (mutex, rw_lock) = (session.mutex(&lock.name), session.rw_lock(&lock.name));
+    Ok(match (lock.shared, lock.is_try) {
+        (false, false) => Some(Guard::Exclusive(by(deadline, mutex.lock()).await?)),
+        (false, true) => mutex.try_lock().await?.map(Guard::Exclusive),
+        (true, false) => Some(Guard::Shared(by(deadline, rw_lock.read()).await?)),
+        (true, true) => rw_lock.try_read().await?.map(Guard::Shared),
+    })
 }
 
 fn other(error: std::io::Error) -> Failure {

@@ -17,8 +17,12 @@ pub struct Request {
 #[serde(tag = "op", rename_all = "snake_case")]
 pub enum Command {
     Lock(Lock),
-    Acquire {
-        name: String,
+    Acquire(Acquire),
+    Resume {
+        work: usize,
+    },
+    Name {
+        parts: Vec<String>,
     },
     Release {
         work: usize,
@@ -94,8 +98,19 @@ pub struct Lock {
     #[serde(rename = "try")]
     pub is_try: bool,
     pub timeout_ms: Option<u64>,
+    pub shared: bool,
     pub blind: bool,
     pub nests: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub struct Acquire {
+    pub name: String,
+    pub election: bool,
+    pub value: String,
+    pub priority: Option<u16>,
+    pub watch: bool,
 }
 
 #[derive(Deserialize)]

@@ -3,13 +3,14 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use baton_recipes::{ActiveJob, Grant, MutexGuard, Shard};
+use baton_recipes::{ActiveJob, Grant, Shard};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::json;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
-use crate::protocol::{Ending, emit, from_bytes};
+use crate::guard::Guard;
+use crate::protocol::{Ending, Failure, emit, from_bytes};
 
 /// The resource that a work item holds.
 #[derive(Clone)]
@@ -28,10 +29,33 @@ pub enum Instruction {
 pub struct Handle {
     /// The command that started the work.
     id: u64,
-    pub held: Held,
+    /// Changes when the guard is resumed.
+    held: watch::Sender<Held>,
     pub instructions: mpsc::UnboundedSender<Instruction>,
-    /// The guard of an `acquire`, until its release.
-    pub guard: Mutex<Option<MutexGuard>>,
+    /// The guard of an `acquire` or a lock block, until its release.
+    guard: Mutex<Option<Guard>>,
+}
+
+impl Handle {
+    pub fn held(&self) -> Held {
+        self.held.borrow().clone()
+    }
+
+    pub fn take_guard(&self) -> Option<Guard> {
+        self.guard.lock().take()
+    }
+
+    /// Resumes the guard, and returns its new grant.
+    pub async fn resume(&self) -> Result<Grant, Failure> {
+        let guard = self.take_guard();
+        let mut guard = guard.ok_or_else(|| Failure::new("Lost", "the work has no guard"))?;
+        let resumed = guard.resume().await;
+        let grant = guard.grant().clone();
+        *self.guard.lock() = Some(guard);
+        resumed?;
+        self.held.send_replace(Held::Lock(grant.clone()));
+        Ok(grant)
+    }
 }
 
 /// Every work so far. A work's number is its index.
@@ -40,13 +64,14 @@ pub struct Works(Mutex<Vec<Option<Arc<Handle>>>>);
 
 impl Works {
     /// Registers a work for command `id`, and emits `started`.
-    pub fn start(&self, id: u64, held: Held, guard: Option<MutexGuard>) -> Work {
+    pub fn start(&self, id: u64, held: Held, guard: Option<Guard>) -> Work {
         let (sender, instructions) = mpsc::unbounded_channel();
+        let (current, changes) = watch::channel(held.clone());
         let mut works = self.0.lock();
         let number = works.len();
         works.push(Some(Arc::new(Handle {
             id,
-            held: held.clone(),
+            held: current,
             instructions: sender,
             guard: Mutex::new(guard),
         })));
@@ -70,7 +95,7 @@ impl Works {
         Work {
             id,
             number,
-            held,
+            held: changes,
             instructions,
             is_running: false,
         }
@@ -112,25 +137,43 @@ impl Works {
 
 pub struct Work {
     id: u64,
-    number: usize,
-    held: Held,
+    pub number: usize,
+    held: watch::Receiver<Held>,
     instructions: mpsc::UnboundedReceiver<Instruction>,
     is_running: bool,
 }
 
 impl Work {
+    /// Reports each loss signal of a bare hold, which is not running work.
+    pub async fn watch(mut self) {
+        self.instructions.close();
+        loop {
+            let held = self.held.borrow_and_update().clone();
+            stopped(&held).await;
+            emit(Some(self.id), "signal", json!({"work": self.number}));
+            if self.held.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
     /// Runs until `finish`. Unless it is `blind`, reports the signal to stop and keeps running.
     pub async fn run(mut self, blind: bool) -> Ending {
         self.is_running = true;
         let (mut subscribed, mut reports_loss) = (!blind, true);
         loop {
+            let held = self.held.borrow().clone();
             let instruction = tokio::select! {
-                () = stopped(&self.held), if subscribed => {
+                Ok(()) = self.held.changed() => {
+                    subscribed = !blind;
+                    continue;
+                }
+                () = stopped(&held), if subscribed => {
                     subscribed = false;
                     emit(Some(self.id), "signal", json!({"work": self.number}));
                     continue;
                 }
-                () = shard_lost(&self.held), if reports_loss && !subscribed => {
+                () = shard_lost(&held), if reports_loss && !subscribed => {
                     reports_loss = false;
                     emit(Some(self.id), "lost", json!({"work": self.number}));
                     continue;
