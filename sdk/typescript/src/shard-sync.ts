@@ -97,7 +97,8 @@ export class ShardSync {
     const options = { timeout: Infinity, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), onSend };
     while (session.isAlive() && !isAborted(signals)) {
       try {
-        const period = await session.awaitVerdict(signals);
+        // A suspended worker owns nothing, so a closing client need not wait for the verdict.
+        const period = await session.awaitVerdict([...signals, this.core.closing]);
         // A retry does not wait, because the deadline is approaching.
         const retryBody = { ...this.scope, session: session.id, version };
         const body = { ...retryBody, wait_ms: wait };
@@ -107,7 +108,7 @@ export class ShardSync {
         version = response.version ?? "0";
         this.#apply(response, { sent, safeMs: response.safe_ms ?? 0 });
       } catch (error) {
-        if (isAborted(signals)) return;
+        if (isAborted(signals) || error === this.core.closing.reason) return;
         if (isFinal(error)) throw error;
         await this.#pauseAfter(error);
       }

@@ -66,7 +66,7 @@ test("cancelling an acquisition in a batch frees its lock, and leaves the others
     assert.rejects(locks.acquire(name, { signal: cancel.signal })),
     locks.acquire(unique()),
   ]);
-  assert.deepEqual((await locks.query(name)).held, []);
+  await until(async () => (await locks.query(name)).held.length === 0);
 });
 
 test("a busy worker acknowledges with its claims", async (t) => {

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Busy, Conflict, Deadlock, detached, Invalid, Lost, type Lock, type LockOptions } from "baton-client";
+import { Busy, Conflict, Deadlock, detached, Invalid, Lost, name as nameOf, type Lock, type LockOptions } from "baton-client";
 
-import { aborted, connect, Gate, post, server, unique, until, waiters } from "./support.js";
+import { aborted, connect, Gate, mock, post, server, unique, until, waiters } from "./support.js";
 
 test("request returns the callback's result and releases the lock", async (t) => {
   const [{ locks }, name] = [await connect(t), unique()];
@@ -35,6 +35,29 @@ test("concurrent requests of one client run one at a time, in the order of the c
     indexes.flatMap((index) => [index, index]),
   );
 });
+
+test("a writer is granted after the readers that were called before it, and before the later ones", async (t) => {
+  const [{ locks }, name, granted] = [await connect(t), unique(), [] as string[]];
+  const modes = ["shared", "shared", "shared", "exclusive", "shared", "shared", "exclusive", "shared"] as const;
+  await Promise.all(modes.map((mode) => locks.request(name, { mode }, () => granted.push(mode))));
+  assert.deepEqual(granted, modes);
+});
+
+const UNORDERED: Record<string, [first: LockOptions, second: LockOptions]> = {
+  "a reader does not wait for another reader's request": [{ mode: "shared" }, { mode: "shared" }],
+  "a try-lock does not wait for an earlier request": [{}, { ifAvailable: true }],
+  "a request waits for an earlier one only until its timeout": [{}, { timeout: 1000 }],
+};
+
+for (const [claim, [first, second]] of Object.entries(UNORDERED)) {
+  test(claim, async (t) => {
+    const proxy = await mock(t, (call) => JSON.stringify(call.body).includes("unanswered") || call.forward());
+    const [{ locks }, name] = [await connect(t, { endpoints: proxy.endpoint, commandTimeout: 3_600_000 }), unique()];
+    locks.acquire(name, { ...first, value: "unanswered" }).catch(() => undefined);
+    await until(() => proxy.calls.some((call) => call.body.value === "unanswered"));
+    assert.ok(await locks.acquire(name, second));
+  });
+}
 
 test("ifAvailable passes null while the lock is held", async (t) => {
   const { locks } = await connect(t);
@@ -68,7 +91,7 @@ test("aborting a wait rejects with the signal's reason and leaves no waiter", as
   await waiters(client, held.name, 1);
   controller.abort(reason);
   await assert.rejects(waiting, reason);
-  assert.deepEqual((await client.locks.query(held.name)).pending, []);
+  await waiters(client, held.name, 0);
 });
 
 test("a signal that is already aborted rejects with AbortError", async (t) => {
@@ -132,6 +155,35 @@ test("names that Baton cannot store are Invalid", async (t) => {
 test("a name is stored as given, so that other clients contend for it", async (t) => {
   await using lock = await (await connect(t)).locks.acquire(`${unique()}/größe %2F 🔒`);
   assert.deepEqual(await post("/v1/fence", { lock: lock.name, fencing_token: String(lock.token) }), { valid: true });
+});
+
+test("names from arbitrary strings are valid and independent", async (t) => {
+  const client = await connect(t);
+  const cases: [string[], string][] = [
+    [["page", "https://example.com/docs"], "page:https%3A%2F%2Fexample.com%2Fdocs"],
+    [["page", "https://example.com/docs/intro"], "page:https%3A%2F%2Fexample.com%2Fdocs%2Fintro"],
+    [["", "%"], "%:%25"],
+    [["a:b"], "a%3Ab"],
+    [["a", "b"], "a:b"],
+    [["+readers"], "%2Breaders"],
+    [["baton.recipes"], "baton%2Erecipes"],
+    [["\0\x1f é🔒\ud800"], "%00%1F é🔒%uD800"],
+  ];
+  for (const [parts, expected] of cases) {
+    assert.equal(nameOf(...parts), expected);
+    await client.locks.acquire(expected, { timeout: 0 });
+  }
+});
+
+test("a status names the holder of a nested name as a blocker", async (t) => {
+  const [client, name] = [await connect(t), unique()];
+  await using nested = await client.locks.acquire(`${name}/intro`);
+  const { holders, blockers } = await client.locks.status(name);
+  assert.deepEqual(
+    [holders, blockers.map(({ key, token }) => [key.startsWith(`${name}/intro/`), token])],
+    [[], [[true, nested.token]]],
+  );
+  assert.equal(await client.election(name).leader(), null);
 });
 
 test("a misspelt option is Invalid and lists the options", async (t) => {
@@ -273,6 +325,12 @@ test("a semaphore grants permits up to its limit, and more once it is raised", a
   await assert.rejects(semaphore.request({ permits: 2, timeout: 0 }, Boolean), Busy);
   await semaphore.setLimit(4);
   assert.ok(await semaphore.request({ permits: 2 }, (hold) => hold.token > held.token));
+});
+
+test("a semaphore can be deleted only while it is idle", async (t) => {
+  const semaphore = (await connect(t)).semaphore(unique(), { limit: 2 });
+  await semaphore.request(() => assert.rejects(semaphore.delete(), Conflict));
+  assert.deepEqual([await semaphore.delete(), (await semaphore.status()).limit], [true, undefined]);
 });
 
 test("lowering a semaphore's limit below a waiter's permits is a Conflict", async (t) => {

@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { TestServer } from "baton-client/testing";
 
-import { connect, run, server, unique, until, waiters } from "./support.js";
+import { badGateway, connect, faulty, run, server, unique, until, waiters } from "./support.js";
 
 /** Runs an ES module until it exits by itself, and returns its output. `later` calls back only if the process is kept alive. */
 async function program(body: string, signal?: AbortSignal): Promise<string> {
@@ -92,6 +92,17 @@ test("an awaited lock keeps the process alive", async (t) => {
   await waiters(client, held.name, 1);
   await held.release();
   assert.equal(await output, "granted");
+});
+
+test("the retries of a release do not keep the process alive", async (t) => {
+  const proxy = await faulty(t);
+  proxy.faults.set("/v1/session/release", badGateway);
+  const body = `
+    const cancel = new AbortController();
+    const { locks } = new Client({ endpoints: "${proxy.endpoint}" });
+    await locks.request("${unique()}", { signal: cancel.signal }, () => cancel.abort());
+    console.log("done");`;
+  assert.equal(await program(body), "done");
 });
 
 test("many requests can share one signal without a warning", async () => {

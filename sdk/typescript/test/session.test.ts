@@ -158,9 +158,9 @@ test("a stale hold ID is retried with a new one", async (t) => {
 for (const [timeout, outcomes] of [
   [undefined, ["held"]],
   [0, ["held"]],
-  [4000, ["held", "Busy"]],
+  [3000, ["held", "Unavailable"]],
 ] as const) {
-  test(`a backlog of acquisitions with timeout ${timeout} is not an outage`, async (t) => {
+  test(`a backlog of acquisitions with timeout ${timeout} is never busy, and fails only at that timeout`, async (t) => {
     // At this pace, 200 requests take the connection pool more than 6 s.
     const fake = await mock(t, (call) => {
       if (call.path === ACQUIRE) setTimeout(() => call.reply(200, { state: "HELD", fencing_token: "1" }), 500);
@@ -179,15 +179,15 @@ for (const [timeout, outcomes] of [
   });
 }
 
-test("an acquisition that was never sent is not released", async (t) => {
+test("every ID is released, even if its acquisition was never sent", async (t) => {
   const proxy = await mock(t, (call) => call.path.startsWith(ACQUIRE) || call.forward());
   const [{ locks }, controller] = [await connect(t, { endpoints: proxy.endpoint, commandTimeout: 60_000 }), new AbortController()];
-  const results = Promise.allSettled(Array.from({ length: 600 }, () => locks.acquire(unique(), { signal: controller.signal })));
+  const results = Promise.allSettled(Array.from({ length: 300 }, () => locks.acquire(unique(), { signal: controller.signal })));
   await until(() => proxy.calls.some((call) => call.path === ACQUIRE));
   controller.abort();
   await results;
-  const released = proxy.calls.filter(({ path }) => path.startsWith(RELEASE)).flatMap(({ body }) => body.calls ?? body);
-  assert.ok(released.length < 600);
+  const releases = (): string => JSON.stringify(proxy.calls.filter(({ path }) => path.startsWith(RELEASE)).map(({ body }) => body));
+  await until(() => new Set(releases().match(/"id":"\d+"/g)).size === 300);
 });
 
 test("an acquisition that arrives after its cancellation has no effect", async (t) => {
@@ -195,6 +195,7 @@ test("an acquisition that arrives after its cancellation has no effect", async (
   const proxy = await interceptOnce(t, ACQUIRE, () => controller.abort());
   const { locks } = await connect(t, { endpoints: proxy.endpoint });
   await assert.rejects(locks.acquire(name, { signal: controller.signal }), { name: "AbortError" });
+  await until(() => proxy.calls.some((call) => call.path === RELEASE && call.response.writableEnded));
   await assert.rejects(post(ACQUIRE, proxy.calls.find((call) => call.path === ACQUIRE)?.body ?? {}), /STALE_HOLD_ID/);
 });
 

@@ -51,9 +51,9 @@ export async function post(
 }
 
 export async function until(condition: () => boolean | Promise<boolean>): Promise<void> {
-  const deadline = performance.now() + 60_000;
+  const deadline = process.uptime() + 60;
   while (!(await condition())) {
-    if (performance.now() > deadline) throw new Error(`timed out waiting for ${condition.toString()}`);
+    if (process.uptime() > deadline) throw new Error(`timed out waiting for ${condition.toString()}`);
     await delay(10);
   }
 }
@@ -150,6 +150,36 @@ export function interceptOnce(t: TestContext, path: string, handle: (call: Call)
     isDone = true;
     handle(call);
   });
+}
+
+export interface Faulty extends Mock {
+  /** What to do instead of forwarding the calls to a path, and its batches. */
+  faults: Map<string, (call: Call) => void>;
+}
+
+/** Starts a proxy whose faults a test can change. */
+export async function faulty(t: TestContext): Promise<Faulty> {
+  const faults: Faulty["faults"] = new Map();
+  return { faults, ...(await mock(t, (call) => (faults.get(call.path.replace(/\/batch$/, "")) ?? call.forward)(call))) };
+}
+
+export const hang = (): void => undefined;
+export const badGateway = (call: Call): void => call.reply(502, "Bad Gateway");
+
+/** Advances the clock of all clients for good. Timers and the server's leases do not notice. */
+export function skip(ms: number): void {
+  const now = performance.now.bind(performance);
+  performance.now = () => now() + ms;
+}
+
+/** Blocks the renewals and skips to the deadline. The lease lives on, as under a new Raft leader. */
+export async function passDeadline(client: Client, { faults }: Faulty): Promise<void> {
+  faults.set("/v1/session/renew", badGateway);
+  while (client.state === "connected" || client.state === "at_risk") skip((await client.health()).timeLeft);
+}
+
+export function queued(client: Client, name: string, count: number): Promise<void> {
+  return until(async () => Object.values(await client.locks.query(name)).flat().length === count);
 }
 
 /** Returns the address of a port that this process has just stopped listening on. */
