@@ -71,7 +71,7 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
 
     /** Waits for the resource without a timeout. Once the request has reached the cluster, it outlasts an outage. */
     public final Hold acquire() throws InterruptedException {
-        return acquireWithin(Clock.NEVER);
+        return acquisition(Clock.NEVER).run();
     }
 
     /**
@@ -82,12 +82,16 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
      * @throws UnavailableException if the cluster does not respond in time
      */
     public final Hold acquire(Duration timeout) throws InterruptedException {
-        return acquireWithin(Clock.nanos(timeout));
+        return acquisition(Clock.nanos(timeout)).run();
     }
 
     /** Acquires the resource if it is free. */
     public final Optional<Hold> tryAcquire() {
-        return Threads.uninterruptibly(() -> tryAcquire(Duration.ZERO));
+        try {
+            return Optional.of(Threads.uninterruptibly(acquisition(0)::run));
+        } catch (BusyException e) {
+            return Optional.empty();
+        }
     }
 
     /** Waits for the resource, and returns nothing if it stays busy. An outage throws. */
@@ -137,8 +141,8 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         return (int) context.transport.write("/v1/ask-to-release", body).number("asked");
     }
 
-    private Hold acquireWithin(long timeout) throws InterruptedException {
-        return new Acquisition(context, request, nested, maxHold, timeout).run();
+    private Acquisition acquisition(long timeout) {
+        return new Acquisition(context, request, nested, maxHold, timeout);
     }
 
     static <E extends Exception> Computation<Void, E> withoutResult(Action<E> work) {

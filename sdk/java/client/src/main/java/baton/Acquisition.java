@@ -2,7 +2,7 @@ package baton;
 
 /** One request for a hold, across the retries and sessions that it takes. */
 final class Acquisition {
-    private static final long RESIGNATION_POLL_MILLIS = 10;
+    private static final long RELEASE_POLL_MILLIS = 10;
 
     private final Context context;
     private final Json request;
@@ -15,6 +15,8 @@ final class Acquisition {
     private final long limit;
 
     private long callDeadline;
+    /** The hold of the last attempt, or null. */
+    private Hold previous;
 
     /** Starts the clock of a request that waits for {@code timeout} nanoseconds, or only tries if that is 0. */
     Acquisition(Context context, Json request, boolean nested, long maxHold, long timeout) {
@@ -68,9 +70,8 @@ final class Acquisition {
             while (true) {
                 checkAllowed();
                 Hold hold = new Hold(context, context.session(callDeadline), request, null);
-                if (request.has("priority") && hold.session.resigning.containsValue(request.text("election"))) {
-                    // The server refuses a priority until the session's previous candidacy has been released.
-                    Thread.sleep(RESIGNATION_POLL_MILLIS);
+                if (awaitsRelease(hold.session)) {
+                    Thread.sleep(RELEASE_POLL_MILLIS);
                 } else if (attempt(hold)) {
                     return hold;
                 }
@@ -86,6 +87,13 @@ final class Acquisition {
             Thread.interrupted();
             throw e;
         }
+    }
+
+    private boolean awaitsRelease(Session session) {
+        // A request with a timeout would report its own last attempt as busy.
+        return deadline != Clock.NEVER && previous != null && previous.session.isReleasing(previous.id())
+                // The server refuses a priority until the session's previous candidacy has been released.
+                || request.has("priority") && session.resigning.containsValue(request.text("election"));
     }
 
     private void checkAllowed() {
@@ -108,6 +116,7 @@ final class Acquisition {
                 .with("parent", parent(session));
         // The ID is taken last, because on an older server it goes stale when a later hold of another thread ends.
         long id = hold.register();
+        previous = hold;
         boolean handedOver = false;
         try {
             hold.acquireBody = body.with("id", id);

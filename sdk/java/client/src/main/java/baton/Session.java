@@ -204,6 +204,10 @@ final class Session {
         while (!awaitEnd(due)) {
             members().forEach(Member::resumeRelease);
             boolean live = isLive();
+            if (!live) {
+                // The thread that suspended the session may have failed halfway, and this thread is supervised.
+                refresh();
+            }
             Call call = renewalCall(live ? deadline() : Clock.NEVER);
             call.steady = !live;
             try {
@@ -456,6 +460,10 @@ final class Session {
 
     private synchronized boolean mayExistOnServer() {
         return !revoked && (loss == null || loss == RESTORED || loss.code() != LostException.Code.SESSION_EXPIRED);
+    }
+
+    boolean isReleasing(long holdId) {
+        return unreleased.contains(holdId);
     }
 
     private void confirmRelease(long holdId) {

@@ -213,7 +213,8 @@ public final class ShardWorker implements AutoCloseable {
                 Threads.LOG.log(Level.WARNING, "giving up " + shard + " of " + group + ": " + error);
                 return error;
             }
-            shard.fault.thenAccept(error -> context.threads.schedule(HANDLER_WAIT, () -> giveUp(sync, shard, error)));
+            long patience = Math.max(HANDLER_WAIT, shard.hold.session.stopMargin);
+            shard.fault.thenAccept(error -> context.threads.schedule(patience, () -> giveUp(sync, shard, error)));
             return handle(sync, shard);
         } finally {
             handlers.remove(shard.id(), Thread.currentThread());

@@ -77,6 +77,23 @@ class OutageTest {
     }
 
     @Test
+    void aRetriedRequestDoesNotOvertakeTheReleaseOfItsFirstAttempt() throws Exception {
+        cluster.respond("session/acquire", WAITING);
+        cluster.respond("session/release", REFUSAL);
+        cluster.respond("session/close", REFUSAL);
+        Session session = client.lock("a").context.session(Clock.NEVER);
+        FutureTask<Hold> waiter = MockCluster.inThread(() -> client.lock("a").acquire(Duration.ofMinutes(1)));
+        cluster.awaitRequests("session/acquire", 1);
+        session.end(LOSS);
+        cluster.awaitRequests("session/release", 4);
+        assertEquals(1, cluster.ids("acquire").size());
+        cluster.respond("session/acquire", MockCluster.HELD);
+        cluster.respond("session/release", MockCluster.OK);
+        cluster.respond("session/close", MockCluster.OK);
+        waiter.get().close();
+    }
+
+    @Test
     void interruptedWorkDoesNotWaitForTheClientsTimeout() {
         cluster.respond("session/release", SILENCE);
         assertThrows(InterruptedException.class, () -> client.lock("a").run(hold -> {
