@@ -45,7 +45,7 @@ class Block:
         assert task is not None
         assert entry is not None
         if sys.version_info < (3, 11) and entry.session.grace and not isinstance(task.cancel, _CountedCancel):
-            vars(task)["cancel"] = _CountedCancel(task)
+            task.cancel = _CountedCancel(task)  # type: ignore[method-assign]
         self.task = task
         self._claimant = claimant
         self._ticket = ticket
