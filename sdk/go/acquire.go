@@ -72,6 +72,8 @@ type acquisition struct {
 	enclosing enclosure
 	// queued is set once the server has put the request into the wait queue.
 	queued bool
+	// releasing is closed once the previous attempt is released, or is nil.
+	releasing <-chan struct{}
 }
 
 func (c *Client) acquisition(kind, name string, options ...AcquireOption) *acquisition {
@@ -209,6 +211,10 @@ func (a *acquisition) session(ctx context.Context, limit time.Time) (*session, e
 		ctx, cancel = context.WithDeadline(ctx, limit)
 		defer cancel()
 	}
+	if a.timeout != nil && a.releasing != nil {
+		// Otherwise the request could be busy because of its own previous attempt.
+		await(ctx, a.releasing)
+	}
 	if err := contextError(ctx); err != nil {
 		return nil, err
 	}
@@ -254,6 +260,7 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 	default:
 		_ = h.release(a.withdrawalTime())
 	}
+	a.releasing = h.releasing
 	if e.Reason == reasonStaleHoldID && !h.isNewest() {
 		return nil, errOvertaken
 	}

@@ -21,6 +21,8 @@ type cleanup struct {
 	request
 	// election is set for the release of a candidacy.
 	election string
+	// done is closed when the call needs no more retries.
+	done chan struct{}
 }
 
 // deliver retries a call until ctx ends, unless the server rejects it for good.
@@ -43,8 +45,9 @@ func (s *session) deliver(ctx context.Context, req request, out any) error {
 func (s *session) cleanUp(call *cleanup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cleanups[call] = true
+	s.cleanups[call], call.done = true, make(chan struct{})
 	s.background.start(func() {
+		defer close(call.done)
 		// A live session keeps what it has not released, so it also retries after a refusal.
 		for failures := 0; ; failures++ {
 			err := s.deliver(s.lease, call.request, nil)

@@ -24,6 +24,8 @@ type Hold struct {
 	releaseRequested chan struct{}
 	releaseOnce      sync.Once
 	releaseErr       error
+	// releasing is nil unless release has left its call to the background.
+	releasing <-chan struct{}
 	// endActivity lets Close proceed without the hold. It is nil for the SDK's own holds.
 	endActivity func()
 	// stopLimit is nil without a maximum hold time.
@@ -195,6 +197,7 @@ func (h *Hold) release(timeout time.Duration) error {
 	_, err := h.s.call(ctx, call.request, &response)
 	if err != nil {
 		h.s.cleanUp(call)
+		h.releasing = call.done
 	}
 	switch {
 	case loss != nil, surrendered:

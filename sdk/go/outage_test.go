@@ -109,6 +109,25 @@ func TestALostSessionIsClosedHoweverLongTheOutageLasts(t *testing.T) {
 	awaitLine(t, s, "a", 0)
 }
 
+func TestATryIsNotBusyBecauseOfItsOwnAttemptInALostSession(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	c := p.client(t, baton.Options{TTL: shortTTL, Timeout: patience})
+	for _, call := range []string{"renew", "release", "close"} {
+		p.set("/v1/session/"+call, badGateway)
+	}
+	p.set("/v1/session/acquire", loseResponse)
+	try := async(func() error { return errorOf(c.TryLock(ctx, "a")) })
+	awaitLine(t, s, "a", 1)
+	keepAlive(t, s.Endpoint, line(t, s, "a")[0].Session)
+	eventually(t, "the session is lost", func() bool { return p.count("/v1/session/close") > 0 })
+	p.set("/v1/session/acquire", nil)
+	p.set("/v1/session/renew", nil)
+	eventually(t, "the close is retried", func() bool { return p.count("/v1/session/close") > 6 })
+	p.set("/v1/session/close", nil)
+	ok(t, receive(t, try))
+}
+
 func TestNamesFromArbitraryStringsAreValidAndIndependent(t *testing.T) {
 	ctx, s := start(t)
 	for want, parts := range map[string][]string{

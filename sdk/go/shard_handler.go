@@ -93,7 +93,12 @@ func (t *shardTerm) watchForHang(shard *Shard) (stop func()) {
 	}
 	running, cancel := context.WithCancel(context.Background())
 	unwatch := context.AfterFunc(shard.hold.forfeited(), func() {
-		if fault := shard.ownFault(); fault != "" && sleep(running, handlerWait) {
+		fault, wait := shard.ownFault(), handlerWait
+		if loss := detailsOf(shard.hold.Check()); loss.Code == LossSuspended {
+			// A confirmed session would keep the shard forever.
+			fault, wait = loss.Message, t.s.grace
+		}
+		if fault != "" && sleep(running, max(wait, t.s.stopMargin)) {
 			t.giveUp(shard, fault)
 		}
 	})
