@@ -1042,6 +1042,9 @@ pub struct ListLocksRequest {
     /// Order of the entries. Default: `NAME`.
     #[prost(enumeration = "list_locks_request::Order", tag = "4")]
     pub order: i32,
+    /// Lists only the entries whose `election` is true.
+    #[prost(bool, tag = "5")]
+    pub elections_only: bool,
 }
 /// Nested message and enum types in `ListLocksRequest`.
 pub mod list_locks_request {
@@ -2541,7 +2544,8 @@ pub mod line_request {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LineResponse {
-    /// Holders, then waiters, in FIFO order. Empty if the resource is free.
+    /// Holders, then waiters, in FIFO order. Includes the 100 oldest foreign keys, such as the holders
+    /// of nested names. Empty if the resource is free.
     #[prost(message, repeated, tag = "1")]
     pub places: ::prost::alloc::vec::Vec<Place>,
     /// Candidates with a priority, in the order in which they would lead. Elections only. Empty if the caller may not read them.
@@ -3293,6 +3297,9 @@ pub struct OpenSessionResponse {
     /// As in `RenewSessionResponse`.
     #[prost(uint32, tag = "3")]
     pub safe_ms: u32,
+    /// As in `Capabilities`.
+    #[prost(uint64, tag = "4")]
+    pub cluster_incarnation: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewSessionRequest {
@@ -3306,6 +3313,10 @@ pub struct RenewSessionResponse {
     /// less a margin for clock drift. If it passes without another renewal, the client must treat all of its holds as lost.
     #[prost(uint32, tag = "1")]
     pub safe_ms: u32,
+    /// As in `Capabilities`. If it differs from that of `OpenSessionResponse`, the session was restored
+    /// from a backup, and may have expired in between.
+    #[prost(uint64, tag = "2")]
+    pub cluster_incarnation: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseSessionRequest {

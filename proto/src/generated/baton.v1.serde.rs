@@ -14766,6 +14766,9 @@ impl serde::Serialize for ListLocksRequest {
         if self.order != 0 {
             len += 1;
         }
+        if self.elections_only {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ListLocksRequest", len)?;
         if !self.filter.is_empty() {
             struct_ser.serialize_field("filter", &self.filter)?;
@@ -14781,6 +14784,9 @@ impl serde::Serialize for ListLocksRequest {
                 .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.order)))?;
             struct_ser.serialize_field("order", &v)?;
         }
+        if self.elections_only {
+            struct_ser.serialize_field("electionsOnly", &self.elections_only)?;
+        }
         struct_ser.end()
     }
 }
@@ -14795,6 +14801,8 @@ impl<'de> serde::Deserialize<'de> for ListLocksRequest {
             "after",
             "most",
             "order",
+            "elections_only",
+            "electionsOnly",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -14803,6 +14811,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksRequest {
             After,
             Most,
             Order,
+            ElectionsOnly,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -14828,6 +14837,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksRequest {
                             "after" => Ok(GeneratedField::After),
                             "most" => Ok(GeneratedField::Most),
                             "order" => Ok(GeneratedField::Order),
+                            "electionsOnly" | "elections_only" => Ok(GeneratedField::ElectionsOnly),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -14851,6 +14861,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksRequest {
                 let mut after__ = None;
                 let mut most__ = None;
                 let mut order__ = None;
+                let mut elections_only__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Filter => {
@@ -14879,6 +14890,12 @@ impl<'de> serde::Deserialize<'de> for ListLocksRequest {
                             }
                             order__ = Some(map_.next_value::<list_locks_request::Order>()? as i32);
                         }
+                        GeneratedField::ElectionsOnly => {
+                            if elections_only__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("electionsOnly"));
+                            }
+                            elections_only__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(ListLocksRequest {
@@ -14886,6 +14903,7 @@ impl<'de> serde::Deserialize<'de> for ListLocksRequest {
                     after: after__.unwrap_or_default(),
                     most: most__.unwrap_or_default(),
                     order: order__.unwrap_or_default(),
+                    elections_only: elections_only__.unwrap_or_default(),
                 })
             }
         }
@@ -18622,6 +18640,9 @@ impl serde::Serialize for OpenSessionResponse {
         if self.safe_ms != 0 {
             len += 1;
         }
+        if self.cluster_incarnation != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.OpenSessionResponse", len)?;
         if self.session != 0 {
             #[allow(clippy::needless_borrow)]
@@ -18633,6 +18654,11 @@ impl serde::Serialize for OpenSessionResponse {
         }
         if self.safe_ms != 0 {
             struct_ser.serialize_field("safeMs", &self.safe_ms)?;
+        }
+        if self.cluster_incarnation != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("clusterIncarnation", ToString::to_string(&self.cluster_incarnation).as_str())?;
         }
         struct_ser.end()
     }
@@ -18649,6 +18675,8 @@ impl<'de> serde::Deserialize<'de> for OpenSessionResponse {
             "ttlMs",
             "safe_ms",
             "safeMs",
+            "cluster_incarnation",
+            "clusterIncarnation",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -18656,6 +18684,7 @@ impl<'de> serde::Deserialize<'de> for OpenSessionResponse {
             Session,
             TtlMs,
             SafeMs,
+            ClusterIncarnation,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -18680,6 +18709,7 @@ impl<'de> serde::Deserialize<'de> for OpenSessionResponse {
                             "session" => Ok(GeneratedField::Session),
                             "ttlMs" | "ttl_ms" => Ok(GeneratedField::TtlMs),
                             "safeMs" | "safe_ms" => Ok(GeneratedField::SafeMs),
+                            "clusterIncarnation" | "cluster_incarnation" => Ok(GeneratedField::ClusterIncarnation),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -18702,6 +18732,7 @@ impl<'de> serde::Deserialize<'de> for OpenSessionResponse {
                 let mut session__ = None;
                 let mut ttl_ms__ = None;
                 let mut safe_ms__ = None;
+                let mut cluster_incarnation__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Session => {
@@ -18728,12 +18759,21 @@ impl<'de> serde::Deserialize<'de> for OpenSessionResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::ClusterIncarnation => {
+                            if cluster_incarnation__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("clusterIncarnation"));
+                            }
+                            cluster_incarnation__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(OpenSessionResponse {
                     session: session__.unwrap_or_default(),
                     ttl_ms: ttl_ms__.unwrap_or_default(),
                     safe_ms: safe_ms__.unwrap_or_default(),
+                    cluster_incarnation: cluster_incarnation__.unwrap_or_default(),
                 })
             }
         }
@@ -24228,9 +24268,17 @@ impl serde::Serialize for RenewSessionResponse {
         if self.safe_ms != 0 {
             len += 1;
         }
+        if self.cluster_incarnation != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.RenewSessionResponse", len)?;
         if self.safe_ms != 0 {
             struct_ser.serialize_field("safeMs", &self.safe_ms)?;
+        }
+        if self.cluster_incarnation != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("clusterIncarnation", ToString::to_string(&self.cluster_incarnation).as_str())?;
         }
         struct_ser.end()
     }
@@ -24244,11 +24292,14 @@ impl<'de> serde::Deserialize<'de> for RenewSessionResponse {
         const FIELDS: &[&str] = &[
             "safe_ms",
             "safeMs",
+            "cluster_incarnation",
+            "clusterIncarnation",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             SafeMs,
+            ClusterIncarnation,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -24271,6 +24322,7 @@ impl<'de> serde::Deserialize<'de> for RenewSessionResponse {
                     {
                         match value {
                             "safeMs" | "safe_ms" => Ok(GeneratedField::SafeMs),
+                            "clusterIncarnation" | "cluster_incarnation" => Ok(GeneratedField::ClusterIncarnation),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -24291,6 +24343,7 @@ impl<'de> serde::Deserialize<'de> for RenewSessionResponse {
                     V: serde::de::MapAccess<'de>,
             {
                 let mut safe_ms__ = None;
+                let mut cluster_incarnation__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::SafeMs => {
@@ -24301,10 +24354,19 @@ impl<'de> serde::Deserialize<'de> for RenewSessionResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::ClusterIncarnation => {
+                            if cluster_incarnation__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("clusterIncarnation"));
+                            }
+                            cluster_incarnation__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(RenewSessionResponse {
                     safe_ms: safe_ms__.unwrap_or_default(),
+                    cluster_incarnation: cluster_incarnation__.unwrap_or_default(),
                 })
             }
         }

@@ -99,6 +99,7 @@ impl Session {
             session,
             ttl_ms,
             safe_ms,
+            ..
         } = opened;
         let recorder = recorder.clone();
         let journal = Journal { recorder, session };
