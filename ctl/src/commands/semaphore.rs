@@ -1,4 +1,4 @@
-//! `batonctl semaphore`: runs a command while holding permits, shows a semaphore, and sets its limit.
+//! `batonctl semaphore`: runs a command while holding permits, and shows, resizes or deletes one.
 
 use std::ffi::OsString;
 
@@ -10,12 +10,12 @@ use super::hold::blockers::DIAGNOSTICS_TIMEOUT;
 use super::hold::nesting::Wanted;
 use super::hold::{Held, Holding, Wording};
 use super::inspect::Kind;
-use super::session::{Options, TEMPORARY_TTL};
+use super::session::{Options, TEMPORARY_TTL, with_session};
 use super::{text, verbs};
 use crate::arguments::name_and_command;
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::{self, Column, json_line, queue_stderr, table_or_columns, word};
+use crate::output::{self, Column, json_line, print_stderr, queue_stderr, table_or_columns, word};
 use crate::signals::Signals;
 use crate::supervisor::HoldKind;
 
@@ -23,7 +23,7 @@ use crate::supervisor::HoldKind;
 #[derive(Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    override_usage = "batonctl semaphore [options] <NAME> --limit=<LIMIT> -- COMMAND...\n       batonctl semaphore show <NAME>\n       batonctl semaphore limit <NAME> <LIMIT>",
+    override_usage = "batonctl semaphore [options] <NAME> --limit=<LIMIT> -- COMMAND...\n       batonctl semaphore show <NAME>\n       batonctl semaphore limit <NAME> <LIMIT>\n       batonctl semaphore --delete <NAME>",
     after_help = "\
 Waits for the permits, runs the command, releases the permits, and exits with the command's exit
 code. Permits are granted in FIFO order, so small requests cannot starve a large one. Exit codes,
@@ -31,7 +31,7 @@ signals and lease loss are handled as in `batonctl lock`: the command is stopped
 can be granted to another client.
 
 The first client to use a semaphore sets its limit, and a different --limit only prints a warning.
-Use `batonctl semaphore limit` to change the limit.
+Use `batonctl semaphore limit` to change the limit. It is stored until you remove it with --delete.
 
 If the semaphore is named show, limit or help, put -- before the name.
 
@@ -70,6 +70,10 @@ struct Run {
     /// Exit with code 75 instead of waiting if the permits are not available
     #[arg(long = "try")]
     only_try: bool,
+    /// Delete the stored limit of a semaphore that has no holders or waiters
+    // A subcommand would take over the semaphore that is named "delete".
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["arguments", "command", "limit"])]
+    delete: Option<String>,
     #[command(flatten)]
     options: Options,
 }
@@ -136,6 +140,14 @@ async fn set_limit(
     ))
 }
 
+async fn delete(context: &Context, name: &str) -> Result<()> {
+    let deleted = with_session(context, async |it| it.semaphore(name, 1)?.delete().await);
+    if !deleted.await? {
+        print_stderr(format_args!("Warning: semaphore {name:?} did not exist."));
+    }
+    output::print_line(format!("Semaphore {name} deleted"))
+}
+
 /// Warns, even with `--quiet`, if `--limit` was given and has no effect. Returns whether it warned.
 async fn warn_if_limit_differs(semaphore: &baton_recipes::Semaphore, given: Option<u32>) -> bool {
     let Some(given) = given else {
@@ -157,6 +169,9 @@ async fn warn_if_limit_differs(semaphore: &baton_recipes::Semaphore, given: Opti
 
 impl Run {
     async fn run(self, context: &Context) -> Result<()> {
+        if let Some(name) = &self.delete {
+            return delete(context, name).await;
+        }
         let words = name_and_command(&self.arguments, &self.command);
         let [name, command @ ..] = &words[..] else {
             return Err(Failure::arguments(

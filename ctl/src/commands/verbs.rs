@@ -53,6 +53,9 @@ fn meant(kind: Kind, arguments: &[OsString], command: &[OsString]) -> Option<Str
         "release" | "unlock" | "resign" | "delete" | "del" | "rm" | "remove" | "reset" => {
             match kind {
                 Kind::Once => format!("once forget {name}"),
+                Kind::Semaphore if !matches!(verb, "release" | "unlock" | "resign") => {
+                    format!("semaphore --delete {name}")
+                }
                 Kind::Semaphore | Kind::Rate => format!("{own} --help"),
                 _ => format!("lock release {name} --token=TOKEN"),
             }
@@ -87,6 +90,7 @@ mod tests {
     fn a_verb_suggests_the_command_that_does_it() {
         for (kind, line, expected) in [
             (Kind::Semaphore, "list", "list semaphores"),
+            (Kind::Semaphore, "delete a/b", "semaphore --delete a/b"),
             (Kind::Lock, "status", "list locks"),
             (Kind::Lock, "status a/b", "describe lock a/b"),
             (Kind::Lock, "shwo", "lock show"),

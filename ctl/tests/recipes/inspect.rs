@@ -95,6 +95,19 @@ async fn a_verb_in_place_of_a_name_is_acquired_with_a_suggestion() {
 }
 
 #[tokio::test]
+async fn only_a_semaphore_without_holders_is_deleted() {
+    let server = Server::start().await;
+    let mut holder = Background::start(&server.address, &["semaphore", "delete"]);
+    holder.line().await;
+    let refused = server.ctl("semaphore --delete delete").await;
+    assert!(refused.err.contains("has holders or waiters"), "{refused}");
+    holder.signal(rustix::process::Signal::TERM);
+    holder.wait().await;
+    server.ok("semaphore --delete delete").await;
+    assert_eq!(server.ok("list semaphores").await.out, "No semaphores\n");
+}
+
+#[tokio::test]
 async fn bidirectional_controls_in_names_and_labels_are_escaped() {
     let server = Server::start().await;
     let arguments = ["lock", "a\u{202e}b", "--label=c\u{2066}d"];
