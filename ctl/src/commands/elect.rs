@@ -192,7 +192,7 @@ impl Elect {
                 holding.finish_try(tried).await?
             }
             Some(priority) => {
-                let campaign = election.campaign_with_priority(&value, priority);
+                let campaign = election.campaign(&value).priority(priority);
                 holding.wait_with_priority(campaign).await?
             }
             None => holding.wait(election.campaign(&value)).await?,

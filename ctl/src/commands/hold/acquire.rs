@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use baton_recipes::{Acquire, Error, Hold, Position};
+use baton_recipes::{Acquire, Error, Hold, Leadership, Position};
 use tokio::sync::oneshot;
 
 use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied, nesting};
-use crate::error::{Failure, NOT_ACQUIRED, Result};
+use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::go;
 use crate::output::word;
 use crate::signals::exit_code_for;
@@ -24,45 +24,35 @@ impl<'a> Holding<'a> {
         G: From<Hold> + Into<Held> + 'static,
     {
         let (enqueued, position) = oneshot::channel();
-        let mut acquire = acquire.on_enqueued(move |position| {
+        let acquire = acquire.on_enqueued(move |position| {
             let _ = enqueued.send(position);
         });
-        if let Some(timeout) = self.options.timeout {
-            acquire = acquire.timeout(timeout);
-        }
-        self.wait_for(acquire.into_future(), position).await
+        self.wait_for(acquire, position).await
     }
 
     /// Waits as a candidate with a priority, outside the queue, and reports progress.
-    pub async fn wait_with_priority<G: Into<Held>>(
-        &mut self,
-        acquiring: impl Future<Output = std::result::Result<G, Error>>,
-    ) -> Result<Held> {
+    pub async fn wait_with_priority(&mut self, acquire: Acquire<Leadership>) -> Result<Held> {
         let (enqueued, position) = oneshot::channel();
         // The whole queue is ahead of such a candidate.
         let _ = enqueued.send(Position(1));
-        let Some(limit) = self.options.timeout else {
-            return self.wait_for(acquiring, position).await;
-        };
-        let limited = async {
-            let acquired = tokio::time::timeout(limit, acquiring).await;
-            acquired.unwrap_or(Err(Error::TimedOut(limit)))
-        };
-        self.wait_for(limited, position).await
+        self.wait_for(acquire, position).await
     }
 
-    async fn wait_for<G: Into<Held>>(
+    async fn wait_for<G: From<Hold> + Into<Held> + 'static>(
         &mut self,
-        acquiring: impl Future<Output = std::result::Result<G, Error>>,
+        mut acquire: Acquire<G>,
         mut position: oneshot::Receiver<Position>,
     ) -> Result<Held> {
+        if let Some(timeout) = self.options.timeout {
+            acquire = acquire.timeout(timeout);
+        }
         let mut state = self.session.state();
         let mut in_jeopardy = false;
         let subject = format!(
             "the wait queue position for {} {:?}",
             self.words.what, self.name
         );
-        let mut acquiring = std::pin::pin!(acquiring);
+        let mut acquiring = acquire.into_future();
         let mut is_enqueued = false;
         let mut interval = PROGRESS_INTERVAL;
         // Outside the loop, because every lease renewal would restart it there.
@@ -102,10 +92,9 @@ impl<'a> Holding<'a> {
                                 go::duration(self.session.ttl()),
                                 word(self.name)
                             ));
-                        } else {
-                            self.close().await;
+                            return Err(failure);
                         }
-                        Err(failure)
+                        Err(self.give_up(failure).await)
                     }
                 },
                 failure = &mut deadlock => {
@@ -142,12 +131,13 @@ impl<'a> Holding<'a> {
         &self,
         tried: std::result::Result<Option<G>, Error>,
     ) -> Result<Held> {
-        if let Ok(Some(guard)) = tried {
-            return Ok(self.report_acquired(guard.into()));
+        match tried {
+            Ok(Some(guard)) => return Ok(self.report_acquired(guard.into())),
+            Ok(None) => {}
+            Err(error) => return Err(self.give_up(error.into()).await),
         }
         let blockers = self.blockers().await.unwrap_or_default();
         self.close().await;
-        tried?;
         if let Some(failure) = self.nested_wait().blocked_by_ancestor().await {
             return Err(failure);
         }
@@ -158,6 +148,24 @@ impl<'a> Holding<'a> {
                 self.words.what, self.name, blockers.text
             ),
         ))
+    }
+
+    /// Closes the session after an error. An outage during `--timeout` has the exit code of a
+    /// timeout, but does not blame a holder.
+    async fn give_up(&self, failure: Failure) -> Failure {
+        if !failure.is_transient {
+            self.close().await;
+            return failure;
+        }
+        let _ = tokio::time::timeout(CLEANUP_TIMEOUT, self.close()).await;
+        if failure.code == LOST || self.options.timeout.is_none() {
+            return failure;
+        }
+        let what = format!(
+            "{} {:?} was not acquired, because the cluster is unavailable",
+            self.words.what, self.name
+        );
+        failure.about(&what).with_code(NOT_ACQUIRED)
     }
 
     fn nested_wait(&self) -> nesting::Wait<'a> {
