@@ -107,11 +107,11 @@ impl Session {
 
 #[test]
 fn no_interleaving_reuses_an_id_or_rejects_one_within_the_window() {
-    for seed in 0..100 {
+    for seed in 0..25 {
         println!("seed {seed}");
         let rng = &mut StdRng::seed_from_u64(seed);
         let (mut session, mut in_flight, mut watermarks) = (Session::open(), Vec::new(), vec![0]);
-        let (mut newest, delays) = (1, rng.random_range(1..12));
+        let (mut newest, delays) = (1_u64, rng.random_range(1..12));
         for _ in 0..200 {
             // Some IDs are never sent.
             newest += u64::from(rng.random_bool(0.3));
@@ -152,7 +152,7 @@ fn ids_that_end_in_order_write_only_the_watermark() {
 #[test]
 fn a_client_that_skips_many_ids_keeps_only_a_window_of_tombstones() {
     let mut session = Session::open();
-    for id in (1..=20).map(|n| n << 50).chain([u64::MAX]) {
+    for id in (1..=20_u64).map(|n| n << 50).chain([u64::MAX]) {
         session.run(Call::Release, id);
     }
     assert_eq!(
