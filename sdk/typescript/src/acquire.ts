@@ -80,9 +80,12 @@ class Acquisition {
   async #awaitTurn(): Promise<void> {
     const { kind, fields } = this.resource;
     this.#joined = new Deferred();
-    const earlier = this.core.joinOrder.add(describe(this.resource), kind === "lock" && !fields.read, this.#joined.promise);
-    for (let wait; earlier && (wait = Math.min(this.#deadline.due - now(), this.#deadline.remaining())) > 0;) {
-      if ((await race(earlier, this.request.signals, wait)) !== TIMED_OUT) return;
+    let earlier = this.core.joinOrder.add(describe(this.resource), kind === "lock" && !fields.read, this.#joined.promise);
+    for (;;) {
+      this.#deadline.postpone();
+      const wait = Math.min(this.#deadline.due - now(), this.#deadline.remaining());
+      if (!earlier || wait <= 0) return;
+      if ((await race(earlier, this.request.signals, wait)) !== TIMED_OUT) earlier = undefined;
     }
   }
 
@@ -101,6 +104,7 @@ class Acquisition {
       if (hasReason(error, "BUSY") || hasReason(error, "STALE_HOLD_ID")) {
         session.removeHold(grant.id);
         if (error instanceof Busy) throw error;
+        this.#deadline.postpone();
         return undefined;
       }
       const isCancelled = isAborted(request.signals);

@@ -15,20 +15,27 @@ export class Deadline {
   readonly latest: number;
   /** Lifts the call timeout. Set once the cluster has queued the request. */
   outlastsOutage = false;
+  /** Start of the call timeout. */
+  #restarted: number;
 
   constructor(
     private readonly core: Core,
     readonly timeout: number,
     readonly began = now(),
   ) {
+    this.#restarted = began;
     this.due = began + timeout;
     this.latest = timeout === 0 ? Infinity : this.due + ALLOWANCE;
   }
 
-  /** Returns the time left for responses. Waiting behind calls that are served is not an outage. */
+  /** Restarts the call timeout at the latest response: a wait behind served calls is no outage. */
+  postpone(): void {
+    this.#restarted = Math.max(this.#restarted, this.core.transport.responded);
+  }
+
+  /** Returns the time left for responses. */
   remaining(): number {
-    const { transport, settings } = this.core;
-    const outage = this.outlastsOutage ? Infinity : Math.max(this.began, transport.responded) + settings.commandTimeout;
+    const outage = this.outlastsOutage ? Infinity : this.#restarted + this.core.settings.commandTimeout;
     return Math.min(this.latest, outage) - now();
   }
 
