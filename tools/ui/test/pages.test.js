@@ -17,6 +17,7 @@ test("every page of an empty cluster says that it is empty", async () => {
     const pages = {
         Overview: "No problems.",
         Locks: "No locks",
+        Elections: "No elections",
         "Wait-for graph": "No client is waiting",
         Barriers: "No double barriers",
         Sessions: "No sessions",
@@ -58,6 +59,7 @@ test("user data is rendered as text", async () => {
     const pages = {
         locks: "Renewing",
         [`lock/${name}`]: "Holder",
+        [`election/${name}`]: "Leader",
         [`queue/${name}`]: "Died",
         "group/markup": "Renewing",
         "": "Dead jobs",
@@ -86,6 +88,35 @@ test("a lock's page follows the holders and waiters of etcd clients", async () =
     await ui.shows("No such session")
     await ui.page.goBack()
     await ui.hasRows("Holders and waiters", columns, ["Holder | session b | Renewing"])
+})
+
+test("a lock's page names the holder of a nested name that blocks it", async () => {
+    await (await cluster.session("crawler")).acquire({ lock: "docs/intro" })
+    await ui.go("lock/docs")
+    await ui.shows(/the key docs\/intro\/\w+ is first in the wait queue until crawler releases it/)
+})
+
+test("the elections page lists no locks, and leads to the leader and the candidates", async () => {
+    await (await cluster.session("holder")).acquire({ lock: "vote-lock", value: "not a leader" })
+    await (await cluster.session("loner")).acquire({ election: "vote-alone" })
+    await (await cluster.session("first")).acquire({ election: "vote-main" })
+    await (await cluster.session("second")).acquire({ election: "vote-main" })
+    await (await cluster.session("third")).acquire({ election: "vote-main", priority: 3 })
+    await ui.go("elections?q=vote-")
+    const columns = ["Name", "Leader", "Other candidates"]
+    await ui.hasRows("Elections", columns, ["vote-alone | loner | 0", "vote-main | first | 2"])
+    assert.match((await ui.rows("Elections", ["Tenure"])).join(), /\d/)
+    await ui.main.getByRole("link", { name: "vote-main" }).click()
+    const succession = ["Leader | first", "Candidate 1 | second", "Candidate 2 priority 3 | third"]
+    await ui.hasRows("Leader and candidates", ["Position", "Client"], succession)
+})
+
+test("a foreign key blocks an election without leading it", async () => {
+    await (await cluster.session("nested")).acquire({ lock: "region/eu" })
+    await (await cluster.session("candidate")).acquire({ election: "region" })
+    await ui.go("elections?q=region")
+    await ui.hasRows("Elections", ["Tenure", "Other candidates"], ["– | 1"])
+    await ui.shows("Blocked by region/eu/")
 })
 
 test("a lock's page shows its write guards and its history", async () => {

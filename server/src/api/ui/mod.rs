@@ -41,7 +41,7 @@ macro_rules! files {
     };
 }
 
-static FILES: [File; 41] = files![
+static FILES: [File; 42] = files![
     "core/actions.js",
     "core/api.js",
     "core/bytes.js",
@@ -60,6 +60,7 @@ static FILES: [File; 41] = files![
     "style.css",
     "views/barriers.js",
     "views/cluster.js",
+    "views/elections.js",
     "views/groups.js",
     "views/guards.js",
     "views/hold-history.js",

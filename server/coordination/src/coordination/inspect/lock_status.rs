@@ -12,6 +12,7 @@ use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use baton_recipes_core::wait_queue::{keys, semaphore};
 use baton_state_machine::KeyRange;
 use bytes::Bytes;
+use tokio::sync::OnceCell;
 
 use super::resource;
 use crate::coordination::Coordinator;
@@ -101,8 +102,8 @@ pub(crate) struct LockStatus {
     pub(super) first: Option<(Bytes, pb::Place)>,
     pub(super) limit: u32,
     pub(super) permits: u32,
-    /// `None` without waiters, where it is not worth a read.
-    pub(super) usage: Option<Usage>,
+    /// Always set if there are waiters. Otherwise it is read on demand.
+    pub(super) usage: OnceCell<Usage>,
     /// The sessions of all holders and waiters.
     pub(super) sessions: Vec<i64>,
 }
@@ -113,14 +114,14 @@ impl LockStatus {
         let since = |revision| coordinator.wait_queues.since(revision);
         let first = status.queue().next();
         let has_candidates = status.candidates().next().is_some();
-        let is_blocked = first.is_some_and(|it| it.is_foreign());
-        let usage = match first {
+        let usage = match status.queue().find(|it| !it.is_foreign()) {
             _ if has_candidates => Some(Usage::Election),
-            _ if status.limit().is_some() || is_blocked => Some(Usage::Lock),
-            Some(holder) if oldest.is_some() => {
-                Some(Usage::of(coordinator.core(), holder.pair).await?)
+            _ if status.limit().is_some() => Some(Usage::Lock),
+            Some(client) if oldest.is_some() => {
+                Some(Usage::of(coordinator.core(), client.pair).await?)
             }
-            _ => None,
+            Some(holder) if holder.index == 0 => None,
+            _ => Some(Usage::Lock),
         };
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
         let permits = status.front().map(|it| it.permits());
@@ -133,9 +134,24 @@ impl LockStatus {
             first: first.map(keyed_place),
             limit: status.limit().unwrap_or(0),
             permits: permits.fold(0, u32::saturating_add),
-            usage,
+            usage: OnceCell::new_with(usage),
             sessions: status.entries().map(|it| it.pair.lease).collect(),
         })
+    }
+
+    /// Whether the wait queue is, or probably is, that of an election.
+    pub(super) async fn is_election(&self, core: &Core) -> Result<bool, RpcError> {
+        let Some((key, holder)) = &self.first else {
+            return Ok(self.usage.get() == Some(&Usage::Election));
+        };
+        let holder = KeyValue {
+            key: key.clone(),
+            lease: holder.session,
+            create_revision: holder.fencing_token,
+            ..KeyValue::default()
+        };
+        let usage = self.usage.get_or_try_init(|| Usage::of(core, &holder));
+        Ok(*usage.await? != Usage::Lock)
     }
 
     pub(super) fn is_semaphore(&self) -> bool {

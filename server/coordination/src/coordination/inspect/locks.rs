@@ -3,15 +3,15 @@
 use std::cmp::Reverse;
 
 use baton_proto::log::Caller;
-use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_proto::v1::list_locks_request::Order;
 use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::keys;
 use baton_recipes_core::wait_queue::status::StatusEntry;
 use bytes::Bytes;
+use tokio::task::consume_budget;
 
-use super::lock_status::{LockStatus, Usage, keyed_place, read_status};
+use super::lock_status::{LockStatus, keyed_place, read_status};
 use super::viewer::Viewer;
 use super::{resource, waits};
 use crate::base::clock::millis;
@@ -58,7 +58,13 @@ pub async fn list(
     let is_match = |lock: &&LockStatus| {
         filter.matches(&lock.resource.name) || lock.sessions.iter().any(|it| labeled.contains(it))
     };
-    let locks = survey.locks.iter().filter(is_match).collect();
+    let mut locks = Vec::new();
+    for lock in survey.locks.iter().filter(is_match) {
+        if !request.elections_only || lock.is_election(viewer.core()).await? {
+            locks.push(lock);
+        }
+        consume_budget().await;
+    }
     let mut locks = viewer.visible(locks, |it| it.resource.clone()).await;
     locks.sort_by_key(|lock| rank(lock, order));
     let cursor = |lock: &&LockStatus| {
@@ -156,18 +162,6 @@ async fn summarize(
     let mut firsts = complete(viewer, firsts).await?.into_iter();
     let mut infos = Vec::with_capacity(locks.len());
     for lock in locks {
-        let usage = match (lock.usage, &lock.first) {
-            (None, Some((key, holder))) => {
-                let holder = KeyValue {
-                    key: key.clone(),
-                    lease: holder.session,
-                    create_revision: holder.fencing_token,
-                    ..KeyValue::default()
-                };
-                Usage::of(viewer.core(), &holder).await?
-            }
-            (usage, _) => usage.unwrap_or(Usage::Lock),
-        };
         let holder = lock.first.as_ref().and_then(|_| firsts.next());
         infos.push(pb::LockInfo {
             resource: Some(lock.resource.clone()),
@@ -180,7 +174,7 @@ async fn summarize(
             longest_wait_ms: millis(lock.longest_wait),
             limit: lock.limit,
             permits: lock.permits,
-            election: usage != Usage::Lock,
+            election: lock.is_election(viewer.core()).await?,
         });
     }
     Ok(infos)

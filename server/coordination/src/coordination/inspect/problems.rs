@@ -217,7 +217,7 @@ fn lock(lock: &LockStatus, thresholds: Thresholds) -> Option<pb::Problem> {
     if lock.held < thresholds.long_hold || !is_stalled {
         return None;
     }
-    let (severity, remark) = match lock.usage? {
+    let (severity, remark) = match lock.usage.get()? {
         Usage::Lock => (Severity::Warning, ""),
         Usage::ProbablyElection => (Severity::Notice, ", which is normal if it is an election"),
         Usage::Election => return None,

@@ -11,6 +11,7 @@ import { route, url } from "./core/route.js"
 import { badge, callout, commaList, empty, pageLink } from "./core/widgets.js"
 import { barrierPage, barriersPage } from "./views/barriers.js"
 import { clusterPage, originOf } from "./views/cluster.js"
+import { electionsPage } from "./views/elections.js"
 import { groupPage, groupsPage } from "./views/groups.js"
 import { jobPage } from "./views/job.js"
 import { keysPage } from "./views/keys.js"
@@ -49,6 +50,7 @@ const TABS = [
             semaphore: name => lockPage({ kind: "SEMAPHORE", name }),
         },
     },
+    { title: "Elections", pages: { elections: electionsPage, election: name => lockPage({ kind: "LOCK", name }, true) } },
     { title: "Wait-for graph", pages: { waits: waitsPage } },
     { title: "Barriers", pages: { barriers: barriersPage, barrier: barrierPage } },
     { title: "Sessions", pages: { leases: sessionsPage, lease: sessionPage } },

@@ -17,15 +17,18 @@ import { problemBadges } from "./problems.js"
 import { leaseBadge, selector } from "./resources.js"
 import { deadlockCallouts, waitGraph } from "./waits.js"
 
-/** @param {pb.Resource & { name: string }} resource */
-export function lockPage(resource) {
+/**
+ * @param {pb.Resource & { name: string }} resource
+ * @param {boolean} [isElection] Whether to show an election, even if the server cannot tell it from a lock.
+ */
+export function lockPage(resource, isElection) {
     const { name, kind } = resource
     const { after } = route().parameters
     const result = query("/v1/lock/describe", { ...selector(resource), after, most: PAGE_SIZE })
-    const info = { ...result.value?.info, resource }
+    const info = { ...result.value?.info, resource, election: isElection ?? result.value?.info?.election }
     return [
         pageHeader(code(name), {
-            parent: pageLink("locks", "Locks"),
+            parent: isElection ? pageLink("elections", "Elections") : pageLink("locks", "Locks"),
             status: result.value && [badge("neutral", typeOf(info)), problemBadges(resource)],
             tools: result.value && [
                 kind === "SEMAPHORE" && limitButton(name, info),
@@ -63,7 +66,7 @@ function summary({ resource, holder, holders = 0, waiters, longest_wait_ms, elec
             : " is first in the wait queue until it is deleted, because it belongs to no client."
         return callout("bad", h("strong", null, "Blocked"), ": the key ", keyLink(atob(holder.foreign_key)), explanation)
     }
-    if (!holder && !waiters && !isSemaphore) return empty("The lock is free")
+    if (!holder && !waiters && !isSemaphore) return empty(election ? "No leader and no candidates" : "The lock is free")
     const held = isSemaphore
         ? h("strong", null, `${number(permits)} of ${count(limit, "permit")} held.`)
         : holder && [
@@ -72,9 +75,10 @@ function summary({ resource, holder, holders = 0, waiters, longest_wait_ms, elec
                   ? ` and ${count(holders - 1, "other")} hold it in shared mode.`
                   : ` has ${election ? "led" : "held it"} for ${duration(holder.since_ms)}.`,
           ]
+    const noun = election ? "candidate" : "client"
     const waiting = waiters
-        ? ` ${count(waiters, "client is", "clients are")} waiting, for ${waiters > 1 ? "up to " : ""}${duration(longest_wait_ms)}.`
-        : " No client is waiting."
+        ? ` ${count(waiters, `${noun} is`, `${noun}s are`)} waiting, for ${waiters > 1 ? "up to " : ""}${duration(longest_wait_ms)}.`
+        : ` No ${noun} is waiting.`
     const lease = holder?.lease
     return [
         callout("info", held, waiting),
@@ -94,21 +98,20 @@ function summary({ resource, holder, holders = 0, waiters, longest_wait_ms, elec
  */
 function placeTable(info, places, isFirstPage) {
     const holders = places.filter(place => place.holds).length
+    const [title, holder, waiter] = info.election
+        ? ["Leader and candidates", "Leader", "Candidate"]
+        : ["Holders and waiters", "Holder", "Waiter"]
     /** @type {(place: pb.Place, index: number) => import("../core/dom.js").Child} */
     function position({ foreign_key, holds, read, priority, release_requested }, index) {
         if (foreign_key) return badge("bad", "Foreign key")
         return [
-            holds
-                ? badge("info", info.election ? "Leader" : "Holder")
-                : isFirstPage
-                  ? `Waiter ${number(index - holders + 1)}`
-                  : "Waiter",
+            holds ? badge("info", holder) : isFirstPage ? `${waiter} ${number(index - holders + 1)}` : waiter,
             read && muted(" shared"),
             priority !== undefined && muted(` priority ${priority}`),
             release_requested && [" ", badge("warn", "Asked to release")],
         ]
     }
-    return table("Holders and waiters", places, place => `${place.fencing_token} ${place.session}`, [
+    return table(title, places, place => `${place.fencing_token} ${place.session}`, [
         { title: "Position", class: "nowrap", cell: position },
         {
             title: "Client",

@@ -5,7 +5,7 @@ import { count, duration, number } from "../core/format.js"
 import { route, urlWith } from "../core/route.js"
 import { pager, table } from "../core/table.js"
 import { commandHint, detail, emptyList, loaded, muted, pageHeader, queryList, searchBox } from "../core/widgets.js"
-import { keyLink, sessionLink, tally } from "../core/widgets.js"
+import { keyLink, nameLink, sessionLink, tally } from "../core/widgets.js"
 import { problemBadges } from "./problems.js"
 import { kindOf, leaseBadge, resourceLink } from "./resources.js"
 
@@ -42,11 +42,12 @@ export function locksPage() {
 function nameCell(info) {
     const { resource } = info
     const permits = resource?.kind === "SEMAPHORE" && `, ${number(info.permits)} of ${count(info.limit, "permit")} held`
-    return [resourceLink(resource), problemBadges(resource), typeOf(info) !== "Lock" && detail(typeOf(info), permits)]
+    const link = info.election ? nameLink("election", resource?.name) : resourceLink(resource)
+    return [link, problemBadges(resource), typeOf(info) !== "Lock" && detail(typeOf(info), permits)]
 }
 
 /** @param {pb.LockInfo} info */
-function holderCell({ holder, holders = 0 }) {
+export function holderCell({ holder, holders = 0 }) {
     if (!holder) return muted("Free")
     if (holder.foreign_key) return [h("span", { class: "bad" }, "Blocked by "), keyLink(atob(holder.foreign_key))]
     return [placeLink(holder), holders > 1 && muted(` and ${count(holders - 1, "other")}`)]
