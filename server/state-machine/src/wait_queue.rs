@@ -63,7 +63,8 @@ impl State {
 
     /// Returns the revision of a key's last put, even if the key is deleted but not yet compacted.
     pub fn last_put(&self, key: &[u8]) -> Option<i64> {
-        let changes = self.index.find(key)?.changes();
+        let key = KeyRange::new(Bytes::copy_from_slice(key), Bytes::new());
+        let changes = self.index.all_after(&key, None).next()?.changes();
         let puts = changes.filter(|(change, _)| !change.is_tombstone());
         puts.last().map(|(change, _)| change.main)
     }
