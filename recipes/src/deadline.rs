@@ -28,7 +28,10 @@ impl Deadline {
     }
 
     pub(crate) fn at(at: Instant) -> Self {
-        let timeout = at.saturating_duration_since(Instant::now());
+        let left = at.saturating_duration_since(Instant::now());
+        // Errors show the timeout, so it is rounded up to whole milliseconds.
+        let millis = left.subsec_nanos().div_ceil(1_000_000);
+        let timeout = Duration::from_secs(left.as_secs()) + Duration::from_millis(millis.into());
         Self { timeout, at }
     }
 
