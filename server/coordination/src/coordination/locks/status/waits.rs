@@ -1,5 +1,7 @@
 //! The wait-for graph as a caller may see it, for `Why` and the inspection calls.
 
+use std::collections::BTreeSet;
+
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
@@ -33,7 +35,11 @@ impl Coordinator {
         places: &[pb::Place],
         name: &str,
     ) -> Result<Option<VisibleWaits>, RpcError> {
-        let waiters = places.iter().map(|it| (it.session, it.fencing_token));
+        // The search visits all keys of each entry's session, which may hold many nested names.
+        let mut blockers = BTreeSet::new();
+        let is_root = |it: &&pb::Place| it.foreign_key.is_empty() || blockers.insert(it.session);
+        let roots = places.iter().filter(is_root);
+        let waiters = roots.map(|it| (it.session, it.fencing_token));
         let waiters: Vec<_> = waiters.collect();
         let Some(around) = self.wait_queues.waits_around(&waiters, name).await? else {
             return Ok(None);
