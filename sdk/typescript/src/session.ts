@@ -255,7 +255,8 @@ export class Session {
     const retry = async (): Promise<void> => {
       for (let failures = 0; ; failures++) {
         try {
-          return void (await release({ ...CLEANUP, signals: [this.#superseded.signal] }));
+          await release({ ...CLEANUP, signals: [this.#superseded.signal] });
+          return;
         } catch (error) {
           // A live session keeps what it has not released, so it also retries after a refusal.
           this.endIfExpired(error);
@@ -299,7 +300,10 @@ export class Session {
   /** Closes the session, unless work still uses a hold or claim. In that case, releases only the other holds. Never rejects. */
   async closeExcept(isInUse: (tenure: Tenure) => boolean): Promise<void> {
     const timeout = Math.min(this.#ttl, 3 * ATTEMPT_TIMEOUT);
-    if (![...this.#holds.values(), ...this.#claims.values()].some(isInUse)) return void (await race(this.#close(), [], timeout));
+    if (![...this.#holds.values(), ...this.#claims.values()].some(isInUse)) {
+      await race(this.#close(), [], timeout);
+      return;
+    }
     const unused = [...this.#holds].filter(([id, hold]) => id > 0 && !isInUse(hold)).map(([id]) => id);
     await Promise.allSettled([...unused, ...this.#unreleased.keys()].map((id) => this.#sendRelease(id, { ...CLEANUP, timeout })));
   }
