@@ -193,7 +193,13 @@ impl RateLimiter {
                     if let Some(pause) = waiter.pause(&quote, chance()) {
                         return Ok(Attempt::Pause(pause.min(quote.wait.max(left / 2))));
                     }
+                    let quoted_at = Instant::now();
                     match self.commit(bucket, quote).await {
+                        // The leader may have deleted the key since, after others took permits.
+                        Ok(Ok(_)) if quoted_at.elapsed() >= rate_limiter::IDLE => {
+                            found = None;
+                            continue;
+                        }
                         Ok(Ok(permits)) => return Ok(Attempt::Reserved(permits)),
                         Ok(Err(current)) => Ok(current),
                         Err(error) => Err(error),
