@@ -12,8 +12,8 @@ import (
 // cleanupTimeout limits the last calls of a closing client. If they fail, the session expires instead.
 const cleanupTimeout = 5 * time.Second
 
-// retryRound limits the calls of a retry loop that must notice the cluster's return soon, because
-// the attempts of one call get longer.
+// retryRound limits a call while the session is suspended or lost. The attempts of one call get
+// longer, which helps with a slow cluster, but would delay the recovery from an outage.
 const retryRound = 2 * firstAttemptTimeout
 
 // cleanup is a call that frees something on the server.
@@ -25,11 +25,19 @@ type cleanup struct {
 	done chan struct{}
 }
 
+// round returns the context of one call in a loop that outlasts outages.
+func (s *session) round(ctx context.Context) (context.Context, context.CancelFunc) {
+	if period := s.currentPeriod(); period.Err() == nil {
+		return alsoUntil(ctx, period)
+	}
+	return context.WithTimeout(ctx, retryRound)
+}
+
 // deliver retries a call until ctx ends, unless the server rejects it for good.
 func (s *session) deliver(ctx context.Context, req request, out any) error {
 	req.persistent = true
 	for retries := 0; ctx.Err() == nil; retries++ {
-		round, cancel := context.WithTimeout(ctx, retryRound)
+		round, cancel := s.round(ctx)
 		_, err := s.t.call(round, req, out)
 		cancel()
 		if s.endIfExpired(err); err == nil || !isRetriable(err) {

@@ -212,12 +212,8 @@ func (s *session) renew(sent instant) {
 		if !sleepUntil(s.ctx, sent.add(s.renewalInterval)) || !s.alive() {
 			return nil
 		}
-		ctx := s.currentPeriod()
-		if ctx.Err() != nil {
-			var cancel context.CancelFunc
-			ctx, cancel = context.WithTimeout(s.ctx, retryRound)
-			defer cancel()
-		}
+		ctx, cancel := s.round(s.ctx)
+		defer cancel()
 		var response renewal
 		renewed, err := s.call(ctx, req, &response)
 		if err != nil {

@@ -223,7 +223,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     const signals = [gracePeriod?.over.signal, core.closing];
     try {
       const period = await session.awaitVerdict(signals);
-      const status = await this.send(core.transport, { timeout: Infinity, signals: [...signals, period], isSteady: true });
+      const status = await this.send(core.transport, { timeout: Infinity, signals: [...signals, period] });
       // A concurrent call may have resumed the hold.
       if (!this.isSuspended() || period.aborted || gracePeriod !== this.#gracePeriod) return;
       if (status.state !== "HELD" || int64(status.fencing_token) !== this.token) {

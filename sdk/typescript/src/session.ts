@@ -25,8 +25,6 @@ const WATCH_DEFERRAL = 3000;
 const STANDBY_TTLS_MAX = 6;
 export const OPEN_PATH = "/v1/session/open";
 export const RENEW_PATH = "/v1/session/renew";
-/** Options of a call that frees something on the server. */
-const CLEANUP = { timeout: Infinity, isSteady: true, isBackground: true };
 
 export interface TrackedHold extends Tenure {
   update(status: HoldStatus, isStreamed: boolean): void;
@@ -83,6 +81,8 @@ export class Session {
   readonly #polls = new Set<Promise<unknown>>();
   /** The holds whose release is not confirmed, by ID. A candidacy names its election. */
   readonly #unreleased = new Map<bigint, { election: string | undefined; confirmed: Deferred }>();
+  /** Options of a call that must succeed soon after an outage, but also on a slow cluster. */
+  readonly #cleanup = { timeout: Infinity, isSteady: (): boolean => !this.isActive(), isBackground: true };
   #lastHoldId = 0n;
   #lastLocalId = 0n;
   #period = new AbortController();
@@ -236,7 +236,7 @@ export class Session {
     this.removeHold(id);
     try {
       if (timeout > 0 && this.isActive()) {
-        const { lost } = await this.#sendRelease(id, { timeout, latest, signals: [this.period], isSteady: true });
+        const { lost } = await this.#sendRelease(id, { timeout, latest, signals: [this.period] });
         return lost && toLost(lost);
       }
     } catch (error) {
@@ -255,7 +255,7 @@ export class Session {
     const retry = async (): Promise<void> => {
       for (let failures = 0; ; failures++) {
         try {
-          await release({ ...CLEANUP, signals: [this.#superseded.signal] });
+          await release({ ...this.#cleanup, signals: [this.#superseded.signal] });
           return;
         } catch (error) {
           // A live session keeps what it has not released, so it also retries after a refusal.
@@ -305,14 +305,16 @@ export class Session {
       return;
     }
     const unused = [...this.#holds].filter(([id, hold]) => id > 0 && !isInUse(hold)).map(([id]) => id);
-    await Promise.allSettled([...unused, ...this.#unreleased.keys()].map((id) => this.#sendRelease(id, { ...CLEANUP, timeout })));
+    await Promise.allSettled(
+      [...unused, ...this.#unreleased.keys()].map((id) => this.#sendRelease(id, { ...this.#cleanup, timeout })),
+    );
   }
 
   /** Releases everything. Retries until the cluster responds or the client is closed. Never rejects. */
   #close(): Promise<void> {
     this.#superseded.abort();
     return (this.#closing ??= this.#transport
-      .call("/v1/session/close", { session: this.id }, { ...CLEANUP, isUrgent: true })
+      .call("/v1/session/close", { session: this.id }, { ...this.#cleanup, isUrgent: true })
       .catch(() => undefined)
       .then(() => {
         this.#forgetReleases();
@@ -428,7 +430,7 @@ export class Session {
     await this.#repeat("renew", async () => {
       await sleep(this.#renewalInterval - sent.elapsed(), [this.period]);
       if (!this.isAlive()) return;
-      const until = this.period.aborted ? { signals: [this.ended], isSteady: true } : { signals: [this.period] };
+      const until = this.period.aborted ? { ...this.#cleanup, signals: [this.ended] } : { signals: [this.period] };
       const response = await this.#transport.call<RenewResponse>(RENEW_PATH, { session: this.id }, { ...options, ...until });
       if (!this.isAlive()) return;
       this.#extend(sent, response.safe_ms ?? 0);

@@ -165,7 +165,7 @@ export class ShardSync {
     const send = (options: CallOptions, fields = {}): Promise<object> =>
       this.core.transport.call("/v1/shards/release", { ...body, ...fields }, options);
     try {
-      await send({ timeout: Infinity, signals: [session.period], isSteady: true }, error && this.tracksFailures ? { error } : {});
+      await send({ timeout: Infinity, signals: [session.period] }, error && this.tracksFailures ? { error } : {});
     } catch {
       // An outage is not the worker's failure, and must not make the server delay the shards.
       session.cleanUp(send);

@@ -189,10 +189,11 @@ export class ShardWorker {
     while (!ownership.loss()) {
       if ((await race(handled, [ownership.lost.signal], ownership.untilStall).catch(() => TIMED_OUT)) !== TIMED_OUT) return;
     }
+    const { session } = ownership;
     // The server does not know of a suspension either, and a confirmed session keeps its shards.
-    const [loss, wait] = [ownership.loss(), ownership.fault ? HANDLER_WAIT : ownership.session.resumeTimeout];
+    const [loss, wait] = [ownership.loss(), ownership.fault ? HANDLER_WAIT : session.resumeTimeout];
     const fault = loss?.code === "SUSPENDED" ? loss : ownership.fault;
-    if (!fault || (await race(handled, [], wait)) !== TIMED_OUT) return;
+    if (!fault || (await race(handled, [], Math.max(wait, session.stopMargin))) !== TIMED_OUT) return;
     this.#warn(`giving up shard ${validate.show(ownership.shard)}, whose handler hangs: ${fault.message}`);
     void sync.release(ownership, fault.message);
   }

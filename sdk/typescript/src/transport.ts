@@ -62,8 +62,8 @@ export interface CallOptions {
   renewalTimeout?: number;
   /** Skips the wait for a slot in the pool. */
   isUrgent?: boolean;
-  /** Keeps the attempts of a small request from growing, so that it notices the cluster's return. */
-  isSteady?: boolean;
+  /** While true, the attempts of a small request do not grow, so it notices the cluster's return. */
+  isSteady?: () => boolean;
   /** Keeps the call out of batches, which it could delay. */
   mayBlock?: boolean;
   /** Throws `Unavailable` instead of retrying, unless an attempt may have taken effect. */
@@ -515,7 +515,7 @@ export class Transport {
     // An attempt that had only the last moments of its call says nothing about the endpoint.
     const wasBrief = now() - began < Math.min(ATTEMPT_TIMEOUT, this.#settings.commandTimeout / 2);
     if (failure.kind === "timeout" && wasBrief && call.remaining() <= 0) return;
-    const mayGrow = !call.options.isSteady || call.body.length > BATCHED_LENGTH_MAX;
+    const mayGrow = !call.options.isSteady?.() || call.body.length > BATCHED_LENGTH_MAX;
     if (failure.kind === "timeout" && mayGrow) call.timeouts.set(endpoint, (call.timeouts.get(endpoint) ?? 0) + 1);
     // Keep the more informative failure if this attempt was merely cut short.
     if (route.left.signal.aborted || call.remaining() <= 0) endpoint.lastFailure ??= failure.message;

@@ -239,6 +239,7 @@ class Engine:
         expiry = math.inf if timeout is None else (began or now()) + timeout
         latest = expiry + ALLOWANCE if timeout else math.inf
         queued, failures = False, 0
+        previous: Entry | None = None
         enclosure = enclosure or Enclosure(())
 
         def call_deadline() -> float:
@@ -253,6 +254,9 @@ class Engine:
             if queued:
                 deadline = call_deadline()
             try:
+                if previous and timeout is not None:
+                    # Otherwise the request could be busy because of its own previous attempt.
+                    await previous.session.await_release(previous, deadline, stop)
                 session = await self.session(deadline, stop)
                 if "priority" in body:
                     await session.await_resignation(name, deadline, stop)
@@ -297,6 +301,7 @@ class Engine:
                 raise
             finally:
                 if entry and not keep:
+                    previous = entry
                     await entry.session.release(entry, min(patience, latest - now()))
             enclosure.check()
             if timed_out and not stop.is_set():

@@ -201,6 +201,7 @@ class Entry(Tenure):
         # The body of Acquire.
         self.body: Json = {}
         self.needs_release = True
+        self.release_request: Request | None = None
         self._streamed = False
         self._warning = ""
         # Fires when the release begins.
@@ -547,6 +548,14 @@ class Session:
             if self.ended.is_set() or stop.is_set():
                 raise Interrupted
 
+    async def await_release(self, entry: Entry, deadline: float, stop: Signal) -> None:
+        """Waits until the cluster has confirmed the release of an entry that has ended."""
+        while entry.release_request in self._unreleased:
+            if not await wait_any(deadline, self._vacated, stop):
+                raise Unavailable(f"cannot release the previous attempt: {self._transport.describe_failures()}")
+            if stop.is_set():
+                raise Interrupted
+
     def _acquire_request(self, entry: Entry, deadline: float, *until: Signal) -> Request:
         may_block = "priority" in entry.body
         return Request("/v1/session/acquire", entry.body, deadline=deadline, until=until, may_block=may_block)
@@ -588,7 +597,7 @@ class Session:
         self._vacated._pulse()
         if not entry.needs_release or self._transport.closed:
             return
-        request = self._release_request(entry)
+        request = entry.release_request = self._release_request(entry)
         if timeout is not None:
             request.deadline = now() + timeout
         self._unreleased[request] = entry.body.get("election", "")
@@ -632,7 +641,13 @@ class Session:
 
     async def _deliver(self, request: Request) -> None:
         """Retries until the cluster responds, because a new Raft leader extends the lease of a lost session too."""
-        request.deadline, request.until, request.steady, request.timeouts = math.inf, (self._expired,), True, 0
+
+        def on_retry() -> None:
+            # Longer attempts help with a slow cluster, but would delay the recovery from an outage.
+            request.steady = not self.is_live()
+
+        request.deadline, request.until, request.on_retry, request.timeouts = math.inf, (self._expired,), on_retry, 0
+        on_retry()
         for failures in itertools.count():
             try:
                 await self._transport.send(request)

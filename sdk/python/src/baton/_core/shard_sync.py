@@ -213,7 +213,7 @@ class ShardSync:
         if not body["shards"]:
             return
         assert ownership.period is not None
-        request = Request("/v1/shards/release", body, deadline=math.inf, until=(ownership.period.ended,), steady=True)
+        request = Request("/v1/shards/release", body, deadline=math.inf, until=(ownership.period.ended,))
         try:
             await self._engine.send(request)
         except (BatonError, Interrupted) as error:

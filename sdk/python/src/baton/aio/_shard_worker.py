@@ -287,7 +287,11 @@ class ShardWorker:
 
     async def _outwait(self, sync: ShardSync, ownership: Ownership, handler: asyncio.Task[Exception | None]) -> None:
         """Waits for the handler of a lost ownership, but does not let it keep the shard from moving."""
-        if (error := ownership.own_fault()) and not await wait_any(now() + _HANDLER_WAIT, handler):
+        error, wait, session = ownership.own_fault(), _HANDLER_WAIT, ownership.session
+        if (loss := ownership.loss()) and loss.code == "SUSPENDED":
+            # A confirmed session would keep the shard forever.
+            error, wait = "the handler has not stopped after a suspension", session.grace
+        if error and not await wait_any(now() + max(wait, session.stop_margin), handler):
             log.warning("giving up shard %r of group %r, whose handler hangs: %s", ownership.shard, self._group, error)
             await sync.release(ownership, error)
         await wait_any(math.inf, handler)

@@ -40,8 +40,8 @@ final class Call {
     boolean optional;
     /** Factor for the timeouts of the next attempt, which grows so that a slow cluster still succeeds. */
     int patience = 1;
-    /** Keeps {@link #patience} at 1, so that the call notices soon that an outage is over. */
-    boolean steady;
+    /** While this session is not live, {@link #patience} stays 1, so that the call notices the end of an outage. */
+    Session recovers;
     /** Runs just before each attempt is sent. */
     Runnable onSend = () -> {};
     /** Set for a write. */

@@ -123,7 +123,7 @@ final class JobOutcome {
     private BatonException send(String path, Json request) {
         try {
             Call call = new Call(path, request, Clock.NEVER).write();
-            call.steady = path.equals("/v1/queue/return");
+            call.recovers = path.equals("/v1/queue/return") ? job.session : null;
             worker.deliveries.run(call);
             return null;
         } catch (BatonException e) {

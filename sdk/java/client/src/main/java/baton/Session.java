@@ -209,7 +209,7 @@ final class Session {
                 refresh();
             }
             Call call = renewalCall(live ? deadline() : Clock.NEVER);
-            call.steady = !live;
+            call.recovers = live ? null : this;
             try {
                 Json renewed = run(call);
                 extend(call.sentAt, renewed);
@@ -447,7 +447,7 @@ final class Session {
 
     private void deliver(Call call) {
         if (mayExistOnServer()) {
-            call.steady = true;
+            call.recovers = this;
             try {
                 transport.run(call);
             } catch (LostException e) {

@@ -348,7 +348,8 @@ final class Transport {
 
         /** Makes one attempt. Returns null, after any backoff, if the call should be retried. */
         Json attempt() throws InterruptedException {
-            call.patience = Math.min(call.steady ? 1 : PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
+            boolean steady = call.recovers != null && !call.recovers.isLive();
+            call.patience = Math.min(steady ? 1 : PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
             messages = call.messages;
             delay = 0;
             Json response = call.lane == Call.Lane.POOLED ? attemptInTurn(queueOf(call)) : conclude(send(call));
