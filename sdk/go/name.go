@@ -14,10 +14,14 @@ func Name(parts ...string) string {
 	for i, part := range parts {
 		escaped[i] = escapePart(part)
 	}
-	if name := strings.Join(escaped, ":"); name != "baton.recipes" {
-		return name
+	name := strings.Join(escaped, ":")
+	switch {
+	case name == "baton.recipes":
+		return "baton%2Erecipes"
+	case strings.HasPrefix(name, "-"):
+		return "%2D" + name[1:]
 	}
-	return "baton%2Erecipes"
+	return name
 }
 
 func escapePart(part string) string {

@@ -142,9 +142,10 @@ pub fn unescape(segment: &str) -> String {
 pub fn of_parts(parts: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
     let parts = Vec::from_iter(parts.into_iter().map(|it| escape_part(it.as_ref())));
     let name = parts.join(":");
-    match is_reserved(name.as_bytes()) {
-        true => name.replace('.', "%2E"),
-        false => name,
+    match name.strip_prefix('-') {
+        Some(rest) => format!("%2D{rest}"),
+        None if is_reserved(name.as_bytes()) => name.replace('.', "%2E"),
+        None => name,
     }
 }
 
@@ -171,6 +172,7 @@ mod tests {
     fn parts_are_escaped_and_joined() {
         assert_eq!(of_parts(["page", "a://b/"]), "page:a%3A%2F%2Fb%2F");
         assert_eq!(of_parts(["", "%+\n größe"]), "%:%25%2B%0A größe");
+        assert_eq!(of_parts(["-1", "-2"]), "%2D1:-2");
         assert_eq!(of_parts([b"a\xff"]), "a%FF");
         assert_eq!(of_parts(["baton.recipes"]), "baton%2Erecipes");
     }

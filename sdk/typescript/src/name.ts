@@ -13,7 +13,7 @@ const ESCAPED = /[^ -\u{10ffff}]|[%/:+]|\p{Surrogate}/gu;
 export function name(...parts: string[]): string {
   validate.listOf(validate.rule("a string", (part) => typeof part === "string"))(parts, "parts");
   const joined = parts.map((part) => part.replace(ESCAPED, percentEncode) || "%").join(":");
-  return joined === "baton.recipes" ? "baton%2Erecipes" : joined;
+  return joined === "baton.recipes" ? "baton%2Erecipes" : joined.replace(/^-/, "%2D");
 }
 
 function percentEncode(character: string): string {

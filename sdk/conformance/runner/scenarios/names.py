@@ -17,6 +17,7 @@ _VECTORS = {
     ("c++ \0\n\x1f\x7f",): "c%2B%2B %00%0A%1F\x7f",
     ("K\u00f6ln", "Ko\u0308ln", "\U0001f980\ufffd"): "K\u00f6ln:Ko\u0308ln:\U0001f980\ufffd",
     ("baton.recipes",): "baton%2Erecipes",
+    ("-1", "-2"): "%2D1:-2",
     ("baton.recipes", "a"): "baton.recipes:a",
 }
 _PIECES = (*"%/:+.\\ aA0\0\t\x1f\x7f\x80\u00e9\u2028\ufeff\ufffd\uffff\U0001f980", "%2F", "%u", "baton.recipes")
@@ -26,7 +27,7 @@ _RANDOM_NAMES = 100
 def _name(parts: Sequence[str]) -> str:
     """The definition in docs/recipes.md, for valid Unicode."""
     name = ":".join(re.sub(r"[%/:+\x00-\x1f]", lambda found: f"%{ord(found[0]):02X}", part) or "%" for part in parts)
-    return "baton%2Erecipes" if name == "baton.recipes" else name
+    return "baton%2Erecipes" if name == "baton.recipes" else re.sub("^-", "%2D", name)
 
 
 @case(38, quick=True)

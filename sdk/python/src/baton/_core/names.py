@@ -18,7 +18,7 @@ def name(*parts: Data) -> str:
     if not parts or not all(isinstance(part, (str, bytes)) for part in parts):
         raise Invalid(f"invalid name parts {parts!r:.100}: expected at least one str or bytes")
     joined = ":".join(map(_escape, parts))
-    return "baton%2Erecipes" if joined == "baton.recipes" else joined
+    return "baton%2Erecipes" if joined == "baton.recipes" else re.sub("^-", "%2D", joined)
 
 
 def _escape(part: Data) -> str:

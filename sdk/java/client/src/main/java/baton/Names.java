@@ -14,7 +14,7 @@ public final class Names {
      */
     public static String of(String... parts) {
         String name = Stream.of(parts).map(part -> encode(part, "%/:+")).collect(Collectors.joining(":"));
-        return name.equals("baton.recipes") ? "baton%2Erecipes" : name;
+        return name.equals("baton.recipes") ? "baton%2Erecipes" : name.replaceFirst("^-", "%2D");
     }
 
     /**
