@@ -1,6 +1,7 @@
 package baton;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Optional;
 
 /**
@@ -133,6 +134,15 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     /** Returns the holders and waiters of all clients. For a lock with several names, it reads the first. */
     public final LockStatus status() {
         return LockStatus.from(context.transport.read("/v1/line", Hold.resourceOf(request)));
+    }
+
+    /**
+     * Returns the foreign keys, oldest first: keys under the name that block it without holding it or waiting for it,
+     * such as the holder of a nested name. The server may list only the oldest.
+     */
+    public final List<LockStatus.Blocker> blockers() {
+        // Not part of the status, because another record component would break record patterns.
+        return LockStatus.blockers(context.transport.read("/v1/line", Hold.resourceOf(request)));
     }
 
     /** Completes {@link Hold#whenReleaseRequested} for the holders, and returns how many were asked. */

@@ -1,6 +1,7 @@
 package baton;
 
 import java.time.Duration;
+import java.util.List;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.function.Consumer;
@@ -74,6 +75,11 @@ public final class Election {
     /** Returns the leader as the holder, and the other candidates as waiters. */
     public LockStatus status() {
         return campaign("").status();
+    }
+
+    /** Returns the foreign keys, as {@link Acquirable#blockers} does. */
+    public List<LockStatus.Blocker> blockers() {
+        return campaign("").blockers();
     }
 
     /** Completes {@link Hold#whenReleaseRequested} for the leader. Returns 1, or 0 if there is no leader. */

@@ -11,16 +11,9 @@ import java.util.stream.Stream;
  * @param holders the holders, or the leader
  * @param waiters the waiters, in order of succession
  * @param limit total number of permits, if this is a semaphore that has a limit
- * @param blockers foreign keys, oldest first: keys under the name that block it without holding it or waiting for it,
- *     such as the holder of a nested name. The server may list only the oldest
+ * @see Acquirable#blockers
  */
-public record LockStatus(
-        List<Participant> holders, List<Participant> waiters, OptionalInt limit, List<Blocker> blockers) {
-    /** Creates a status without blockers. */
-    public LockStatus(List<Participant> holders, List<Participant> waiters, OptionalInt limit) {
-        this(holders, waiters, limit, List.of());
-    }
-
+public record LockStatus(List<Participant> holders, List<Participant> waiters, OptionalInt limit) {
     /**
      * A holder or waiter.
      *
@@ -50,11 +43,10 @@ public record LockStatus(
         return new LockStatus(
                 participants(line, true),
                 participants(line, false),
-                limit == 0 ? OptionalInt.empty() : OptionalInt.of(limit),
-                blockers(line));
+                limit == 0 ? OptionalInt.empty() : OptionalInt.of(limit));
     }
 
-    private static List<Blocker> blockers(Json line) {
+    static List<Blocker> blockers(Json line) {
         return line.list("places", Json.class).stream()
                 .filter(place -> !place.text("foreign_key").isEmpty())
                 .map(place -> new Blocker(

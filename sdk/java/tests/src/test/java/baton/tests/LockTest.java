@@ -48,8 +48,8 @@ class LockTest {
         try (Hold nested = client.lock("docs/intro").acquire()) {
             LockStatus status = client.lock("docs").status();
             assertEquals(List.of(), status.holders());
-            assertEquals(nested.token(), status.blockers().get(0).token());
-            assertTrue(status.blockers().get(0).key().startsWith("docs/intro/"));
+            assertEquals(nested.token(), client.lock("docs").blockers().get(0).token());
+            assertTrue(client.lock("docs").blockers().get(0).key().startsWith("docs/intro/"));
             assertEquals(Optional.empty(), client.election("docs").leader());
         }
     }
