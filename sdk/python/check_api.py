@@ -16,13 +16,21 @@ class IgnoreInitializers(griffe.Extension):
             attr.value = None
 
 
+def widens_a_literal(breakage: griffe.Breakage) -> bool:
+    """Returns whether a `Literal` alias has only gained values, which is like a new member of an enum."""
+    old, new = str(breakage.old_value), str(breakage.new_value)
+    if not (old.startswith("Literal[") and new.startswith("Literal[")):
+        return False
+    return set(old[8:-1].split(", ")) <= set(new[8:-1].split(", "))
+
+
 def main() -> int:
     extensions = griffe.load_extensions(IgnoreInitializers)
     old, new = (
         griffe.load("baton", search_paths=[path], extensions=extensions, allow_inspection=False, resolve_aliases=True)
         for path in sys.argv[1:]
     )
-    breakages = list(griffe.find_breaking_changes(old, new))
+    breakages = [each for each in griffe.find_breaking_changes(old, new) if not widens_a_literal(each)]
     for breakage in breakages:
         print(breakage.explain(), file=sys.stderr)
     return 1 if breakages else 0
