@@ -13,7 +13,7 @@ from .loss import SIGNAL_DELIVERY, VIGIL, outlive
 
 _TTL = 10
 _OUTAGE = 3 * _TTL
-_GRACE = {"BATON_SESSION_GRACE": "60s", "BATON_COMMAND_TIMEOUT": "10s"}
+_GRACE = {"BATON_SESSION_GRACE": "60s", "BATON_COMMAND_TIMEOUT": "20s"}
 
 
 async def _campaign(t: Trial, driver: Driver, suffix: str = "a") -> Work:

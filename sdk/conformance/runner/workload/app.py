@@ -18,8 +18,8 @@ TICK = 0.25
 #: A slot or a shard is idle after this many calls of `App.tick`. On a fast machine, they end before a long poll does, whose end
 #: would hide a lost wake-up.
 IDLE_TICKS = 24
-#: The consecutive calls of a recovery, such as a release, a close, an open, an acquire and a watch.
-_ROUND_TRIPS = 5
+#: The consecutive calls of a recovery (a release, a close, an open, an acquire and a watch), with one retry each.
+_ROUND_TRIPS = 10
 
 
 @dataclass(eq=False)
