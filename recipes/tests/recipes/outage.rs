@@ -1,8 +1,9 @@
 //! The rules of "Outages" in `docs/session-protocol.md`.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use baton_recipes::{Error, LossReason, Session, SessionManager};
+use tokio::time::Instant;
 
 use crate::support::{Server, is_unavailable, on_both, spawn_waiter};
 

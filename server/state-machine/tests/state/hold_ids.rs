@@ -108,7 +108,10 @@ impl Session {
 #[test]
 fn no_interleaving_reuses_an_id_or_rejects_one_within_the_window() {
     for seed in 0..25 {
-        println!("seed {seed}");
+        #[allow(clippy::print_stderr)]
+        {
+            eprintln!("seed {seed}");
+        }
         let rng = &mut StdRng::seed_from_u64(seed);
         let (mut session, mut in_flight, mut watermarks) = (Session::open(), Vec::new(), vec![0]);
         let (mut newest, delays) = (1_u64, rng.random_range(1..12));
