@@ -49,6 +49,8 @@ class Acquisition {
   #joined: Deferred | undefined;
   /** Resolves when the server no longer has the attempt that a loss or a suspension has ended. */
   #withdrawn: Promise<void> | undefined;
+  /** Whether the request does not join the wait queue, and so needs no withdrawal. */
+  #isTry: boolean;
 
   constructor(
     private readonly core: Core,
@@ -57,6 +59,7 @@ class Acquisition {
   ) {
     this.#deadline = new Deadline(core, request.timeout, request.began);
     this.#deadline.outlastsOutage = request.outlastsOutage ?? false;
+    this.#isTry = request.timeout === 0;
   }
 
   async run(): Promise<Grant> {
@@ -76,7 +79,7 @@ class Acquisition {
     }
   }
 
-  /** Lets earlier conflicting requests join first, but only until the timeout. The cluster decides. */
+  /** Lets earlier conflicting requests join first, until the timeout. The request then tries once. */
   async #awaitTurn(): Promise<void> {
     const { kind, fields } = this.resource;
     this.#joined = new Deferred();
@@ -84,6 +87,7 @@ class Acquisition {
     for (;;) {
       this.#deadline.postpone();
       const wait = Math.min(this.#deadline.due - now(), this.#deadline.remaining());
+      if (earlier && now() >= this.#deadline.due) this.#isTry = true;
       if (!earlier || wait <= 0) return;
       if ((await race(earlier, this.request.signals, wait)) !== TIMED_OUT) earlier = undefined;
     }
@@ -97,7 +101,7 @@ class Acquisition {
   /** Acquires with one hold ID. Returns nothing if the request needs another ID or session. */
   async #attempt(session: Session): Promise<Grant | undefined> {
     const { core, resource, request } = this;
-    const grant = new Grant(session, resource, { no_wait: request.timeout === 0 || undefined, parent: this.#parentIn(session) });
+    const grant = new Grant(session, resource, { no_wait: this.#isTry || undefined, parent: this.#parentIn(session) });
     try {
       if (await this.#awaitGrant(grant)) return grant;
     } catch (error) {
