@@ -85,17 +85,15 @@ fn shards_keep_their_guarantees_while_leaders_die_and_are_cut_off() {
 
 #[test]
 fn a_job_whose_worker_loses_its_lease_is_not_lost() {
-    let target = Target::Leader;
-    let verdict = run(
-        1,
-        Workload::Queue,
-        2000,
-        vec![(500, Fault::Kill { target })],
-    )
-    .verdict;
-    assert_eq!(verdict.outcome, Outcome::Valid, "{verdict:#?}");
-    let lost_claims = verdict.counted("queue/claims that ended with a lease");
-    assert!(lost_claims > 0, "{verdict:#?}");
+    // Any change to the server's timing changes whether a seed ends a lease during a claim.
+    let loses_a_claim = |seed| {
+        let target = Target::Leader;
+        let faults = vec![(500, Fault::Kill { target })];
+        let verdict = run(seed, Workload::Queue, 2000, faults).verdict;
+        assert_eq!(verdict.outcome, Outcome::Valid, "{verdict:#?}");
+        verdict.counted("queue/claims that ended with a lease") > 0
+    };
+    assert!((1..=8).any(loses_a_claim));
 }
 
 #[test]
