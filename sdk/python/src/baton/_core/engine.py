@@ -106,6 +106,10 @@ class Engine:
             raise Closed("the client is closed")
         return task.result()
 
+    def is_releasing(self) -> bool:
+        """Returns whether a release is in progress. May be called from any thread."""
+        return bool(self._session and self._session._unreleased and not self.closed.is_set())
+
     def _outage(self, message: str) -> Unavailable:
         return Unavailable(f"{message}: {self.transport.describe_failures()}")
 

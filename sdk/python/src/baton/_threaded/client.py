@@ -2,12 +2,17 @@
 
 from __future__ import annotations
 
+import atexit
 import threading
+import time
+import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core.config import Options
+from .._core.session import ALLOWANCE
+from .._core.timing import now
 from ..aio._middleware import route
 from ..aio._shards import ShardConfig
 from ..aio._worker import WorkerOptions
@@ -23,6 +28,17 @@ from .shards import ShardGroup
 if TYPE_CHECKING:
     from typing_extensions import Unpack
 
+_EXIT_POLL = 0.01
+_clients: weakref.WeakSet[Client] = weakref.WeakSet()
+
+
+@atexit.register
+def _finish_releases() -> None:
+    """Lets a waiter that Ctrl-C has interrupted leave its queue, even if the client is not closed."""
+    engines, deadline = [client._inner._engine() for client in _clients], now() + ALLOWANCE
+    while any(engine.is_releasing() for engine in engines) and now() < deadline:
+        time.sleep(_EXIT_POLL)
+
 
 class Client:
     """A thread-safe connection to a cluster. Creating a client does no IO, and one client serves a whole process.
@@ -34,6 +50,7 @@ class Client:
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         self._inner = aio.Client(endpoints, **options)
         self._run = run = Runner()
+        _clients.add(self)
         observers = self._inner._engine.observers
         observers.to_listeners = lambda call: run.loop.report(run.loop.listeners, call)
         observers.to_hooks = lambda call: run.loop.report(run.loop.hooks, call)
