@@ -101,7 +101,8 @@ def javascript(blocks: Sequence[Block], directory: Path) -> Commands:
     commands: Commands = {}
     for number, block in enumerate(blocks):
         file = directory / f"example{number}.mjs"
-        file.write_text(f'import {{ Client, name }} from "baton-client"; const client = new Client();\n{block.text}await client.close();')
+        prelude = 'import { Client, name } from "baton-client"; const client = new Client();'
+        file.write_text(f"{prelude}\n{block.text}await client.close();")
         commands[block] = ["node", file]
     return commands
 
