@@ -17,8 +17,8 @@ use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
-use crate::session::Running;
 use crate::session::Shared;
+use crate::session::{Period, Running};
 use crate::task::run_detached;
 use crate::{Error, Lost, Session};
 
@@ -276,7 +276,7 @@ impl DoubleBarrier {
                     let shutdown = &self.inner.session.shared().shutdown;
                     return Ok(Inside {
                         _in_use: shutdown.register_guard(self.inner.name.as_str().into(), None),
-                        lost: self.inner.session.lost(),
+                        period: self.inner.session.shared().period(),
                         key,
                         generation: state.generation,
                         roster: state
@@ -346,7 +346,7 @@ pub struct Inside {
     key: MemberKey,
     generation: u64,
     roster: Vec<String>,
-    lost: Lost,
+    period: Arc<Period>,
     _in_use: Option<Running>,
 }
 
@@ -373,7 +373,7 @@ impl Inside {
 
     /// Resolves when the session has ended. The other members then count this member as having left.
     pub fn lost(&self) -> Lost {
-        self.lost.clone()
+        self.period.lost()
     }
 
     /// Leaves the barrier, and waits until all other members have left or died.
