@@ -345,8 +345,8 @@ impl Session {
     }
 
     /// Returns a receiver of the session's state. To check whether the session is alive *now*, call [`is_alive`](Self::is_alive),
-    /// which reads the clock. A receiver stays `Lost` after a [suspension](SessionBuilder::grace):
-    /// call this again to follow a confirmed session.
+    /// which reads the clock. Once the session is [suspended](SessionBuilder::grace), existing
+    /// receivers report `Lost` permanently. If it resumes, call this again for a new receiver.
     pub fn state(&self) -> watch::Receiver<SessionState> {
         self.shared().period().state.subscribe()
     }

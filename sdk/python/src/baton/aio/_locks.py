@@ -215,7 +215,7 @@ class Lock:
             [_participant(place) for place in places if place.get("holds")],
             [_participant(place) for place in places if not place.get("holds")],
             line.get("limit") or None,
-            [_blocker(place) for place in line.get("places", ()) if place.get("foreign_key")],
+            [_blocker(entry) for entry in line.get("places", ()) if entry.get("foreign_key")],
         )
 
     async def ask_to_release(self, reason: str = "") -> int:
@@ -255,9 +255,9 @@ def hold_of(claimant: Claimant, owner: object) -> Hold:
     return Hold(claimant, *found)
 
 
-def _blocker(place: Json) -> Blocker:
-    key = base64.b64decode(place["foreign_key"]).decode(errors="replace")
-    return Blocker(key, int(place.get("fencing_token", 0)), int(place.get("session", 0)), place.get("label", ""))
+def _blocker(entry: Json) -> Blocker:
+    key = base64.b64decode(entry["foreign_key"]).decode(errors="replace")
+    return Blocker(key, int(entry.get("fencing_token", 0)), int(entry.get("session", 0)), entry.get("label", ""))
 
 
 def _participant(place: Json) -> Participant:
