@@ -12,6 +12,17 @@ use crate::support::{Tool, baton, lose_disk, single};
 /// For commands that retry until they time out. One attempt must complete, because the message reports its error.
 const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
 
+#[tokio::test]
+async fn a_rate_timeout_in_an_outage_blames_the_cluster() {
+    let cluster = single().await;
+    let member = &cluster.members[0];
+    member.signal(Signal::STOP);
+    let line = "rate r --limit=1 --timeout=0";
+    let output = Tool::batonctl().run(&member.address(), line, "").await;
+    assert_eq!(output.code, Some(75), "{output}");
+    assert!(output.err.contains("cluster is unavailable"), "{output}");
+}
+
 /// The kernel accepts connections for a suspended process, which never responds.
 #[tokio::test]
 async fn commands_time_out_with_a_remedy_if_the_member_is_suspended() {

@@ -17,6 +17,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::Error;
 use crate::contention::Contention;
+use crate::deadline::{ALLOWANCE, within};
 use crate::retry::{Backoff, is_transient};
 use crate::task::run_detached;
 use crate::wall_clock::now;
@@ -119,14 +120,14 @@ impl RateLimiter {
     /// Dropping the future has the same effect as for [`acquire`](Self::acquire).
     ///
     /// # Errors
-    /// [`Error::TimedOut`], in which case no permit was consumed, and the same as [`acquire_many`](Self::acquire_many).
+    /// [`Error::TimedOut`] if the limiter has no permits in time, in which case none was consumed;
+    /// [`Error::Client`] if the cluster is still unavailable 1 s after the timeout; and the same as
+    /// [`acquire_many`](Self::acquire_many).
     pub async fn acquire_timeout(&self, permits: u32, timeout: Duration) -> Result<(), Error> {
         let acquire = self.acquire_by(permits, Instant::now().checked_add(timeout));
-        match tokio::time::timeout(timeout.max(RESPONSE_TIMEOUT_MIN), acquire).await {
-            Ok(Ok(true)) => Ok(()),
-            Ok(Ok(false)) | Err(_) => Err(Error::TimedOut(timeout)),
-            Ok(Err(error)) => Err(error),
-        }
+        let limit = timeout.saturating_add(ALLOWANCE).max(RESPONSE_TIMEOUT_MIN);
+        let is_acquired = within(limit, &self.client, acquire).await?;
+        is_acquired.then_some(()).ok_or(Error::TimedOut(timeout))
     }
 
     /// Acquires a permit if one is available now, and returns whether it did.

@@ -93,6 +93,14 @@ impl Rate {
                     "granted no permit within {}",
                     go::duration(timeout)
                 )),
+                // Scripts rely on one exit code for every timeout, so only the message differs.
+                Err(Error::Client(error @ baton_client::Error::Unavailable { .. })) => {
+                    let what = format!(
+                        "rate limiter {:?} granted no permit, because the cluster is unavailable",
+                        self.name
+                    );
+                    Err(Failure::from(error).about(&what).with_code(NOT_ACQUIRED))
+                }
                 acquired => Ok(acquired?),
             },
         }
