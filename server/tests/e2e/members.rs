@@ -6,6 +6,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::{OpenSessionRequest, RenewSessionRequest};
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use tonic::{Code, Status};
@@ -461,6 +463,42 @@ async fn force_new_cluster_recovers_from_a_single_survivor() {
     let url = cluster.members[1].peer_url();
     add(&client, url, false).await.expect("add the member");
     start_member(&mut cluster, 1).await;
+}
+
+#[tokio::test]
+async fn sessions_see_one_new_incarnation_on_all_members_of_a_forced_cluster() {
+    let mut cluster = start(2).await;
+    let service = |member: &Member| BatonClient::new(member.client().channel());
+    let request = OpenSessionRequest {
+        ttl_ms: 600_000,
+        ..Default::default()
+    };
+    let opened = service(&cluster.members[0]).open_session(request).await;
+    let opened = opened.expect("a session").into_inner();
+    let incarnation = async |member: &Member| {
+        let session = opened.session;
+        let request = RenewSessionRequest { session };
+        let renewed = service(member).renew_session(request).await;
+        renewed.expect("a renewal").into_inner().cluster_incarnation
+    };
+    let before = incarnation(&cluster.members[1]).await;
+    assert_eq!(before, opened.cluster_incarnation);
+
+    for member in &mut cluster.members {
+        member.kill();
+    }
+    let force = ["--force-new-cluster".to_owned()];
+    cluster.members[0].start_with(&force).expect("start");
+    cluster.ready().await.expect("wait until ready");
+    let after = incarnation(&cluster.members[0]).await;
+    assert_ne!(after, before);
+
+    std::fs::remove_dir_all(cluster.members[1].data_directory())
+        .expect("delete the data directory");
+    let (client, url) = (cluster.members[0].client(), cluster.members[1].peer_url());
+    add(&client, url, false).await.expect("add the member");
+    start_member(&mut cluster, 1).await;
+    assert_eq!(incarnation(&cluster.members[1]).await, after);
 }
 
 #[tokio::test]

@@ -179,6 +179,14 @@ impl Core {
         known.unwrap_or(Incarnation::unmarked(self.identity().cluster_id))
     }
 
+    /// Returns the incarnation that sessions see. Unlike the published one, on which members of
+    /// all releases must agree, it also changes with `--force-new-cluster`, which can lose the end
+    /// of a hold: the members of a forced cluster share a new cluster ID between peers.
+    pub fn session_incarnation(&self) -> u64 {
+        let peer_cluster_id = self.identity().cluster_id;
+        self.incarnation().id.wrapping_add(peer_cluster_id)
+    }
+
     /// Returns the request latency metrics.
     pub fn request_times(&self) -> &RequestTimes {
         &self.shared.request_times

@@ -78,7 +78,7 @@ pub async fn open(
         session: session.lease,
         ttl_ms: millis(session.ttl),
         safe_ms: millis(safe_after_renewal(session.ttl)),
-        cluster_incarnation: coordinator.core().incarnation().id,
+        cluster_incarnation: coordinator.core().session_incarnation(),
     })
 }
 
@@ -98,7 +98,7 @@ pub async fn renew(
     binding::refresh(coordinator, caller, lease, token_hash);
     Ok(pb::RenewSessionResponse {
         safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
-        cluster_incarnation: coordinator.core().incarnation().id,
+        cluster_incarnation: coordinator.core().session_incarnation(),
     })
 }
 
