@@ -20,6 +20,7 @@ mod monitor;
 mod new_job;
 mod pop;
 mod push;
+mod push_coalescing;
 mod rpc;
 mod scan;
 mod time_limit;
@@ -38,5 +39,6 @@ pub use manage::{
 };
 pub use new_job::{NewJob, OnDuplicate};
 pub use push::Pushed;
+pub(crate) use push_coalescing::BatchedPush;
 pub use view::QueueView;
 pub use worker::{ActiveJob, Handling, Settled, Stop, Verdict, Worker};

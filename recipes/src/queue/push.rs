@@ -15,6 +15,7 @@ use super::capability::unsupported;
 use super::handle::{BYTES_MAX, Inner, Queue, malformed};
 use super::id::JobId;
 use super::new_job::NewJob;
+use super::push_coalescing::BatchedPush;
 use super::rpc::{Call, is_refusal};
 use crate::Error;
 use crate::dedup::TxnOutcome;
@@ -78,10 +79,16 @@ impl Queue {
         let jobs: Vec<NewJob> = jobs.into_iter().map(intercept).collect();
         jobs.iter().try_for_each(NewJob::validate)?;
         let names = jobs.iter().flat_map(|job| order_names(self.name(), job));
-        let mut turn = self.inner.session.shared().push_order.join(names);
+        let order = &self.inner.session.shared().push_order;
+        let mut turn = order.join(names, |previous| BatchedPush::new(self, &jobs, previous));
         let queue = self.clone();
         run_detached(async move {
             turn.wait().await;
+            if let Some(batched) = turn.value()
+                && let Some(result) = Box::pin(batched.result(&queue)).await
+            {
+                return result.map(|pushed| vec![pushed]);
+            }
             if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
                 Box::pin(queue.require_job_options(option)).await?;
             }
@@ -123,7 +130,10 @@ impl Queue {
         Box::pin(self.push_portable(jobs, is_first)).await
     }
 
-    async fn push_on_server(&self, jobs: &[NewJob]) -> Result<Option<Vec<Pushed>>, Error> {
+    pub(super) async fn push_on_server(
+        &self,
+        jobs: &[NewJob],
+    ) -> Result<Option<Vec<Pushed>>, Error> {
         let request = v1::PushJobsRequest {
             queue: self.name().to_owned(),
             jobs: jobs.iter().map(NewJob::to_proto).collect(),

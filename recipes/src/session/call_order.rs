@@ -1,55 +1,79 @@
 //! Orders the overlapping calls of a session that share a name.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-/// The latest call for each name. A call's semaphore has no permits, and is closed when the call ends.
-#[derive(Default)]
-pub(crate) struct CallOrder(Mutex<BTreeMap<String, Weak<Semaphore>>>);
+/// The latest call for each name. A call can carry a `T` for its successor.
+pub(crate) struct CallOrder<T>(Mutex<BTreeMap<String, Weak<Call<T>>>>);
 
-/// A call's position. Drop it when the call has ended, and not before [`wait`](Self::wait) has returned.
-pub(crate) struct Turn {
-    ended: Arc<Semaphore>,
-    predecessors: Vec<Arc<Semaphore>>,
+struct Call<T> {
+    /// Has no permits, and is closed when the call ends.
+    ended: Semaphore,
+    value: OnceLock<T>,
 }
 
-impl CallOrder {
-    /// Puts a call behind all earlier calls that have one of its names.
-    pub(crate) fn join(&self, names: impl IntoIterator<Item = String>) -> Turn {
-        let ended = Arc::new(Semaphore::new(0));
+/// A call's position. Drop it when the call has ended, and not before [`wait`](Self::wait) has returned.
+pub(crate) struct Turn<T> {
+    call: Arc<Call<T>>,
+    predecessors: Vec<Arc<Call<T>>>,
+}
+
+impl<T> Default for CallOrder<T> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<T> CallOrder<T> {
+    /// Puts a call behind all earlier calls that have one of its names. `value` returns the call's
+    /// value, and gets that of its predecessor if the call waits under exactly one name.
+    pub(crate) fn join(
+        &self,
+        names: impl IntoIterator<Item = String>,
+        value: impl FnOnce(Option<&T>) -> Option<T>,
+    ) -> Turn<T> {
+        let call = Arc::new(Call {
+            ended: Semaphore::new(0),
+            value: OnceLock::new(),
+        });
         let mut latest = self.0.lock();
         // Amortized cleanup of names that are no longer in use.
         let size = latest.len();
-        let predecessors = names
+        let predecessors: Vec<Arc<Call<T>>> = names
             .into_iter()
-            .filter_map(|name| latest.insert(name, Arc::downgrade(&ended))?.upgrade())
-            .filter(|other| !Arc::ptr_eq(other, &ended))
+            .filter_map(|name| latest.insert(name, Arc::downgrade(&call))?.upgrade())
+            .filter(|other| !Arc::ptr_eq(other, &call))
             .collect();
         if latest.len().checked_ilog2() > size.checked_ilog2() {
             latest.retain(|_, call| call.strong_count() > 0);
         }
-        Turn {
-            ended,
-            predecessors,
+        let only = predecessors.first().filter(|_| predecessors.len() == 1);
+        if let Some(value) = value(only.and_then(|it| it.value.get())) {
+            call.value.get_or_init(|| value);
         }
+        Turn { call, predecessors }
     }
 }
 
-impl Turn {
+impl<T> Turn<T> {
+    pub(crate) fn value(&self) -> Option<&T> {
+        self.call.value.get()
+    }
+
     /// Waits until the earlier calls have ended.
     pub(crate) async fn wait(&mut self) {
         for predecessor in self.predecessors.drain(..) {
-            let _closed = predecessor.acquire().await;
+            let _closed = predecessor.ended.acquire().await;
         }
     }
 }
 
-impl Drop for Turn {
+impl<T> Drop for Turn<T> {
     fn drop(&mut self) {
-        self.ended.close();
+        self.call.ended.close();
     }
 }
 
@@ -61,9 +85,9 @@ mod tests {
 
     #[test]
     fn a_call_waits_only_for_earlier_calls_with_one_of_its_names() {
-        let order = CallOrder::default();
-        let join = |names: &[&str]| order.join(names.iter().map(ToString::to_string));
-        let is_ready = |mut turn: Turn| turn.wait().now_or_never().is_some();
+        let order = CallOrder::<()>::default();
+        let join = |names: &[&str]| order.join(names.iter().map(ToString::to_string), |_| None);
+        let is_ready = |mut turn: Turn<()>| turn.wait().now_or_never().is_some();
         let first = join(&["a", "b"]);
         assert!(is_ready(join(&["c", "c"])));
         assert!(!is_ready(join(&["d", "a"])));

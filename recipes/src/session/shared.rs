@@ -69,7 +69,7 @@ pub(crate) struct Shared {
     /// An in-process mutex for each key that a session has only once, and for joining each queue.
     pub(super) turns: Lock<BTreeMap<Name, Weak<Semaphore>>>,
     /// Orders the pushes that share a group or a deduplication key.
-    pub(crate) push_order: CallOrder,
+    pub(crate) push_order: CallOrder<crate::queue::BatchedPush>,
     pub(crate) shutdown: Shutdown,
 }
 

@@ -27,6 +27,21 @@ fn payloads(jobs: &[Job]) -> Vec<&[u8]> {
 }
 
 on_both! {
+    async fn overlapping_pushes_to_a_group_fill_the_queue_in_call_order(server: Server) {
+        for (name, capacity) in [("roomy", 8_u8), ("tight", 5)] {
+            let queue = server.session().await.queue(name).unwrap().capacity(capacity.into());
+            let pushes = (0..8_u8).map(|n| queue.push(NewJob::new([n]).group("g")));
+            let mut results = futures_util::future::join_all(pushes).await.into_iter();
+            for n in 0..capacity {
+                let job = queue.pop().await.unwrap();
+                assert_eq!(job.payload()[0], n);
+                assert_eq!(*job.id(), results.next().unwrap().unwrap());
+                job.ack().await.unwrap();
+            }
+            assert!(results.all(|result| matches!(result, Err(Error::Full { .. }))));
+        }
+    }
+
     async fn a_buried_job_is_dead_lettered_at_once(server: Server) {
         let queue = mail(&server).await;
         let id = queue.push("job").await.unwrap();
