@@ -83,10 +83,12 @@ pub(super) async fn watch(
         });
         if view.leads && view.leader == me {
             let opened = applied.borrow().is_some_and(|id| id.term == view.term);
+            let quorum_at = raft.quorum_acked_at(&view);
             if opened && leading != Some(view.term) {
                 leading = Some(view.term);
                 lead(&core, &lessor, view.term).await;
             }
+            lessor.note_quorum(quorum_at);
         } else if leading.take().is_some() {
             lessor.follow();
         }

@@ -113,3 +113,26 @@ fn a_deposed_leader_does_not_expire_a_lease_that_its_successor_renewed() {
         lease.keep_for(2 * TTL).await;
     });
 }
+
+#[test]
+fn time_without_quorum_does_not_count_against_a_lease() {
+    with_seeds(SEEDS, async |seed, cluster| {
+        let mut lease = Lease::grant(&cluster).await;
+        let leader = cluster.leader();
+        let followers = || (1..=MEMBERS).filter(move |id| *id != leader);
+        for id in followers() {
+            cluster.crash(id).await;
+        }
+        sleep(TTL * (2 + seed as u32)).await;
+        let returned = Instant::now();
+        for id in followers() {
+            cluster.start_member(id).await;
+        }
+        let mut leadership = cluster.core(leader).unwrap().leadership();
+        let leadership = *leadership.wait_for(|it| it.leader != 0).await.unwrap();
+        assert_eq!(leadership.leader, leader);
+        lease.client = LeaseClient::new(serve(&cluster, leader));
+        let latest = returned.elapsed() + TTL + ELECTION + 4 * TICK;
+        lease.expires(returned, latest).await;
+    });
+}

@@ -557,6 +557,11 @@ impl Raft {
         self.timers.silence()
     }
 
+    /// On the leader, returns when a quorum last acknowledged it.
+    pub fn quorum_acked_at(&self, view: &View) -> tokio::time::Instant {
+        self.timers.quorum_acked_at(view)
+    }
+
     /// Whether this member does not lead, and a leader's heartbeats are overdue.
     fn is_leader_silent(&self) -> bool {
         self.timers.is_heartbeat_overdue() && !self.view().leads

@@ -322,6 +322,11 @@ impl Timers {
         lost.is_none_or(|lost| lost.as_nanos() / period % 2 == 1)
     }
 
+    /// On the leader, returns when a quorum last acknowledged it.
+    pub fn quorum_acked_at(&self, view: &View) -> Instant {
+        Instant::now() - self.inner.lock().since_quorum_ack(view)
+    }
+
     /// Records that a quorum responded to this leader's probe.
     pub fn record_probe_ack(&self) {
         self.inner.lock().probe_acked = Instant::now();

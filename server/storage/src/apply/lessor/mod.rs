@@ -14,6 +14,9 @@
 //! A retraction waits behind all bulk writes in the Raft log, and load is also what makes renewals late. The leader therefore
 //! postpones announcements while [commits are slow](Lessor::note_slow_commit) or [many renewals are late](Lessor::congestion).
 //!
+//! Time without quorum does not count against a lease, because no renewal can succeed then: see
+//! [`Lessor::note_quorum`].
+//!
 //! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
 
 mod bindings;
@@ -109,6 +112,8 @@ struct Primary {
     /// Lease IDs ordered by their next timer, at most one each. A renewal leaves the timer alone: a timer that fires early is
     /// rescheduled.
     timers: BTreeSet<(Instant, i64)>,
+    /// When a quorum last acknowledged this leader.
+    quorum_at: Option<Instant>,
     announcements: Announcements,
     /// No lease is announced before this time.
     congested_until: Option<Instant>,
@@ -332,6 +337,32 @@ impl Lessor {
     /// follower learns this from the responses to its renewals.
     pub fn congestion(&self) -> &Congestion {
         &self.congestion
+    }
+
+    /// Records that a quorum acknowledged this leader `at` that time.
+    ///
+    /// A gap of more than an election timeout is an outage. No timer fires during the rest of the
+    /// gap, and each lease then gets back the time that it has lost.
+    pub fn note_quorum(&self, at: Instant) {
+        let mut primary = self.primary.lock();
+        let Some(primary) = primary.as_mut() else {
+            return;
+        };
+        let before = primary.quorum_at.replace(at).unwrap_or(at);
+        let gap = at.saturating_duration_since(before);
+        if gap > self.election_timeout {
+            for lease in primary.leases.values_mut().filter(|lease| !lease.ending) {
+                let restored = (lease.deadline + gap).min(at + lease.ttl + GRACE);
+                lease.deadline = lease.deadline.max(restored);
+            }
+        }
+        if self.is_outage(before) && !self.is_outage(at) {
+            self.rearm.notify_one();
+        }
+    }
+
+    fn is_outage(&self, quorum_at: Instant) -> bool {
+        quorum_at.elapsed() > self.election_timeout
     }
 
     /// Drops all deadlines, because this member is no longer the leader.
@@ -572,7 +603,8 @@ impl Lessor {
 
     fn take_due(&self, cutoff: Instant) -> (Option<Expire>, Option<Instant>) {
         let mut primary = self.primary.lock();
-        let Some(primary) = primary.as_mut().filter(|primary| primary.complete) else {
+        let has_quorum = |it: &Primary| !it.quorum_at.is_some_and(|at| self.is_outage(at));
+        let Some(primary) = primary.as_mut().filter(|it| it.complete && has_quorum(it)) else {
             return (None, None);
         };
         if self.congestion.is_present() {
@@ -909,6 +941,20 @@ mod tests {
         assert_eq!(renewal.await.unwrap(), Ok(1));
         drop(stop);
         thread.join().unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lease_has_as_much_time_left_after_an_outage_as_before_it() {
+        for (ttl, age, outage) in [(3, 1, 2), (10, 3, 30), (10, 8, 5), (100, 50, 3600)] {
+            let lessor = Lessor::new(ELECTION);
+            lead(&lessor, 1, []);
+            lessor.effects(&granted(7, ttl));
+            assert_eq!(ends(&lessor, seconds(age)).await, []);
+            lessor.note_quorum(Instant::now());
+            assert_eq!(ends(&lessor, seconds(outage)).await, []);
+            lessor.note_quorum(Instant::now());
+            assert_eq!(lessor.remaining(7), Ok(Some(seconds(ttl - age))));
+        }
     }
 
     #[tokio::test(start_paused = true)]
