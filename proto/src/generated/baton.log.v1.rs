@@ -29,7 +29,7 @@ pub struct Command {
     pub batch: ::prost::alloc::vec::Vec<Command>,
     #[prost(
         oneof = "command::Op",
-        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42, 43"
+        tags = "3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 34, 35, 36, 37, 38, 39, 42, 43, 45, 46, 47"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -132,6 +132,13 @@ pub mod command {
         /// Since level 15.
         #[prost(message, tag = "43")]
         AddToCounter(super::AddToCounter),
+        /// This and the next two operations exist since level 19.
+        #[prost(message, tag = "45")]
+        OpenSession(super::OpenSession),
+        #[prost(message, tag = "46")]
+        AcquireHold(super::AcquireHold),
+        #[prost(message, tag = "47")]
+        ReleaseHold(super::ReleaseHold),
     }
 }
 /// The client on whose behalf a command is proposed.
@@ -175,6 +182,55 @@ pub struct AssignToken {
     /// Auth revision at which the password was verified. The password may differ at a later revision.
     #[prost(uint64, tag = "3")]
     pub auth_revision: u64,
+}
+/// Grants a lease, writes the keys that make it a session, and binds it to the caller.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OpenSession {
+    #[prost(sfixed64, tag = "1")]
+    pub lease: i64,
+    #[prost(uint32, tag = "2")]
+    pub ttl_ms: u32,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub label: ::prost::bytes::Bytes,
+    /// As in `BindSession`.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub token_hash: ::prost::bytes::Bytes,
+}
+/// Creates a session's hold in wait queues, unless its ID has been used or one of its keys exists.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireHold {
+    #[prost(sfixed64, tag = "1")]
+    pub lease: i64,
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// The record to store. The state machine sets `is_immediate`.
+    #[prost(message, optional, tag = "3")]
+    pub record: ::core::option::Option<HoldRecord>,
+    /// Value of each key of the hold.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub value: ::prost::bytes::Bytes,
+    /// Retires the ID instead of joining behind the holder of a lock.
+    #[prost(bool, tag = "5")]
+    pub is_try: bool,
+    /// For permits, the limit to set if the semaphore has none.
+    #[prost(uint32, tag = "6")]
+    pub limit: u32,
+}
+/// Deletes a session's hold in wait queues, and retires its ID.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseHold {
+    #[prost(sfixed64, tag = "1")]
+    pub lease: i64,
+    #[prost(uint64, tag = "2")]
+    pub id: u64,
+    /// Create revision of the record that the proposer has read. Without it, nothing changes.
+    #[prost(int64, tag = "3")]
+    pub token: i64,
+    /// This and `parent` are copied from the record.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "5")]
+    pub parent: u64,
 }
 /// Binds a session to the caller and its auth token, in place of any earlier token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

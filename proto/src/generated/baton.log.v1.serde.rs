@@ -1,3 +1,194 @@
+impl serde::Serialize for AcquireHold {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.lease != 0 {
+            len += 1;
+        }
+        if self.id != 0 {
+            len += 1;
+        }
+        if self.record.is_some() {
+            len += 1;
+        }
+        if !self.value.is_empty() {
+            len += 1;
+        }
+        if self.is_try {
+            len += 1;
+        }
+        if self.limit != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.AcquireHold", len)?;
+        if self.lease != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("lease", ToString::to_string(&self.lease).as_str())?;
+        }
+        if self.id != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("id", ToString::to_string(&self.id).as_str())?;
+        }
+        if let Some(v) = self.record.as_ref() {
+            struct_ser.serialize_field("record", v)?;
+        }
+        if !self.value.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("value", pbjson::private::base64::encode(&self.value).as_str())?;
+        }
+        if self.is_try {
+            struct_ser.serialize_field("isTry", &self.is_try)?;
+        }
+        if self.limit != 0 {
+            struct_ser.serialize_field("limit", &self.limit)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for AcquireHold {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "lease",
+            "id",
+            "record",
+            "value",
+            "is_try",
+            "isTry",
+            "limit",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Lease,
+            Id,
+            Record,
+            Value,
+            IsTry,
+            Limit,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "lease" => Ok(GeneratedField::Lease),
+                            "id" => Ok(GeneratedField::Id),
+                            "record" => Ok(GeneratedField::Record),
+                            "value" => Ok(GeneratedField::Value),
+                            "isTry" | "is_try" => Ok(GeneratedField::IsTry),
+                            "limit" => Ok(GeneratedField::Limit),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = AcquireHold;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.AcquireHold")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<AcquireHold, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut lease__ = None;
+                let mut id__ = None;
+                let mut record__ = None;
+                let mut value__ = None;
+                let mut is_try__ = None;
+                let mut limit__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Lease => {
+                            if lease__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lease"));
+                            }
+                            lease__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Record => {
+                            if record__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("record"));
+                            }
+                            record__ = map_.next_value()?;
+                        }
+                        GeneratedField::Value => {
+                            if value__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("value"));
+                            }
+                            value__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::IsTry => {
+                            if is_try__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isTry"));
+                            }
+                            is_try__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Limit => {
+                            if limit__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("limit"));
+                            }
+                            limit__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(AcquireHold {
+                    lease: lease__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                    record: record__,
+                    value: value__.unwrap_or_default(),
+                    is_try: is_try__.unwrap_or_default(),
+                    limit: limit__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.AcquireHold", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for AddGuard {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -1163,6 +1354,15 @@ impl serde::Serialize for Command {
                 command::Op::AddToCounter(v) => {
                     struct_ser.serialize_field("addToCounter", v)?;
                 }
+                command::Op::OpenSession(v) => {
+                    struct_ser.serialize_field("openSession", v)?;
+                }
+                command::Op::AcquireHold(v) => {
+                    struct_ser.serialize_field("acquireHold", v)?;
+                }
+                command::Op::ReleaseHold(v) => {
+                    struct_ser.serialize_field("releaseHold", v)?;
+                }
             }
         }
         struct_ser.end()
@@ -1251,6 +1451,12 @@ impl<'de> serde::Deserialize<'de> for Command {
             "bindSession",
             "add_to_counter",
             "addToCounter",
+            "open_session",
+            "openSession",
+            "acquire_hold",
+            "acquireHold",
+            "release_hold",
+            "releaseHold",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -1299,6 +1505,9 @@ impl<'de> serde::Deserialize<'de> for Command {
             QueueStep,
             BindSession,
             AddToCounter,
+            OpenSession,
+            AcquireHold,
+            ReleaseHold,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -1364,6 +1573,9 @@ impl<'de> serde::Deserialize<'de> for Command {
                             "queueStep" | "queue_step" => Ok(GeneratedField::QueueStep),
                             "bindSession" | "bind_session" => Ok(GeneratedField::BindSession),
                             "addToCounter" | "add_to_counter" => Ok(GeneratedField::AddToCounter),
+                            "openSession" | "open_session" => Ok(GeneratedField::OpenSession),
+                            "acquireHold" | "acquire_hold" => Ok(GeneratedField::AcquireHold),
+                            "releaseHold" | "release_hold" => Ok(GeneratedField::ReleaseHold),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -1700,6 +1912,27 @@ impl<'de> serde::Deserialize<'de> for Command {
                                 return Err(serde::de::Error::duplicate_field("addToCounter"));
                             }
                             op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::AddToCounter)
+;
+                        }
+                        GeneratedField::OpenSession => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("openSession"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::OpenSession)
+;
+                        }
+                        GeneratedField::AcquireHold => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("acquireHold"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::AcquireHold)
+;
+                        }
+                        GeneratedField::ReleaseHold => {
+                            if op__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("releaseHold"));
+                            }
+                            op__ = map_.next_value::<::std::option::Option<_>>()?.map(command::Op::ReleaseHold)
 ;
                         }
                     }
@@ -3680,6 +3913,164 @@ impl<'de> serde::Deserialize<'de> for Node {
             }
         }
         deserializer.deserialize_struct("baton.log.v1.Node", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for OpenSession {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.lease != 0 {
+            len += 1;
+        }
+        if self.ttl_ms != 0 {
+            len += 1;
+        }
+        if !self.label.is_empty() {
+            len += 1;
+        }
+        if !self.token_hash.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.OpenSession", len)?;
+        if self.lease != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("lease", ToString::to_string(&self.lease).as_str())?;
+        }
+        if self.ttl_ms != 0 {
+            struct_ser.serialize_field("ttlMs", &self.ttl_ms)?;
+        }
+        if !self.label.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("label", pbjson::private::base64::encode(&self.label).as_str())?;
+        }
+        if !self.token_hash.is_empty() {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("tokenHash", pbjson::private::base64::encode(&self.token_hash).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for OpenSession {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "lease",
+            "ttl_ms",
+            "ttlMs",
+            "label",
+            "token_hash",
+            "tokenHash",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Lease,
+            TtlMs,
+            Label,
+            TokenHash,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "lease" => Ok(GeneratedField::Lease),
+                            "ttlMs" | "ttl_ms" => Ok(GeneratedField::TtlMs),
+                            "label" => Ok(GeneratedField::Label),
+                            "tokenHash" | "token_hash" => Ok(GeneratedField::TokenHash),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = OpenSession;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.OpenSession")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<OpenSession, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut lease__ = None;
+                let mut ttl_ms__ = None;
+                let mut label__ = None;
+                let mut token_hash__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Lease => {
+                            if lease__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lease"));
+                            }
+                            lease__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TtlMs => {
+                            if ttl_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("ttlMs"));
+                            }
+                            ttl_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Label => {
+                            if label__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("label"));
+                            }
+                            label__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::TokenHash => {
+                            if token_hash__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tokenHash"));
+                            }
+                            token_hash__ = 
+                                Some(map_.next_value::<::pbjson::private::BytesDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(OpenSession {
+                    lease: lease__.unwrap_or_default(),
+                    ttl_ms: ttl_ms__.unwrap_or_default(),
+                    label: label__.unwrap_or_default(),
+                    token_hash: token_hash__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.OpenSession", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for Publish {
@@ -5939,6 +6330,184 @@ impl<'de> serde::Deserialize<'de> for QuotaSubject {
             }
         }
         deserializer.deserialize_struct("baton.log.v1.QuotaSubject", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ReleaseHold {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.lease != 0 {
+            len += 1;
+        }
+        if self.id != 0 {
+            len += 1;
+        }
+        if self.token != 0 {
+            len += 1;
+        }
+        if !self.keys.is_empty() {
+            len += 1;
+        }
+        if self.parent != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.log.v1.ReleaseHold", len)?;
+        if self.lease != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("lease", ToString::to_string(&self.lease).as_str())?;
+        }
+        if self.id != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("id", ToString::to_string(&self.id).as_str())?;
+        }
+        if self.token != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("token", ToString::to_string(&self.token).as_str())?;
+        }
+        if !self.keys.is_empty() {
+            struct_ser.serialize_field("keys", &self.keys.iter().map(pbjson::private::base64::encode).collect::<Vec<_>>())?;
+        }
+        if self.parent != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("parent", ToString::to_string(&self.parent).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ReleaseHold {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "lease",
+            "id",
+            "token",
+            "keys",
+            "parent",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Lease,
+            Id,
+            Token,
+            Keys,
+            Parent,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "lease" => Ok(GeneratedField::Lease),
+                            "id" => Ok(GeneratedField::Id),
+                            "token" => Ok(GeneratedField::Token),
+                            "keys" => Ok(GeneratedField::Keys),
+                            "parent" => Ok(GeneratedField::Parent),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ReleaseHold;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.log.v1.ReleaseHold")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ReleaseHold, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut lease__ = None;
+                let mut id__ = None;
+                let mut token__ = None;
+                let mut keys__ = None;
+                let mut parent__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Lease => {
+                            if lease__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lease"));
+                            }
+                            lease__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Token => {
+                            if token__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("token"));
+                            }
+                            token__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Keys => {
+                            if keys__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("keys"));
+                            }
+                            keys__ = 
+                                Some(map_.next_value::<Vec<::pbjson::private::BytesDeserialize<_>>>()?
+                                    .into_iter().map(|x| x.0).collect())
+                            ;
+                        }
+                        GeneratedField::Parent => {
+                            if parent__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("parent"));
+                            }
+                            parent__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(ReleaseHold {
+                    lease: lease__.unwrap_or_default(),
+                    id: id__.unwrap_or_default(),
+                    token: token__.unwrap_or_default(),
+                    keys: keys__.unwrap_or_default(),
+                    parent: parent__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.log.v1.ReleaseHold", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for RemoveGuard {

@@ -570,6 +570,9 @@ pub struct HealthRequest {
     /// Requests `HealthReport.details`, which the periodic probe omits.
     #[prost(bool, tag = "1")]
     pub detailed: bool,
+    /// The sender's load. Absent from an earlier release.
+    #[prost(message, optional, tag = "2")]
+    pub load: ::core::option::Option<Load>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HealthReport {
@@ -612,6 +615,19 @@ pub struct HealthReport {
     /// The member was told to stop, and votes only until it exits.
     #[prost(bool, tag = "13")]
     pub is_stopping: bool,
+    /// Absent from an earlier release.
+    #[prost(message, optional, tag = "14")]
+    pub load: ::core::option::Option<Load>,
+}
+/// The state of a member's overload controller.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Load {
+    /// The delay that its locks and renewals suffered in the last interval, in microseconds.
+    #[prost(uint64, tag = "1")]
+    pub delay_us: u64,
+    /// The window for other work that this delay calls for, in units of cost.
+    #[prost(uint64, tag = "2")]
+    pub window: u64,
 }
 /// A member's contribution to the overview.
 #[derive(Clone, PartialEq, ::prost::Message)]

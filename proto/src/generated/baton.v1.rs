@@ -745,7 +745,7 @@ pub struct ClusterMember {
     #[prost(message, optional, tag = "13")]
     pub resources: ::core::option::Option<MemberResources>,
 }
-/// The memory and certificates of a member.
+/// The memory, certificates and load of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct MemberResources {
     /// Resident memory, or 0 if unknown.
@@ -757,6 +757,12 @@ pub struct MemberResources {
     /// Time until the first of its certificates and CAs expires, in milliseconds. Negative after that, and absent without TLS.
     #[prost(int64, optional, tag = "3")]
     pub certificate_remaining_ms: ::core::option::Option<i64>,
+    /// The delay that other work has recently caused for locks and renewals, in microseconds.
+    #[prost(uint64, tag = "4")]
+    pub lock_delay_us: u64,
+    /// The window for other work, as a share of its maximum in millionths. 0 from an earlier release.
+    #[prost(uint32, tag = "5")]
+    pub window_ppm: u32,
 }
 /// A condition that needs an operator's attention.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -17149,6 +17149,12 @@ impl serde::Serialize for MemberResources {
         if self.certificate_remaining_ms.is_some() {
             len += 1;
         }
+        if self.lock_delay_us != 0 {
+            len += 1;
+        }
+        if self.window_ppm != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.MemberResources", len)?;
         if self.memory_bytes != 0 {
             #[allow(clippy::needless_borrow)]
@@ -17164,6 +17170,14 @@ impl serde::Serialize for MemberResources {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("certificateRemainingMs", ToString::to_string(&v).as_str())?;
+        }
+        if self.lock_delay_us != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("lockDelayUs", ToString::to_string(&self.lock_delay_us).as_str())?;
+        }
+        if self.window_ppm != 0 {
+            struct_ser.serialize_field("windowPpm", &self.window_ppm)?;
         }
         struct_ser.end()
     }
@@ -17181,6 +17195,10 @@ impl<'de> serde::Deserialize<'de> for MemberResources {
             "memoryLimitBytes",
             "certificate_remaining_ms",
             "certificateRemainingMs",
+            "lock_delay_us",
+            "lockDelayUs",
+            "window_ppm",
+            "windowPpm",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -17188,6 +17206,8 @@ impl<'de> serde::Deserialize<'de> for MemberResources {
             MemoryBytes,
             MemoryLimitBytes,
             CertificateRemainingMs,
+            LockDelayUs,
+            WindowPpm,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -17212,6 +17232,8 @@ impl<'de> serde::Deserialize<'de> for MemberResources {
                             "memoryBytes" | "memory_bytes" => Ok(GeneratedField::MemoryBytes),
                             "memoryLimitBytes" | "memory_limit_bytes" => Ok(GeneratedField::MemoryLimitBytes),
                             "certificateRemainingMs" | "certificate_remaining_ms" => Ok(GeneratedField::CertificateRemainingMs),
+                            "lockDelayUs" | "lock_delay_us" => Ok(GeneratedField::LockDelayUs),
+                            "windowPpm" | "window_ppm" => Ok(GeneratedField::WindowPpm),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -17234,6 +17256,8 @@ impl<'de> serde::Deserialize<'de> for MemberResources {
                 let mut memory_bytes__ = None;
                 let mut memory_limit_bytes__ = None;
                 let mut certificate_remaining_ms__ = None;
+                let mut lock_delay_us__ = None;
+                let mut window_ppm__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::MemoryBytes => {
@@ -17260,12 +17284,30 @@ impl<'de> serde::Deserialize<'de> for MemberResources {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::LockDelayUs => {
+                            if lock_delay_us__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lockDelayUs"));
+                            }
+                            lock_delay_us__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::WindowPpm => {
+                            if window_ppm__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("windowPpm"));
+                            }
+                            window_ppm__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                     }
                 }
                 Ok(MemberResources {
                     memory_bytes: memory_bytes__.unwrap_or_default(),
                     memory_limit_bytes: memory_limit_bytes__.unwrap_or_default(),
                     certificate_remaining_ms: certificate_remaining_ms__,
+                    lock_delay_us: lock_delay_us__.unwrap_or_default(),
+                    window_ppm: window_ppm__.unwrap_or_default(),
                 })
             }
         }
