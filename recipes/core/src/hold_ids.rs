@@ -10,7 +10,7 @@
 //! one gets a tombstone instead.
 //!
 //! A seen ID stays seen, and the transaction moves the watermark only forward. A plan from an
-//! outdated state is therefore safe: at worst it writes a tombstone that the next plan deletes.
+//! outdated state is therefore safe: at worst it writes a tombstone that a later plan deletes.
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::request_op::Request;
@@ -29,6 +29,11 @@ const TOMBSTONES: &str = "/tombstones";
 
 fn tombstones(lease: i64) -> String {
     keys::lanes(lease) + TOMBSTONES
+}
+
+/// Returns the range of a session's tombstones.
+pub fn tombstone_range(lease: i64) -> Range {
+    keys::range(tombstones(lease).as_bytes())
 }
 
 fn tombstone_key(lease: i64, id: u64) -> Bytes {
@@ -97,15 +102,19 @@ pub fn retire(
     window: u64,
     count: impl Fn(Range) -> u64,
 ) -> Vec<RequestOp> {
-    let directory = keys::range(tombstones(lease).as_bytes());
-    if id <= watermark.saturating_add(1) && count(directory.clone()) == 0 {
-        return vec![retire_up_to(lease, id)];
+    if id <= watermark {
+        return Vec::new();
     }
     // Each of these closures counts the IDs in (low, high].
     let keys = |key: fn(i64, u64) -> Bytes, low, high| {
         count((after(&key(lease, low)), after(&key(lease, high))))
     };
-    let lacks = |key| keys(key, id.saturating_sub(1), id) == 0;
+    let directory = tombstone_range(lease);
+    // If later holds exist, the watermark passes them too, which saves their releases a write.
+    if id - 1 == watermark && count(directory.clone()) + keys(record_key, id, u64::MAX) == 0 {
+        return vec![retire_up_to(lease, id)];
+    }
+    let lacks = |key| keys(key, id - 1, id) == 0;
     let (lacks_tombstone, lacks_record) = (lacks(tombstone_key), lacks(record_key));
     let own = |low, high| u64::from(lacks_tombstone && low < id && id <= high);
     let ended = |low, high| keys(tombstone_key, low, high) + own(low, high);
@@ -143,13 +152,15 @@ fn after(key: &[u8]) -> Bytes {
     [key, b"\0"].concat().into()
 }
 
-/// Binary search for the last number in `low..=high` that satisfies `condition`, as `low` must.
+/// Returns the last number in `low..=high` that satisfies `condition`, as `low` must. The search is
+/// exponential, because the result is usually near `low`.
 fn last_where(mut low: u64, mut high: u64, condition: impl Fn(u64) -> bool) -> u64 {
+    let mut step = 1_u64;
     while low < high {
-        let middle = low + (high - low).div_ceil(2);
-        match condition(middle) {
-            true => low = middle,
-            false => high = middle - 1,
+        let probe = low + step.min((high - low).div_ceil(2));
+        match condition(probe) {
+            true => (low, step) = (probe, step.saturating_mul(2)),
+            false => high = probe - 1,
         }
     }
     low

@@ -9,6 +9,7 @@ pub mod counter;
 pub mod cron;
 pub mod discovery;
 pub mod double_barrier;
+pub mod hold_commands;
 pub mod hold_ids;
 pub mod job_queue;
 pub mod latch;

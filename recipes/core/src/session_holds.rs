@@ -63,9 +63,9 @@ pub fn links_from(lease: i64, parent: u64) -> Bytes {
 }
 
 /// Returns the key that links a hold to its parent, if it has one.
-fn link_key(lease: i64, id: u64, record: &HoldRecord) -> Option<Bytes> {
-    let key = |parent| [&links_from(lease, parent), sortable(id).as_bytes()].concat();
-    (record.parent != 0).then(|| key(record.parent).into())
+pub(crate) fn link_key(lease: i64, id: u64, parent: u64) -> Option<Bytes> {
+    let key = || [&links_from(lease, parent), sortable(id).as_bytes()].concat();
+    (parent != 0).then(|| key().into())
 }
 
 /// Returns the hold's ID in the key of a record or a term, or the parent's ID in the key of a link.
@@ -243,12 +243,6 @@ impl StoredHold {
         when(conditions, self.delete_keys())
     }
 
-    /// Whether a successful [`end`] or [`abandon`](Self::abandon) found that a key of the hold was already gone.
-    pub fn was_lost(&self, txn: &TxnResponse) -> bool {
-        let mut deletions = (0..self.record.keys.len()).filter_map(|at| response::nested(txn, at));
-        deletions.any(|deletion| !deletion.succeeded)
-    }
-
     /// Returns one nested transaction for each key, which deletes the key if it still belongs to this hold. For an elected
     /// candidate, the deletion of the key that identifies its term follows.
     fn delete_keys(&self) -> Vec<RequestOp> {
@@ -302,6 +296,23 @@ pub enum Entered {
     NoSession,
 }
 
+impl Entered {
+    /// Returns the outcome of an attempt for which [`if_unused`] is false.
+    pub(crate) fn used(record: Option<&KeyValue>, is_open: bool) -> Self {
+        match record.and_then(StoredHold::parse) {
+            Some(hold) => Self::Found(hold),
+            None if is_open => Self::Stale,
+            None => Self::NoSession,
+        }
+    }
+}
+
+/// Conditions that the session can create the hold `id`, whose record has the key `record`.
+pub(crate) fn if_unused(lease: i64, id: u64, record: &Bytes) -> [Compare; 3] {
+    let [is_above_watermark, has_no_tombstone] = if_usable(lease, id);
+    [if_created(record, 0), is_above_watermark, has_no_tombstone]
+}
+
 impl Attempt {
     /// Returns an attempt that creates nothing, and ends the hold unless an earlier attempt has created it.
     pub fn refusal(lease: i64) -> Self {
@@ -334,7 +345,8 @@ impl Attempt {
             }),
             None => store(false),
         };
-        let link = link_key(lease, id, &self.record).map(|key| put(&key, Bytes::new(), lease));
+        let link =
+            link_key(lease, id, self.record.parent).map(|key| put(&key, Bytes::new(), lease));
         let writes = [store]
             .into_iter()
             .chain(link)
@@ -344,9 +356,8 @@ impl Attempt {
             success: writes.collect(),
             failure: refused,
         };
-        let has_no_record = [if_created(&key, 0)].into_iter();
         TxnRequest {
-            compare: has_no_record.chain(if_usable(lease, id)).collect(),
+            compare: if_unused(lease, id, &key).into(),
             success: vec![nested(create)],
             failure: vec![get(&key), get(&ended_key(lease))],
         }
@@ -355,11 +366,8 @@ impl Attempt {
     /// Interprets the response to [`txn`](Self::txn), which was committed at `revision`.
     pub fn outcome(self, lease: i64, id: u64, txn: &TxnResponse, revision: i64) -> Entered {
         if !txn.succeeded {
-            return match response::pairs(txn, 0).first().and_then(StoredHold::parse) {
-                Some(hold) => Entered::Found(hold),
-                None if response::pairs(txn, 1).is_empty() => Entered::NoSession,
-                None => Entered::Stale,
-            };
+            let is_open = !response::pairs(txn, 1).is_empty();
+            return Entered::used(response::pairs(txn, 0).first(), is_open);
         }
         let Some(create) = response::nested(txn, 0).filter(|create| create.succeeded) else {
             return Entered::Refused;
@@ -378,6 +386,32 @@ impl Attempt {
     }
 }
 
+/// The outcome of a release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ended {
+    /// The hold has ended, or never began.
+    Released,
+    /// The hold has ended, but one of its keys was already gone.
+    Lost,
+    /// Nothing changed, because the release was planned from an outdated state.
+    Outdated,
+}
+
+impl Ended {
+    /// Interprets the response to [`end`] or [`StoredHold::abandon`].
+    pub fn of(hold: Option<&StoredHold>, txn: &TxnResponse) -> Self {
+        let keys = hold.map_or(0, |hold| hold.record.keys.len());
+        let mut deletions = (0..keys).filter_map(|at| response::nested(txn, at));
+        if !txn.succeeded {
+            Self::Outdated
+        } else if deletions.all(|deletion| deletion.succeeded) {
+            Self::Released
+        } else {
+            Self::Lost
+        }
+    }
+}
+
 /// Returns the transaction that ends a hold. `record` is the hold's record as the caller has read it, and `hold` is parsed from
 /// it. The transaction fails if either is outdated. `retire` [retires](crate::hold_ids) the ID.
 pub fn end(
@@ -389,7 +423,7 @@ pub fn end(
 ) -> TxnRequest {
     let key = record_key(lease, id);
     let mut ops = hold.map(StoredHold::delete_keys).unwrap_or_default();
-    let link = hold.and_then(|hold| link_key(lease, id, &hold.record));
+    let link = hold.and_then(|hold| link_key(lease, id, hold.record.parent));
     ops.extend(link.iter().map(delete));
     ops.extend(record.map(|_| delete(&key)));
     ops.extend(retire);

@@ -9,6 +9,7 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1::CountResponse;
 use baton_recipes_core::counter::CounterError;
 use baton_recipes_core::job_queue::JobEvent;
+use baton_recipes_core::session_holds::{Ended, Entered};
 use bytes::Bytes;
 
 use crate::changes::Change;
@@ -66,6 +67,8 @@ pub enum Response {
     V2Change(Result<Arc<V2Event>, v2::Refusal>),
     QueueStep(Box<QueueStepOutcome>),
     Count(CountResponse),
+    AcquireHold(Box<Entered>),
+    ReleaseHold(Ended),
     /// For commands whose proposer only waits for them to be applied.
     Done,
 }

@@ -107,6 +107,9 @@ impl State {
             Some(Op::AddToCounter(add)) => {
                 self.add_to_counter(caller, add, response_context, changes)
             }
+            Some(Op::OpenSession(it)) => self.open_session(caller, it, response_context, changes),
+            Some(Op::AcquireHold(it)) => self.acquire_hold(caller, it, response_context, changes),
+            Some(Op::ReleaseHold(it)) => self.release_hold(caller, it, response_context, changes),
             Some(Op::Compact(request)) => self.compact(request, changes),
             Some(Op::LeaseGrant(request)) => self.lease_grant(request, changes),
             Some(Op::LeaseRevoke(request)) => self.lease_revoke(request, changes),
@@ -247,7 +250,7 @@ impl State {
         Ok(Response::DeleteRange(response))
     }
 
-    fn txn(
+    pub(crate) fn txn(
         &mut self,
         caller: Option<&Caller>,
         request: &TxnRequest,
@@ -305,7 +308,7 @@ impl State {
         }))
     }
 
-    fn new_lease(
+    pub(crate) fn new_lease(
         &mut self,
         id: i64,
         ttl: i64,

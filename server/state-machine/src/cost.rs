@@ -9,6 +9,9 @@ use baton_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use baton_proto::log::command::Op;
+use baton_recipes_core::hold_ids::tombstone_range;
+use baton_recipes_core::session_holds::ended_key;
+use baton_recipes_core::txn::when;
 use bytes::Bytes;
 
 use crate::entry::KeyEntry;
@@ -62,6 +65,18 @@ impl State {
             Op::Txn(txn) => self.txn_cost(txn, limit),
             Op::QueueStep(step) => self.step_cost(step, limit),
             Op::AddToCounter(add) => ROW + self.fetch_cost(&add.key),
+            Op::OpenSession(_) => rows(4),
+            Op::AcquireHold(hold) => {
+                let keys = hold.record.as_ref().map_or(0, |record| record.keys.len());
+                let id = match hold.is_try {
+                    true => self.retirement_cost(hold.lease, hold.id, limit),
+                    false => self.watermark_cost(hold.lease),
+                };
+                rows(keys + 2) + (keys * hold.value.len()) as u64 / UNIT_BYTES + id
+            }
+            Op::ReleaseHold(hold) => {
+                rows(hold.keys.len() + 1) + self.retirement_cost(hold.lease, hold.id, limit)
+            }
             Op::LeaseRevoke(revoke) => self.revoke_cost(revoke.id),
             Op::Expire(expire) => sum(&expire.lease_ids, limit, |id, _| self.revoke_cost(*id)),
             Op::SetQuota(quota) => match &quota.subject {
@@ -99,6 +114,25 @@ impl State {
         // The hold history reads the value of the next holder's key.
         let may_fetch = self.holds.count() > 0 && !self.index.has_all_values();
         ROW + keys * (ROW + u64::from(may_fetch) * FETCH)
+    }
+
+    /// Estimates the cost of retiring a hold's ID, which may delete many tombstones.
+    fn retirement_cost(&self, lease: i64, id: u64, limit: u64) -> u64 {
+        let tombstones = self.count_in(tombstone_range(lease));
+        if tombstones > 0
+            && let Some(watermark) = self.cached_pair(&ended_key(lease))
+        {
+            let writes = self.retirement(lease, id, &watermark.value);
+            return self.txn_cost(&when(Vec::new(), writes), limit);
+        }
+        (tombstones + 1) * ROW + self.watermark_cost(lease)
+    }
+
+    fn watermark_cost(&self, lease: i64) -> u64 {
+        match self.index.has_all_values() {
+            true => 0,
+            false => self.fetch_cost(&ended_key(lease)),
+        }
     }
 
     fn compare_cost(&self, compare: &Compare, limit: u64) -> u64 {

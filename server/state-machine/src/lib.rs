@@ -45,6 +45,7 @@ mod quotas;
 mod range_scan;
 mod revision;
 mod rows;
+mod sessions;
 mod sorted;
 mod state;
 mod txn;

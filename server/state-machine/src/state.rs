@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::etcdserverpb::{AlarmType, Member, PutRequest};
 use baton_proto::log::{Caller, SessionBinding, StoredHold};
+use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::{Dir, Keys};
 use baton_recipes_core::session_holds::ended_key;
 use bytes::Bytes;
@@ -95,6 +96,19 @@ impl State {
 
     pub(crate) fn exists(&self, key: &[u8]) -> bool {
         self.index.get(key).is_some()
+    }
+
+    /// Returns a key with its value, if the key exists and the value is in memory.
+    pub fn cached_pair(&self, key: &Bytes) -> Option<KeyValue> {
+        let (change, value) = self.index.get(key)?;
+        Some(KeyValue {
+            value: Bytes::copy_from_slice(value?),
+            key: key.clone(),
+            create_revision: change.create_revision,
+            mod_revision: change.main,
+            version: change.version,
+            lease: change.lease,
+        })
     }
 
     /// The revision of the last change.

@@ -51,7 +51,10 @@ pub(crate) fn taken(txn: &TxnRequest, succeeded: bool) -> &[RequestOp] {
 }
 
 /// Whether the condition is true of every key in its range.
-fn holds(state: &State, compare: &Compare, archive: &dyn Archive) -> bool {
+pub(crate) fn holds(state: &State, compare: &Compare, archive: &dyn Archive) -> bool {
+    if compare.range_end.is_empty() {
+        return holds_for(compare, state.index.get(&compare.key), archive);
+    }
     let range = KeyRange::new(compare.key.clone(), compare.range_end.clone());
     settled_by_creation(state, compare, &range)
         .unwrap_or_else(|| holds_for_each(state, compare, &range, archive))

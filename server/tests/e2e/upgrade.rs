@@ -89,14 +89,14 @@ impl Load {
     }
 }
 
-async fn restart(member: &mut Member) {
+pub async fn restart(member: &mut Member) {
     member.terminate().await.expect("the member stops");
     member.start().expect("the member starts");
     member.serves().await.expect("the member serves");
 }
 
 /// Waits until the cluster has activated the feature level of the current build.
-async fn level_activates(client: &Client) {
+pub async fn level_activates(client: &Client) {
     let activated = async {
         while client.status().await.expect("a status").level < LEVEL {
             poll_again().await;

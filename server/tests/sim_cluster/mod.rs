@@ -19,6 +19,7 @@ use batond::node::{Node, NodeOptions};
 use batond::raft::seeded;
 use batond::rpc::Limits;
 use batond::storage::state_hash::StateHash;
+use batond::storage::wal::WeakLog;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::sleep;
@@ -32,6 +33,7 @@ pub struct Member {
     /// Every fatal error that the member has reported.
     pub fatal_errors: Arc<Mutex<Vec<String>>>,
     pub node: Option<Node>,
+    pub log: Option<WeakLog>,
     pub wait_queues: Option<WaitQueues>,
 }
 
@@ -66,6 +68,7 @@ impl Cluster {
             disks: Disks::new(seed.wrapping_mul(31) + id),
             fatal_errors: Arc::default(),
             node: None,
+            log: None,
             wait_queues: None,
         };
         let cluster = Arc::new(Self {
@@ -103,13 +106,14 @@ impl Cluster {
         let disks = self.disks(id);
         let fatal_errors = self.members.lock()[&id].fatal_errors.clone();
         let fatal = Arc::new(move |error| fatal_errors.lock().push(error));
-        let (node, _) = start(&self.options(id, seed), &disks, &self.net, fatal).await?;
+        let (node, log) = start(&self.options(id, seed), &disks, &self.net, fatal).await?;
         let (wait_queues, cleanup) = WaitQueues::new(node.core().clone());
         tokio::spawn(seeded(seed ^ 0x11fe, cleanup));
         let mut members = self.members.lock();
         let member = members.get_mut(&id).unwrap();
         member.wait_queues = Some(wait_queues);
         member.node = Some(node);
+        member.log = Some(log.downgrade());
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Machine-independent request costs: allocations, rows and WAL fsyncs.
+//! Machine-independent request costs: allocations, rows, log entries and WAL fsyncs.
 //!
 //! Five members and their clients run on one thread that counts allocations. The totals are divided by the number of requests.
 
@@ -17,6 +17,7 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::hold_status::State;
 use batond::api::grpc::AuthInterceptor;
 use batond::node::sim::runtime;
 use batond::raft::seeded;
@@ -113,6 +114,88 @@ fn a_large_close_neither_waits_for_the_workers_nor_ends_with_its_call() {
     });
 }
 
+#[test]
+fn a_first_lock_takes_two_commits() {
+    with_cluster(SEED, async |cluster| {
+        let member = at_leader(&cluster).await;
+        let first_lock = async {
+            let session = open_session(member.clone()).await;
+            lock(member.clone(), session, 1, "lock").await;
+        };
+        assert_commits(&cluster, 2, 110, first_lock).await;
+    });
+}
+
+#[test]
+fn a_lock_and_unlock_take_two_commits() {
+    with_cluster(SEED, async |cluster| {
+        let member = at_leader(&cluster).await;
+        let session = open_session(member.clone()).await;
+        assert_commits(&cluster, 2, 130, lock_and_unlock(member, session, 1)).await;
+    });
+}
+
+#[test]
+fn a_handoff_takes_one_commit() {
+    with_cluster(SEED, async |cluster| {
+        let mut member = at_leader(&cluster).await;
+        let session = open_session(member.clone()).await;
+        let waiter = open_session(member.clone()).await;
+        lock(member.clone(), session, 1, "lock").await;
+        let state = acquire(member.clone(), waiter, 1, "lock").await;
+        assert_eq!(state, State::Waiting);
+        let watch = member.watch_session(pb::WatchSessionRequest { session: waiter });
+        let mut updates = watch.await.expect("a stream").into_inner();
+        let handoff = async {
+            let release = pb::ReleaseHoldRequest { session, id: 1 };
+            member.release_hold(release).await.expect("a release");
+            loop {
+                let update = updates.message().await.expect("an update");
+                let holds = update.expect("an open stream").holds;
+                if holds.iter().any(|hold| hold.state() == State::Held) {
+                    break;
+                }
+            }
+        };
+        assert_commits(&cluster, 1, 65, handoff).await;
+    });
+}
+
+async fn at_leader(cluster: &Cluster) -> BatonClient<AuthInterceptor> {
+    cluster.publish_all().await;
+    BatonClient::new(serve(cluster, cluster.leader()))
+}
+
+/// Asserts that `work` costs the leader `commits` entries and as many fsyncs, and that the entries
+/// have at most `bytes_max` bytes.
+async fn assert_commits(
+    cluster: &Cluster,
+    commits: u64,
+    bytes_max: usize,
+    work: impl Future<Output = ()>,
+) {
+    let leader = cluster.leader();
+    let log = cluster.members.lock()[&leader].log.clone();
+    let log = log.and_then(|log| log.upgrade()).expect("an open WAL");
+    let settled = async || {
+        // A quorum can commit an entry before the leader has synced it.
+        sleep(50 * TICK).await;
+        let next = log.state().last.expect("an entry").index + 1;
+        (next, cluster.disks(leader).syncs())
+    };
+    let (from, syncs_before) = settled().await;
+    work.await;
+    let (to, syncs) = settled().await;
+    let entries = log.entries(from, to, usize::MAX).expect("the entries");
+    assert_eq!(
+        (to - from, syncs - syncs_before),
+        (commits, commits),
+        "{entries:?}"
+    );
+    let bytes: usize = entries.iter().map(|entry| entry.payload.len()).sum();
+    assert!(bytes <= bytes_max, "{bytes} bytes: {entries:?}");
+}
+
 /// Measures the costs, in the order of [`BASELINE`].
 fn costs() -> [f64; 9] {
     let runtime = runtime(SEED);
@@ -206,7 +289,16 @@ async fn open_session(mut member: BatonClient<AuthInterceptor>) -> i64 {
     opened.into_inner().session
 }
 
-async fn lock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64, name: &str) {
+async fn lock(member: BatonClient<AuthInterceptor>, session: i64, id: u64, name: &str) {
+    assert_eq!(acquire(member, session, id, name).await, State::Held);
+}
+
+async fn acquire(
+    mut member: BatonClient<AuthInterceptor>,
+    session: i64,
+    id: u64,
+    name: &str,
+) -> State {
     let acquire = pb::AcquireRequest {
         session,
         id,
@@ -214,7 +306,7 @@ async fn lock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64, n
         ..Default::default()
     };
     let status = member.acquire(acquire).await.expect("a lock").into_inner();
-    assert_eq!(status.state(), pb::hold_status::State::Held);
+    status.state()
 }
 
 async fn lock_and_unlock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64) {

@@ -15,7 +15,6 @@
 //! [`election`](super::election). A *directory* is a key prefix without its trailing slash.
 
 use std::fmt;
-use std::io::Write as _;
 
 use bytes::Bytes;
 
@@ -44,10 +43,23 @@ pub type Range = (Bytes, Bytes);
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseHex(pub i64);
 
+impl LeaseHex {
+    /// Passes the text to `read`. Every lock builds and parses many keys, and `write!` is slow.
+    fn with<T>(self, read: impl FnOnce(&str) -> T) -> T {
+        let magnitude = self.0.unsigned_abs();
+        let digits = (magnitude | 1).ilog2() as usize / 4 + 1;
+        let mut text = [b'-'; LEASE_HEX_MAX];
+        for (at, digit) in text.iter_mut().rev().take(digits).enumerate() {
+            *digit = b"0123456789abcdef"[(magnitude >> (4 * at)) as usize % 16];
+        }
+        let text = &text[LEASE_HEX_MAX - digits - usize::from(self.0 < 0)..];
+        read(str::from_utf8(text).expect("the digits are ASCII"))
+    }
+}
+
 impl fmt::Display for LeaseHex {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let sign = if self.0 < 0 { "-" } else { "" };
-        write!(f, "{sign}{:x}", self.0.unsigned_abs())
+        self.with(|text| f.write_str(text))
     }
 }
 
@@ -70,16 +82,13 @@ pub fn split_last(key: &[u8]) -> Option<(&[u8], &[u8])> {
 
 /// Returns the key with which the session of `lease` waits for or holds `name`.
 pub fn waiter(name: &[u8], lease: i64) -> Bytes {
-    let mut key = Vec::with_capacity(name.len() + 1 + LEASE_HEX_MAX);
-    key.extend_from_slice(name);
-    write!(key, "/{}", LeaseHex(lease)).expect("writing to a Vec cannot fail");
-    key.into()
+    LeaseHex(lease).with(|lease| [name, b"/", lease.as_bytes()].concat().into())
 }
 
 /// Returns the directory of `key`, if the key is named after `lease` like a [`waiter`].
 pub fn waiter_directory(key: &[u8], lease: i64) -> Option<&[u8]> {
-    let (directory, _) = split_last(key)?;
-    (waiter(directory, lease) == key).then_some(directory)
+    let (directory, name) = split_last(key)?;
+    LeaseHex(lease).with(|lease| (lease.as_bytes() == name).then_some(directory))
 }
 
 /// Returns the directory of an election's candidates.
@@ -100,10 +109,7 @@ pub fn session(lease: i64) -> String {
 /// Returns the directory of a session's lanes and its other private keys.
 pub fn lanes(lease: i64) -> String {
     // Leaves room for the rest of a key.
-    let mut path = String::with_capacity(64);
-    fmt::write(&mut path, format_args!("{LANES}{}", LeaseHex(lease)))
-        .expect("writing to a String cannot fail");
-    path
+    LeaseHex(lease).with(|lease| String::with_capacity(64) + LANES + lease)
 }
 
 /// Returns the key of one of a session's deduplication lanes.
@@ -155,12 +161,12 @@ pub fn session_lease(key: &[u8]) -> Option<i64> {
     let digits = key.strip_prefix(SESSIONS).or_else(lane)?;
     let lease = i64::from_str_radix(digits, 16).ok()?;
     // 0 means "no lease", and would let anyone write a key that never expires.
-    (lease != 0 && LeaseHex(lease).to_string() == digits).then_some(lease)
+    (lease != 0 && LeaseHex(lease).with(|text| text == digits)).then_some(lease)
 }
 
 /// Returns the key that asks the holder with this lease to release `name`.
 pub fn release_request(name: &str, lease: i64) -> Bytes {
-    format!("{RELEASE_REQUESTS}{name}/{}", LeaseHex(lease)).into()
+    LeaseHex(lease).with(|lease| [RELEASE_REQUESTS, name, "/", lease].concat().into())
 }
 
 /// Returns the key that marks the hold of `key` as resumed by another call.
@@ -188,6 +194,15 @@ pub fn is_marker(key: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_lease_is_spelled_as_its_sign_and_its_magnitude() {
+        for lease in [0, 1, 15, 16, -1, -256, i64::MAX, i64::MIN] {
+            let sign = if lease < 0 { "-" } else { "" };
+            let expected = format!("{sign}{:x}", lease.unsigned_abs());
+            assert_eq!(LeaseHex(lease).to_string(), expected);
+        }
+    }
 
     #[test]
     fn a_waiter_key_has_the_lease_as_go_prints_it() {

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 18;
+pub const LEVEL: u32 = 19;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -68,6 +68,8 @@ pub const WITH_BATCHES: u32 = 17;
 pub const WITH_HOLD_TOMBSTONES: u32 = baton_state_machine::HOLD_TOMBSTONES_LEVEL;
 /// First feature level at which taken-over markers are deleted. Older releases could miss one.
 pub const WITH_MARKER_EXPIRY: u32 = 18;
+/// First feature level with commands that open a session, and that acquire and release its holds.
+pub const WITH_SESSION_COMMANDS: u32 = 19;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -142,6 +144,7 @@ pub fn needed_by(op: &Op) -> u32 {
         Op::QueueStep(_) => WITH_QUEUE_STEPS,
         Op::BindSession(_) => WITH_SESSION_BINDINGS,
         Op::AddToCounter(_) => WITH_COUNTER_ADDITIONS,
+        Op::OpenSession(_) | Op::AcquireHold(_) | Op::ReleaseHold(_) => WITH_SESSION_COMMANDS,
     }
 }
 

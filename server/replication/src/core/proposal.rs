@@ -6,11 +6,12 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::command::Op;
 use baton_proto::log::{
-    AddGuard, AddToCounter, AssignToken, BeginStateHash, BindSession, DataDiffers, EndLeases,
-    Expire, GrantLease, KeepHistory, Publish, QueueStep, RemoveGuard, RemoveQuota, SetQuota,
-    V2Change, V2Event, V2Expire,
+    AcquireHold, AddGuard, AddToCounter, AssignToken, BeginStateHash, BindSession, DataDiffers,
+    EndLeases, Expire, GrantLease, KeepHistory, OpenSession, Publish, QueueStep, ReleaseHold,
+    RemoveGuard, RemoveQuota, SetQuota, V2Change, V2Event, V2Expire,
 };
 use baton_proto::v1::CountResponse;
+use baton_recipes_core::session_holds::{Ended, Entered};
 use baton_state_machine::v2::Refusal;
 use baton_state_machine::{QueueStepOutcome, Response};
 
@@ -129,6 +130,38 @@ impl Proposal for AddToCounter {
     }
 }
 
+impl Proposal for AcquireHold {
+    type Response = Entered;
+    const NAME: &'static str = "AcquireHold";
+
+    fn into_op(self) -> Op {
+        Op::AcquireHold(self)
+    }
+
+    fn response(applied: Response) -> Option<Entered> {
+        match applied {
+            Response::AcquireHold(outcome) => Some(*outcome),
+            _ => None,
+        }
+    }
+}
+
+impl Proposal for ReleaseHold {
+    type Response = Ended;
+    const NAME: &'static str = "ReleaseHold";
+
+    fn into_op(self) -> Op {
+        Op::ReleaseHold(self)
+    }
+
+    fn response(applied: Response) -> Option<Ended> {
+        match applied {
+            Response::ReleaseHold(outcome) => Some(outcome),
+            _ => None,
+        }
+    }
+}
+
 impl Proposal for V2Change {
     type Response = Result<Arc<V2Event>, Refusal>;
     const NAME: &'static str = "V2Change";
@@ -168,5 +201,5 @@ proposals! {
 
 without_response! {
     Publish Expire BeginStateHash AssignToken DataDiffers V2Expire AddGuard RemoveGuard GrantLease
-    KeepHistory EndLeases SetQuota RemoveQuota BindSession
+    KeepHistory EndLeases SetQuota RemoveQuota BindSession OpenSession
 }

@@ -195,6 +195,7 @@ impl Core {
         let may_change = match op {
             Op::Put(put) => put.lease != 0,
             Op::DeleteRange(_) | Op::Txn(_) | Op::LeaseRevoke(_) | Op::Expire(_) => true,
+            Op::AcquireHold(_) | Op::ReleaseHold(_) => true,
             // A result may overwrite a holder's key.
             Op::QueueStep(step) => step.finish.iter().any(|job| !job.results.is_empty()),
             _ => false,

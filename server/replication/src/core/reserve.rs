@@ -54,6 +54,8 @@ impl Core {
             Op::Txn(txn) => Priority::of_txn(txn),
             Op::QueueStep(step) => Priority::of_step(step),
             Op::LeaseGrant(_) | Op::GrantLease(_) => Priority::Acquire,
+            Op::OpenSession(_) | Op::AcquireHold(_) => Priority::Acquire,
+            Op::ReleaseHold(_) => Priority::Release,
             _ => Priority::Bulk,
         };
         if priority == Priority::Bulk || command.uses_reserve {

@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest, Tx
 use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command, QueueStep};
 use baton_recipes_core::job_queue::step::{Planner, follow_ups, push_op};
-use baton_recipes_core::{txn, wait_queue};
+use baton_recipes_core::{hold_commands, session_holds, txn, wait_queue};
 use bytes::Bytes;
 
 use super::grants::{Access, Permissions};
@@ -54,6 +54,26 @@ impl State {
             Some(Op::AddToCounter(add)) => {
                 permissions.check(Access::Read, &one(&add.key))?;
                 permissions.check(Access::Write, &one(&add.key))
+            }
+            Some(Op::OpenSession(open)) => {
+                let keys = session_holds::open(open.lease, Bytes::new());
+                may_run(&permissions, leases, index, &keys)
+            }
+            Some(Op::AcquireHold(hold)) => {
+                may_use_session(&permissions, leases, hold.lease)?;
+                let attempt = hold_commands::attempt(hold).ok_or(ApplyError::Malformed)?;
+                let mut keys = txn::when(attempt.plan.conditions, attempt.plan.writes);
+                keys.compare
+                    .extend(attempt.plan.if_free.unwrap_or_default());
+                may_run(&permissions, leases, index, &keys)
+            }
+            Some(Op::ReleaseHold(hold)) => {
+                may_use_session(&permissions, leases, hold.lease)?;
+                hold.keys.iter().try_for_each(|key| {
+                    permissions.check(Access::Read, &one(key))?;
+                    permissions.check(Access::Write, &one(key))?;
+                    may_affect_hold(&permissions, key)
+                })
             }
             Some(Op::LeaseGrant(_) | Op::GrantLease(_)) => Ok(()),
             Some(Op::LeaseRevoke(revoke)) => leases(revoke.id),
@@ -181,6 +201,21 @@ fn may_run(
         Some(Request::RequestTxn(nested)) => may_run(permissions, leases, index, nested),
         None => Ok(()),
     })
+}
+
+/// Checks that the caller may renew a session, and read and write the records of its holds and IDs.
+fn may_use_session(
+    permissions: &Permissions<'_>,
+    leases: LeaseCheck<'_>,
+    lease: i64,
+) -> Result<(), ApplyError> {
+    let lanes = KeyRange::directory(wait_queue::keys::lanes(lease).as_bytes());
+    for access in [Access::Read, Access::Write] {
+        if session_keys::lease_of(permissions, access, lanes.start()).is_none() {
+            permissions.check(access, &lanes)?;
+        }
+    }
+    leases(lease)
 }
 
 /// Checks a queue step. A push needs the permissions of its transaction, and a worker needs the whole queue. A handoff needs none,

@@ -153,6 +153,16 @@ fn ids_that_end_in_order_write_only_the_watermark() {
 }
 
 #[test]
+fn the_first_release_retires_the_ids_of_all_concurrent_holds() {
+    let mut session = Session::open();
+    for id in 1..=3 {
+        session.run(Call::Acquire, id);
+    }
+    session.run(Call::Release, 1);
+    assert_eq!(session.watermark(), 3);
+}
+
+#[test]
 fn a_client_that_skips_many_ids_keeps_only_a_window_of_tombstones() {
     let mut session = Session::open();
     for id in (1..=20_u64).map(|n| n << 50).chain([u64::MAX]) {

@@ -17,6 +17,7 @@ mod queue;
 mod quotas;
 mod ranges;
 mod reference;
+mod sessions;
 mod txns;
 mod v2;
 mod waiters_cost;

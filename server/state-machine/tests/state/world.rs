@@ -318,6 +318,10 @@ request! {
     KeepHistory => KeepHistory,
     EndLeases => EndLeases,
     baton_proto::log::QueueStep => QueueStep,
+    baton_proto::log::OpenSession => OpenSession,
+    baton_proto::log::BindSession => BindSession,
+    baton_proto::log::AcquireHold => AcquireHold,
+    baton_proto::log::ReleaseHold => ReleaseHold,
     SetQuota => SetQuota,
     RemoveQuota => RemoveQuota,
 }

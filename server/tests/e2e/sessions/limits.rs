@@ -12,6 +12,7 @@ use baton_test_cluster::programs::tool;
 
 use super::fixture::{LONG_TTL_MS, Session, baton, lock, reason};
 use crate::support::{Fixture, id_of, queued_leases, start_cluster, start_member, until};
+use crate::upgrade::{level_activates, restart};
 
 #[tokio::test]
 async fn a_session_acquires_renews_and_releases_in_the_reserve_of_a_full_store() {
@@ -119,4 +120,41 @@ async fn sessions_are_unsupported_until_the_last_member_is_upgraded() {
         Session::open_with(&client, None, LONG_TTL_MS).await.is_ok()
     })
     .await;
+}
+
+#[tokio::test]
+#[ignore = "needs the last release"]
+async fn holders_and_waiters_of_the_last_release_keep_their_tokens() {
+    let previous = std::env::var_os("BATON_BEFORE");
+    let previous = previous.expect("set BATON_BEFORE to the batond of the last release");
+    let directory = tempfile::tempdir().expect("a directory");
+    let link = directory.path().join("batond");
+    symlink(previous, &link).expect("a link");
+    let mut cluster = start_cluster(&Program::new(&link), 3).await;
+    let client = cluster.members[0].client();
+    let (holder, waiter) = (Session::open(&client).await, Session::open(&client).await);
+    let mut locks = Vec::new();
+    for id in 1..=3_u64 {
+        let request = lock(id, &id.to_string());
+        let held = holder.holds(request.clone()).await;
+        locks.push((held, waiter.waits(request.clone()).await, request));
+    }
+    std::fs::remove_file(&link).expect("the link is removed");
+    symlink(crate::baton().path(), &link).expect("a link");
+    // Each upgraded member hands over one lock, the last one at the new feature level.
+    for (at, (held, waiting, request)) in locks.into_iter().enumerate() {
+        restart(&mut cluster.members[at]).await;
+        if at == 2 {
+            let last = baton_client::Client::new([cluster.members[at].url()]);
+            level_activates(&last.expect("a client")).await;
+        }
+        let holder = holder.at(&cluster.members[at].client());
+        let waiter = waiter.at(&cluster.members[(at + 1) % 3].client());
+        assert_eq!(holder.holds(request.clone()).await, held);
+        assert_eq!(waiter.waits(request.clone()).await, waiting);
+        holder.release(request.id).await;
+        let granted = waiter.watch().await.granted(request.id).await;
+        assert_eq!(granted.fencing_token, waiting.fencing_token);
+        assert_eq!(reason(holder.acquire(request).await), Reason::StaleHoldId);
+    }
 }

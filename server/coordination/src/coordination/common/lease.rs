@@ -33,10 +33,7 @@ impl Session {
     ) -> Result<Self, RpcError> {
         let sent_at = uptime();
         let (lease, ttl) = if resumed == 0 {
-            let millis = match ttl_millis {
-                0 => DEFAULT_TTL_MS,
-                millis => millis,
-            };
+            let millis = ttl_or_default(ttl_millis);
             coordinator.rpc.grant_for_hold(caller, millis).await?
         } else {
             coordinator
@@ -99,6 +96,14 @@ pub(crate) enum Ended {
 /// Returns how long a lease with this TTL is certain to live, counted from when a renewal was sent.
 pub(crate) fn safe_after_renewal(ttl: Duration) -> Duration {
     ttl.saturating_sub(margin(ttl))
+}
+
+/// Returns the TTL that the `ttl_ms` field of a request stands for.
+pub(crate) fn ttl_or_default(ttl_ms: u32) -> u32 {
+    match ttl_ms {
+        0 => DEFAULT_TTL_MS,
+        ttl_ms => ttl_ms,
+    }
 }
 
 /// Validates the `session` field of a request.

@@ -1,12 +1,13 @@
-//! The Acquire RPC: creates a hold's keys and its record in one transaction, and reports the hold's status.
+//! The Acquire RPC: creates a hold's keys and its record in one revision, and reports the hold's status.
 
 use std::time::Duration;
 
 use baton_proto::log::hold_record::Kind;
-use baton_proto::log::{Caller, HoldRecord};
+use baton_proto::log::{AcquireHold, Caller, HoldRecord};
 use baton_proto::v1 as pb;
 use baton_proto::v1::hold_status::State;
 use baton_proto::v1::{acquire_request, hold_request};
+use baton_recipes_core::hold_commands::ACQUIRE_BYTES_MAX;
 use baton_recipes_core::name::Interface;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{Attempt, Entered, StoredHold, registration_key};
@@ -14,17 +15,18 @@ use baton_recipes_core::txn::{if_modified, put};
 use baton_recipes_core::wait_queue::semaphore::Request;
 use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule, if_free};
 use bytes::Bytes;
+use prost::Message;
 
 use super::status::Tracked;
 use super::target::{Options, Target};
 use super::{check_id, retire, supports};
-use crate::base::feature_level::WITH_SESSION_PRIORITIES;
+use crate::base::feature_level::{WITH_SESSION_COMMANDS, WITH_SESSION_PRIORITIES};
 use crate::coordination::common::lease::check_session;
 use crate::coordination::discovery::presence::Presence;
 use crate::coordination::locks::metrics::Waiting;
 use crate::coordination::locks::wait_queue::WaitError;
 use crate::coordination::{Coordinator, shards};
-use crate::core::admission::txn_cost;
+use crate::core::admission::{pair_cost, txn_cost};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 use crate::rpc::field_limits;
@@ -133,23 +135,21 @@ impl<'a> Acquisition<'a> {
 
     /// Creates the hold, or finds that an earlier call has. Also returns whether the hold is new.
     async fn enter(&self) -> Result<(StoredHold, bool), RpcError> {
-        let (lease, id) = (self.lease, self.id);
+        let id = self.id;
         let mut conflicts = 0;
         loop {
-            let attempt = match &self.target {
-                Target::Presence(presence) => Box::pin(self.registration(presence)).await?,
-                target if target.has_priority() => Box::pin(self.candidate(conflicts)).await?,
-                _ => self.waiter(conflicts).await?,
+            let (entered, is_last) = match &self.target {
+                Target::Presence(presence) => {
+                    let attempt = Box::pin(self.registration(presence)).await?;
+                    Box::pin(self.commit(attempt)).await?
+                }
+                target if target.has_priority() => {
+                    let attempt = Box::pin(self.candidate(conflicts)).await?;
+                    Box::pin(self.commit(attempt)).await?
+                }
+                _ => self.enqueue(conflicts).await?,
             };
-            let refused = match attempt.is_last {
-                true => retire(self.coordinator, lease, id).await?,
-                false => Vec::new(),
-            };
-            let (txn, is_last) = (attempt.txn(lease, id, refused), attempt.is_last);
-            let (rpc, cost) = (&self.coordinator.rpc, txn_cost(&txn));
-            let written = rpc.write_planned(self.caller, txn, Priority::Acquire, cost);
-            let committed = written.await?;
-            match attempt.outcome(lease, id, &committed.response, committed.revision) {
+            match entered {
                 Entered::Created(hold) => return Ok((hold, true)),
                 Entered::Found(hold) if hold.record.checksum == self.checksum() => {
                     return Ok((hold, false));
@@ -161,6 +161,21 @@ impl<'a> Acquisition<'a> {
                 Entered::NoSession => return Err(RpcError::LeaseNotFound),
             }
         }
+    }
+
+    /// Commits an attempt as a transaction. Also returns whether the attempt was the last.
+    async fn commit(&self, attempt: Attempt) -> Result<(Entered, bool), RpcError> {
+        let (lease, id) = (self.lease, self.id);
+        let refused = match attempt.is_last {
+            true => retire(self.coordinator, lease, id).await?,
+            false => Vec::new(),
+        };
+        let (txn, is_last) = (attempt.txn(lease, id, refused), attempt.is_last);
+        let (rpc, cost) = (&self.coordinator.rpc, txn_cost(&txn));
+        let written = rpc.write_planned(self.caller, txn, Priority::Acquire, cost);
+        let committed = written.await?;
+        let entered = attempt.outcome(lease, id, &committed.response, committed.revision);
+        Ok((entered, is_last))
     }
 
     /// Identifies the resource, the mode and the number of permits.
@@ -195,32 +210,52 @@ impl<'a> Acquisition<'a> {
         positions.into_iter().map(numbered).collect()
     }
 
-    /// Plans the entry into wait queues.
-    async fn waiter(&self, conflicts: u32) -> Result<Attempt, RpcError> {
+    /// Makes one attempt to join the wait queues. Also returns whether the attempt was the last.
+    async fn enqueue(&self, conflicts: u32) -> Result<(Entered, bool), RpcError> {
         let positions = self.positions(conflicts);
         if self.no_wait
             && let Some(request) = positions[0].request()
             && !Box::pin(self.has_free_permits(&positions[0], request)).await?
         {
-            return Ok(Attempt::refusal(self.lease));
+            return Box::pin(self.commit(Attempt::refusal(self.lease))).await;
         }
-        Ok(self.join(&positions, self.no_wait))
+        let command = AcquireHold {
+            lease: self.lease,
+            id: self.id,
+            record: Some(self.record_of(&positions)),
+            value: self.value.clone(),
+            is_try: self.no_wait,
+            limit: positions[0].request().map_or(0, |request| request.limit),
+        };
+        let bytes = command.encoded_len();
+        if bytes > ACQUIRE_BYTES_MAX || !self.coordinator.has_level(WITH_SESSION_COMMANDS) {
+            return Box::pin(self.commit(self.join(&positions, self.no_wait))).await;
+        }
+        let key_cost = |position: &Position| pair_cost(position.key.len() + self.value.len());
+        let cost = pair_cost(bytes) + positions.iter().map(key_cost).sum::<u64>();
+        let rpc = &self.coordinator.rpc;
+        let written = rpc.write_planned(self.caller, command, Priority::Acquire, cost);
+        Ok((written.await?.response, self.no_wait))
     }
 
-    /// Plans the creation of these keys. A try creates them only if they acquire at once.
-    fn join(&self, positions: &[Position], is_try: bool) -> Attempt {
+    fn record_of(&self, positions: &[Position]) -> HoldRecord {
         let kind = match self.target {
             Target::Election(_) => Kind::Election,
             _ => Kind::Lock,
         };
         let keys = positions.iter().map(|position| position.key.clone());
+        self.record(kind, keys.collect())
+    }
+
+    /// Plans the creation of these keys. A try creates them only if they acquire at once.
+    fn join(&self, positions: &[Position], is_try: bool) -> Attempt {
         let entry = Entry {
             positions,
             lease: self.lease,
             value: &self.value,
         };
         Attempt {
-            record: self.record(kind, keys.collect()),
+            record: self.record_of(positions),
             plan: entry.for_session(is_try),
             is_last: self.no_wait,
         }

@@ -16,19 +16,20 @@ mod watch;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::RequestOp;
-use baton_proto::log::{BindSession, Caller};
+use baton_proto::log::{BindSession, Caller, OpenSession};
+use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::hold_ids;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX, ended_key};
-use baton_state_machine::{Access, KeyRange};
+use baton_state_machine::Access;
 use bytes::Bytes;
 
 use super::Coordinator;
-use super::common::lease::{Session, check_session, millis, safe_after_renewal};
+use super::common::lease::{Session, check_session, millis, safe_after_renewal, ttl_or_default};
 use crate::base::client_capacity::{self, Demand};
-use crate::base::feature_level::{WITH_HOLD_TOMBSTONES, WITH_SESSIONS};
-use crate::core::admission::txn_cost;
+use crate::base::feature_level::{WITH_HOLD_TOMBSTONES, WITH_SESSION_COMMANDS, WITH_SESSIONS};
+use crate::core::admission::{lease_cost, txn_cost};
 use crate::core::scan;
 use crate::rpc::error::RpcError;
 
@@ -51,35 +52,68 @@ pub async fn open(
         return Err(RpcError::InvalidSessionRequest(why.into()));
     }
     client_capacity::admit(Demand::Session).map_err(|_| RpcError::MemberFull)?;
-    coordinator.core().admit_session(caller)?;
     if !supports(coordinator, WITH_SESSIONS).await? {
         return Err(RpcError::SessionsUnsupported);
     }
-    let session = Session::open(coordinator, caller, 0, request.ttl_ms).await?;
-    let txn = session_holds::open(session.lease, request.label.into());
+    let open = OpenSession {
+        lease: coordinator.rpc.lease_ids.draw(),
+        ttl_ms: ttl_or_default(request.ttl_ms),
+        label: request.label.into(),
+        token_hash,
+    };
+    let opened = match coordinator.has_level(WITH_SESSION_COMMANDS) {
+        true => open_at_once(coordinator, caller, open).await,
+        false => Box::pin(open_in_steps(coordinator, caller, open)).await,
+    };
+    let (session, ttl) = opened.map_err(|error| match error {
+        RpcError::PermissionDenied => RpcError::SessionDenied,
+        error => error,
+    })?;
+    Ok(pb::OpenSessionResponse {
+        session,
+        ttl_ms: millis(ttl),
+        safe_ms: millis(safe_after_renewal(ttl)),
+        cluster_incarnation: coordinator.core().session_incarnation(),
+    })
+}
+
+/// Opens a session with one entry. Returns its lease and TTL.
+async fn open_at_once(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    open: OpenSession,
+) -> Result<(i64, Duration), RpcError> {
+    let (rpc, lease, ttl_ms) = (&coordinator.rpc, open.lease, open.ttl_ms);
+    rpc.check_hold_ttl("ttl_ms", ttl_ms)?;
+    let cost = lease_cost() + txn_cost(&session_holds::open(lease, open.label.clone()));
+    rpc.write_planned(caller, open, Priority::Acquire, cost)
+        .await?;
+    Ok((lease, Duration::from_millis(ttl_ms.into())))
+}
+
+/// Like [`open_at_once`], with entries that older members understand. The grant draws its own ID.
+async fn open_in_steps(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    open: OpenSession,
+) -> Result<(i64, Duration), RpcError> {
+    let session = Session::open(coordinator, caller, 0, open.ttl_ms).await?;
+    let txn = session_holds::open(session.lease, open.label);
     let cost = txn_cost(&txn);
     let written = coordinator
         .rpc
         .write_planned(caller, txn, Priority::Acquire, cost);
     let bind = BindSession {
         lease: session.lease,
-        token_hash,
+        token_hash: open.token_hash,
         opens: true,
     };
     let (written, bound) = tokio::join!(written, binding::bind(coordinator, caller, bind));
     if let Err(error) = written.and(bound) {
         coordinator.wait_queues.end_session(session.lease);
-        return Err(match error {
-            RpcError::PermissionDenied => RpcError::SessionDenied,
-            error => error,
-        });
+        return Err(error);
     }
-    Ok(pb::OpenSessionResponse {
-        session: session.lease,
-        ttl_ms: millis(session.ttl),
-        safe_ms: millis(safe_after_renewal(session.ttl)),
-        cluster_incarnation: coordinator.core().session_incarnation(),
-    })
+    Ok((session.lease, session.ttl))
 }
 
 /// Renews a session. Must not wait for the state's lock: see [`crate::base::core_thread`].
@@ -120,17 +154,18 @@ async fn retire(
     if !coordinator.has_level(WITH_HOLD_TOMBSTONES) {
         return Ok(vec![hold_ids::retire_up_to(lease, id)]);
     }
-    let stored = scan::pair(coordinator.core(), &ended_key(lease)).await?;
-    let watermark = stored.map_or(0, |pair| hold_ids::parse_watermark(&pair.value));
+    let watermark = read(coordinator, &ended_key(lease)).await?;
     let state = coordinator.core().state().read();
-    let count = |(start, end)| state.count_keys(&KeyRange::new(start, end)) as u64;
-    Ok(hold_ids::retire(
-        lease,
-        id,
-        watermark,
-        hold_ids::WINDOW,
-        count,
-    ))
+    Ok(state.retirement(lease, id, &watermark.unwrap_or_default().value))
+}
+
+/// Reads a key from this member's state, without the overhead of a scan if its value is in memory.
+async fn read(coordinator: &Coordinator, key: &Bytes) -> Result<Option<KeyValue>, RpcError> {
+    let cached = coordinator.core().state().read().cached_pair(key);
+    match cached {
+        Some(pair) => Ok(Some(pair)),
+        None => Ok(Box::pin(scan::pair(coordinator.core(), key)).await?),
+    }
 }
 
 fn check_id(id: u64) -> Result<u64, RpcError> {

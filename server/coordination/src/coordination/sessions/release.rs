@@ -2,18 +2,20 @@
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
+use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_proto::v1::hold_status::State;
+use baton_recipes_core::hold_commands;
 use baton_recipes_core::priority::Priority;
-use baton_recipes_core::session_holds::{self, StoredHold, record_key};
+use baton_recipes_core::session_holds::{self, Ended, StoredHold, record_key};
 use baton_recipes_core::txn::delete;
 use bytes::Bytes;
 
 use super::status::{Tracked, session_expired};
-use super::{check_id, retire};
+use super::{check_id, read, retire};
+use crate::base::feature_level::WITH_SESSION_COMMANDS;
 use crate::coordination::Coordinator;
 use crate::coordination::common::lease::check_session;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Deletes a hold's keys and its record, and retires its ID.
@@ -24,42 +26,64 @@ pub async fn release(
 ) -> Result<pb::ReleaseHoldResponse, RpcError> {
     let (lease, id) = (check_session(request.session)?, check_id(request.id)?);
     let core = coordinator.core();
-    // The read needs no barrier: if it is outdated, the transaction fails, and this member has caught up by then.
+    // The read needs no barrier: if it is outdated, the release fails, and this member has caught up by then.
     loop {
-        let record = scan::pair(core, &record_key(lease, id)).await?;
+        let record = read(coordinator, &record_key(lease, id)).await?;
         let hold = record.as_ref().and_then(StoredHold::parse);
         let hold = hold.map(|hold| Tracked::new(coordinator, hold));
         let fulfilled = match &hold {
             Some(hold) => fulfilled_requests(coordinator, caller, hold).await?,
             None => Vec::new(),
         };
-        let write = |mut txn: TxnRequest| {
-            txn.success.extend(fulfilled.iter().map(delete));
-            coordinator
-                .rpc
-                .write_planned(caller, txn, Priority::Release, 0)
+        let release = Release {
+            coordinator,
+            caller,
+            hold: hold.as_ref().map(|hold| &hold.stored),
+            fulfilled,
         };
-        let stored = hold.as_ref().map(|hold| &hold.stored);
-        let retire = retire(coordinator, lease, id).await?;
-        let end = session_holds::end(lease, id, record.as_ref(), stored, retire);
-        let ended = write(end).await;
-        let committed = match (ended, &hold) {
+        let ended = match (release.end(lease, id, record.as_ref()).await, release.hold) {
             // Retiring the ID takes a put. The record also keeps the ID from being used again, and ends with the session.
-            (Err(RpcError::NoSpace), Some(hold)) => Box::pin(write(hold.stored.abandon())).await?,
+            (Err(RpcError::NoSpace), Some(hold)) => Box::pin(release.write(hold.abandon())).await?,
             (ended, _) => ended?,
         };
-        if !committed.response.succeeded {
-            continue;
-        }
         let is_open = || core.state().read().is_sdk_session(lease);
-        let lost = match hold {
-            Some(hold) => hold
-                .stored
-                .was_lost(&committed.response)
-                .then(|| hold.loss()),
+        let lost = match &hold {
+            _ if ended == Ended::Outdated => continue,
+            Some(hold) => (ended == Ended::Lost).then(|| hold.loss()),
             None => (!is_open()).then(session_expired),
         };
         return Ok(pb::ReleaseHoldResponse { lost });
+    }
+}
+
+/// One attempt to release a hold, as this member has read it.
+struct Release<'a> {
+    coordinator: &'a Coordinator,
+    caller: &'a Caller,
+    hold: Option<&'a StoredHold>,
+    /// The release requests to delete with the hold.
+    fulfilled: Vec<Bytes>,
+}
+
+impl Release<'_> {
+    async fn end(&self, lease: i64, id: u64, record: Option<&KeyValue>) -> Result<Ended, RpcError> {
+        if self.fulfilled.is_empty()
+            && self.coordinator.has_level(WITH_SESSION_COMMANDS)
+            && let Some(command) = self.hold.and_then(hold_commands::release_of)
+        {
+            let rpc = &self.coordinator.rpc;
+            let written = rpc.write_planned(self.caller, command, Priority::Release, 0);
+            return Ok(written.await?.response);
+        }
+        let retire = retire(self.coordinator, lease, id).await?;
+        Box::pin(self.write(session_holds::end(lease, id, record, self.hold, retire))).await
+    }
+
+    async fn write(&self, mut txn: TxnRequest) -> Result<Ended, RpcError> {
+        txn.success.extend(self.fulfilled.iter().map(delete));
+        let rpc = &self.coordinator.rpc;
+        let written = rpc.write_planned(self.caller, txn, Priority::Release, 0);
+        Ok(Ended::of(self.hold, &written.await?.response))
     }
 }
 

@@ -76,6 +76,10 @@ impl Unapplied {
             Op::GrantLease(grant) => {
                 affects(grant.id, Some(Duration::from_millis(grant.ttl_ms.into())));
             }
+            // Its keys can be refused too, but then no client learns the ID, so none renews it.
+            Op::OpenSession(open) => {
+                affects(open.lease, Some(Duration::from_millis(open.ttl_ms.into())));
+            }
             Op::LeaseRevoke(revoke) => affects(revoke.id, None),
             Op::Expire(expire) => expire.lease_ids.iter().for_each(|id| affects(*id, None)),
             Op::EndLeases(ended) => ended.leases.iter().for_each(|l| affects(l.id, None)),
@@ -85,6 +89,8 @@ impl Unapplied {
             | Op::Txn(_)
             | Op::QueueStep(_)
             | Op::AddToCounter(_)
+            | Op::AcquireHold(_)
+            | Op::ReleaseHold(_)
             | Op::Compact(_)
             | Op::AssignToken(_)
             | Op::BindSession(_)
