@@ -1,6 +1,6 @@
 //! Baton's benchmarks. `load`, `compare`, `locks` and `profile` run the workloads of `scenarios` on one load generator;
-//! `jobs` stress-tests the job queue, and `queues` compares it with Redis and PostgreSQL. `sessions`, `shards`, `mixed`
-//! and `soak` are the pass/fail measurements of `acceptance`.
+//! `jobs` stress-tests the job queue, and `queues` compares it with Redis and PostgreSQL. `sessions`, `shards`, `mixed`,
+//! `sparse-locks` and `soak` are the pass/fail measurements of `acceptance`.
 //!
 //! Machines are noisy, so quote ratios of alternating rounds, and CPU time per operation rather than throughput.
 #![allow(
@@ -114,12 +114,15 @@ enum Command {
     SessionClients { plan: String },
     /// Checks that 500 workers rebalance 10,000 shards within a second with the fewest moves, and write nothing while idle.
     Shards(acceptance::shards::Options),
-    /// Checks that locks stay held and fast beside a million jobs, bulk overload and mass deletions, and that each of these keeps
-    /// most of its throughput.
+    /// Checks that locks stay held and fast beside a million jobs, bulk overload and mass deletions.
+    ///
+    /// The control for lock latency is the same load on a second cluster on the same cores.
     Mixed(acceptance::mixed::Options),
     /// The same as `mixed --only bulk`.
     #[command(hide = true)]
     Overload(acceptance::mixed::Overload),
+    /// Checks that one lock a second costs large puts and small pushes at most 10% of their rate.
+    SparseLocks(acceptance::sparse_locks::Options),
     /// Checks that an hour of locks and jobs under a small storage quota causes no failed request and no memory or disk growth.
     Soak(acceptance::soak::Options),
 }
@@ -176,6 +179,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Shards(options) => acceptance::shards::run(&options).await,
         Command::Mixed(options) => acceptance::mixed::run(&options).await,
         Command::Overload(options) => acceptance::mixed::run(&options.into()).await,
+        Command::SparseLocks(options) => acceptance::sparse_locks::run(&options).await,
         Command::Soak(options) => acceptance::soak::run(&options).await,
         Command::Worker(worker) => jobs::work(&worker).await,
     }

@@ -30,6 +30,7 @@ pub const RENEW_SESSION: &str = "/baton.v1.Baton/RenewSession";
 pub const CLOSE_SESSION: &str = "/baton.v1.Baton/CloseSession";
 pub const ACQUIRE: &str = "/baton.v1.Baton/Acquire";
 pub const RELEASE_HOLD: &str = "/baton.v1.Baton/ReleaseHold";
+pub const PUSH_JOB: &str = "/baton.v1.Baton/PushJob";
 const GRANT: &str = "/etcdserverpb.Lease/LeaseGrant";
 const REVOKE: &str = "/etcdserverpb.Lease/LeaseRevoke";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";

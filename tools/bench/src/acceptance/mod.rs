@@ -12,4 +12,5 @@ mod servers;
 pub mod sessions;
 pub mod shards;
 pub mod soak;
+pub mod sparse_locks;
 mod verdict;

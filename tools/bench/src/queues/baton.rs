@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 
 use super::client::{Client, VISIBILITY_TIMEOUT};
 use crate::grpc::Connection;
+use crate::rpc::PUSH_JOB;
 
 const QUEUE: &str = "jobs";
 const WAIT_MS: u32 = 10_000;
@@ -79,8 +80,7 @@ impl Client for Calls {
                 content: Some(push_job_request::Content::Text(payload.clone())),
                 ..pb::PushJobRequest::default()
             };
-            let path = "/baton.v1.Baton/PushJob";
-            let _: pb::PushJobResponse = self.connection.call(path, &request).await?;
+            let _: pb::PushJobResponse = self.connection.call(PUSH_JOB, &request).await?;
             return Ok(());
         }
         let job = |payload: &String| pb::NewJob {

@@ -68,13 +68,25 @@ impl Backlog {
     /// Runs the workers until the queue is empty, and returns the jobs completed per second.
     pub async fn drain(&self) -> Result<f64> {
         let started = Instant::now();
-        // The tally cannot tell the end, because the response to an acknowledgement may be lost.
+        // The tally alone cannot tell the end: the response to an acknowledgement may be lost.
         let emptied = async {
             while !matches!(self.queue().is_empty().await, Ok(true)) {
                 sleep(POLL_INTERVAL).await;
             }
         };
-        self.work(Mode::Drain, emptied).await?;
+        // Ends sooner, because idle time would dilute the lock latencies of a short run.
+        let counted = async {
+            while self.tally.lock().completed < self.plan.count() {
+                sleep(POLL_INTERVAL / 50).await;
+            }
+        };
+        let end = async {
+            tokio::select! {
+                () = emptied => {}
+                () = counted => {}
+            }
+        };
+        self.work(Mode::Drain, end).await?;
         let ended = self.tally.lock().last_completion();
         let time = ended.context("no job completed")? - started;
         Ok(self.plan.count() as f64 / time.as_secs_f64())

@@ -22,7 +22,7 @@ use super::holders::Lost;
 use super::verdict::{self, Column};
 use crate::report::digits;
 use crate::{host, target};
-use neighbours::{Baselines, Neighbour};
+use neighbours::Neighbour;
 use supervisor::Supervisor;
 
 /// Number of clients of a neighbour, each with its own connection. For jobs, each client is a worker.
@@ -47,11 +47,12 @@ pub struct Options {
     /// Runs only these neighbours, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Neighbour>,
-    /// Duration of the bulk and deletions phases, in seconds. Their baselines and the idle phase take half as long.
-    #[arg(long, default_value_t = 30, value_parser = value_parser!(u64).range(1..))]
+    /// Duration of the bulk and deletions phases and of their controls, in seconds.
+    #[arg(long, default_value_t = 20, value_parser = value_parser!(u64).range(1..))]
     seconds: u64,
-    /// Size of the backlog. The baseline drains a tenth of it. Default: 1000000, or 100000 with --saturate.
-    #[arg(long, value_parser = value_parser!(u32).range(10_000..))]
+    /// Size of the backlog. The control drains at most 100000, and the trend of the job rate is
+    /// judged from 500000. Default: 1000000, or 100000 with --saturate.
+    #[arg(long, value_parser = value_parser!(u32).range(1000..))]
     jobs: Option<u32>,
     /// Number of keys that one range deletion removes.
     #[arg(long, default_value_t = 10_000, value_parser = value_parser!(u32).range(1..))]
@@ -99,6 +100,10 @@ impl Options {
         Duration::from_secs(self.seconds)
     }
 
+    fn runs(&self, neighbour: Neighbour) -> bool {
+        self.saturate.is_none() && (self.only.is_empty() || self.only.contains(&neighbour))
+    }
+
     fn jobs(&self) -> usize {
         let default = self.saturate.map_or(1_000_000, |_| 100_000);
         self.jobs.unwrap_or(default) as usize
@@ -138,19 +143,28 @@ pub async fn run(options: &Options) -> Result<()> {
     }
     let version = target::version_of(&program)?;
     println!("{version} on {}", host::describe());
-    let deployment = Deployment::start(&program, &Topology::SECURED).await?;
+    let kill_every = options.kill_leader_every.map(Duration::from_secs);
+    let start = || Deployment::start(&program, &Topology::SECURED);
+    let (deployment, control) = if kill_every.is_none() && options.saturate.is_none() {
+        let (deployment, control) = tokio::try_join!(start(), start())?;
+        (deployment, Some(control))
+    } else {
+        (start().await?, None)
+    };
     let mut report = Report::default();
 
-    // The server bounds bulk work more tightly for a while after any acquisition, so the baselines precede the holders.
-    let baselines = match options.saturate {
-        Some(_) => Baselines::default(),
-        None => Baselines::measure(&deployment.access(), options, &mut report).await?,
+    // Precedes the holders, so that a server that throttles bulk work for them is not offered less.
+    let bulk_rate = match options.runs(Neighbour::Bulk) {
+        true => neighbours::calibrate_bulk(&deployment.access(), options).await?,
+        false => 0.0,
     };
-    let kill_every = options.kill_leader_every.map(Duration::from_secs);
     let mut supervisor = Supervisor::start(deployment, options.holders, kill_every).await?;
     match options.saturate.map(Duration::from_secs) {
         Some(time) => saturation::run(&mut supervisor, options.jobs(), time, &mut report).await?,
-        None => neighbours::run(&mut supervisor, &baselines, options, &mut report).await?,
+        None => {
+            let control = control.as_ref().map(Deployment::access);
+            neighbours::run(&mut supervisor, control, bulk_rate, options, &mut report).await?;
+        }
     }
 
     let Lost { leases, locks } = supervisor.lost().await?;

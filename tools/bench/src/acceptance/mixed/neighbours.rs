@@ -1,24 +1,29 @@
-//! Measures each neighbour twice: alone for its maximum throughput, and then beside lock traffic.
+//! Measures lock latency twice for each neighbour: with the neighbour on a second cluster (the
+//! control), and on the holders' cluster. Both share the cores and the disk with the locks, so the
+//! ratio isolates the queueing that the server can control.
 
 use anyhow::{Result, ensure};
 use baton_client::Client;
 use clap::ValueEnum;
 
 use super::backlog::Backlog;
-use super::prober::Prober;
+use super::prober::{Prober, Probes};
 use super::supervisor::Supervisor;
 use super::{CLIENTS, Options, Report, deletions};
 use crate::acceptance::bulk::Bulk;
 use crate::acceptance::deployment::Access;
+use crate::acceptance::servers::MEMBERS;
 use crate::report::digits;
 
-/// Highest allowed ratio of the lock p99 beside a neighbour to the idle one.
-const SLOWDOWN_MAX: f64 = 8.0;
-/// Lowest allowed ratio of a neighbour's throughput to its maximum.
-const SHARE_MIN: f64 = 0.6;
+/// Highest allowed ratio of the lock p99 beside a neighbour to that of the control.
+const SLOWDOWN_MAX: f64 = 2.0;
 /// Lowest allowed ratio of the job rate in the last tenth to the rate in the first.
 const TREND_MIN: f64 = 0.8;
-/// The closed-loop concurrencies of the bulk baseline. The best throughput is the maximum.
+/// Smallest backlog whose trend is judged. A tenth of a smaller one drains too fast to time.
+const TREND_JOBS_MIN: usize = 500_000;
+/// Largest backlog of the control. A larger one would only prolong the same load.
+const CONTROL_JOBS_MAX: usize = 100_000;
+/// The closed-loop concurrencies of bulk load. The best throughput is the maximum.
 const BULK_CONCURRENCIES: [usize; 3] = [12, 48, 192];
 
 #[derive(Clone, Copy, PartialEq, ValueEnum)]
@@ -31,62 +36,78 @@ pub enum Neighbour {
     Deletions,
 }
 
-/// The selected neighbours, each with its maximum throughput without lock traffic.
-#[derive(Default)]
-pub struct Baselines(Vec<(Neighbour, f64)>);
-
-impl Baselines {
-    pub async fn measure(access: &Access, options: &Options, report: &mut Report) -> Result<Self> {
-        let mut baselines = Vec::new();
-        // In reverse, so that jobs come last: a server may count their claims as lock traffic.
-        for &neighbour in Neighbour::value_variants().iter().rev() {
-            if options.only.is_empty() || options.only.contains(&neighbour) {
-                let (name, unit) = neighbour.name_and_unit();
-                println!("{name} without lock traffic");
-                let clients = access.connect(CLIENTS).await?;
-                let maximum = neighbour.maximum(&clients, options, report).await?;
-                ensure!(maximum > 0.0, "no {unit} completed without lock traffic");
-                report.row(
-                    format!("{name} without locks: {unit} per second"),
-                    digits(maximum),
-                );
-                baselines.insert(0, (neighbour, maximum));
-            }
-        }
-        Ok(Self(baselines))
+/// Writes the bulk data set, and returns the requests per second to offer.
+pub async fn calibrate_bulk(access: &Access, options: &Options) -> Result<f64> {
+    println!("Bulk without lock traffic");
+    let bulk = Bulk::new(&access.connect(CLIENTS).await?, options.shape);
+    bulk.prepare().await?;
+    let (time, mut maximum) = (options.time() / 6, 0.0_f64);
+    for concurrency in BULK_CONCURRENCIES {
+        let rate = bulk.clone().closed_loop(concurrency, time).await;
+        println!("  {concurrency} closed-loop clients complete {rate:.0} requests/s");
+        maximum = maximum.max(rate);
     }
+    ensure!(
+        maximum > 0.0,
+        "no bulk request completed without lock traffic"
+    );
+    Ok(maximum * f64::from(options.factor))
 }
 
 /// Runs the idle phase, and then each neighbour beside the holders and the prober.
 pub async fn run(
     supervisor: &mut Supervisor,
-    baselines: &Baselines,
+    control: Option<Access>,
+    bulk_rate: f64,
     options: &Options,
     report: &mut Report,
 ) -> Result<()> {
     let access = supervisor.deployment.access();
+    if let Some(control) = &control
+        && options.runs(Neighbour::Bulk)
+    {
+        Bulk::new(&control.connect(1).await?, options.shape)
+            .prepare()
+            .await?;
+    }
     let prober = Prober::start(access.clone()).await?;
     println!("Idle");
-    let idle = prober.idle(options.time() / 2).await?;
+    let idle = prober.idle(options.time() / 4).await?;
     idle.report("Idle", report);
     let phases = async {
-        for &(neighbour, maximum) in &baselines.0 {
-            let (name, unit) = neighbour.name_and_unit();
-            println!("{name} beside lock traffic");
-            // New clients, because the logins and failovers of old ones would fall into the measurement.
-            let clients = access.connect(CLIENTS).await?;
-            let load = neighbour.load(&clients, maximum, options, report);
-            let (rate, probes) = prober.beside(load).await?;
-            let rate = rate?;
-            report.row(format!("{name}: {unit} per second"), digits(rate));
-            report.at_least(
-                format!("{name}: throughput / maximum"),
-                rate / maximum,
-                SHARE_MIN,
+        for &neighbour in Neighbour::value_variants() {
+            if !options.runs(neighbour) {
+                continue;
+            }
+            let (name, _) = neighbour.name_and_unit();
+            let shared = Phase {
+                name,
+                neighbour,
+                jobs: options.jobs(),
+                bulk_rate,
+                options,
+            };
+            let Some(control) = &control else {
+                shared.measure(&access, &prober, report).await?;
+                continue;
+            };
+            let separate = Phase {
+                name: &format!("{name} control"),
+                jobs: shared.jobs.min(CONTROL_JOBS_MAX),
+                ..shared
+            };
+            let (control_rate, control_probes) = separate.measure(control, &prober, report).await?;
+            let (rate, probes) = shared.measure(&access, &prober, report).await?;
+            report.row(
+                format!("{name}: throughput / control"),
+                digits(rate / control_rate),
             );
-            probes.report(name, report);
-            let slowdown = probes.millis(99.0) / idle.millis(99.0);
-            report.at_most(format!("{name}: lock p99 / idle"), slowdown, SLOWDOWN_MAX);
+            let slowdown = probes.millis(99.0) / control_probes.millis(99.0);
+            report.at_most(
+                format!("{name}: lock p99 / control"),
+                slowdown,
+                SLOWDOWN_MAX,
+            );
         }
         Ok(())
     };
@@ -102,66 +123,70 @@ impl Neighbour {
             Self::Deletions => ("Deletions", "keys"),
         }
     }
+}
 
-    /// Returns the closed-loop throughput.
-    async fn maximum(
-        self,
-        clients: &[Client],
-        options: &Options,
+/// One run of a neighbour.
+struct Phase<'a> {
+    name: &'a str,
+    neighbour: Neighbour,
+    jobs: usize,
+    /// Bulk requests offered per second.
+    bulk_rate: f64,
+    options: &'a Options,
+}
+
+impl Phase<'_> {
+    /// Runs the neighbour on `cluster`. Returns its throughput and the concurrent probes.
+    async fn measure(
+        &self,
+        cluster: &Access,
+        prober: &Prober,
         report: &mut Report,
-    ) -> Result<f64> {
-        let time = options.time() / 2;
-        match self {
-            Self::Jobs => {
-                let backlog = Backlog::open(clients, "baseline", options.jobs() / 10).await?;
-                let pushed = backlog.push().await?;
-                report.row("Jobs without locks: pushed per second", digits(pushed));
-                backlog.drain().await
-            }
-            Self::Bulk => {
-                let (bulk, mut maximum) = (Bulk::new(clients, options.shape), 0.0_f64);
-                bulk.prepare().await?;
-                for concurrency in BULK_CONCURRENCIES {
-                    let rate = bulk.clone().closed_loop(concurrency, time / 3).await;
-                    println!("  {concurrency} closed-loop clients complete {rate:.0} requests/s");
-                    maximum = maximum.max(rate);
-                }
-                Ok(maximum)
-            }
-            Self::Deletions => deletions::run(clients, options.deleted_keys, time).await,
+    ) -> Result<(f64, Probes)> {
+        let (name, (_, unit)) = (self.name, self.neighbour.name_and_unit());
+        println!("{name}");
+        // New clients keep the logins and failovers of old ones out of the measurement.
+        let clients = cluster.connect(CLIENTS).await?;
+        let (rate, probes) = prober.beside(self.load(&clients, report)).await?;
+        let rate = rate?;
+        report.row(format!("{name}: {unit} per second"), digits(rate));
+        probes.report(name, report);
+        // Waits for each member to apply its backlog, which would otherwise slow the next phase.
+        for client in &clients[..MEMBERS] {
+            client.get("health").await?;
         }
+        Ok((rate, probes))
     }
 
-    /// Applies the full load, and returns its throughput.
-    async fn load(
-        self,
-        clients: &[Client],
-        maximum: f64,
-        options: &Options,
-        report: &mut Report,
-    ) -> Result<f64> {
-        let time = options.time();
-        match self {
-            Self::Jobs => {
-                let backlog = Backlog::open(clients, "mixed", options.jobs()).await?;
-                report.row("Jobs: pushed per second", digits(backlog.push().await?));
+    /// Applies the load, and returns its throughput.
+    async fn load(&self, clients: &[Client], report: &mut Report) -> Result<f64> {
+        let (name, options, time) = (self.name, self.options, self.options.time());
+        match self.neighbour {
+            Neighbour::Jobs => {
+                let backlog = Backlog::open(clients, "mixed", self.jobs).await?;
+                let pushed = backlog.push().await?;
+                report.row(format!("{name}: pushed per second"), digits(pushed));
                 let rate = backlog.drain().await?;
                 let tally = backlog.tally.lock();
                 let failures = format!("{} / {}", tally.refusals, tally.lost_sessions);
-                report.row("Jobs: refusals / worker sessions lost", failures);
-                for (kind, trend) in tally.trends() {
-                    let label = format!("Jobs: {kind} rate in the last tenth / first tenth");
-                    report.at_least(label, trend, TREND_MIN);
+                report.row(format!("{name}: refusals / worker sessions lost"), failures);
+                if self.jobs >= TREND_JOBS_MIN {
+                    for (kind, trend) in tally.trends() {
+                        let label = format!("{name}: {kind} rate in the last tenth / first tenth");
+                        report.at_least(label, trend, TREND_MIN);
+                    }
                 }
                 Ok(rate)
             }
-            Self::Bulk => {
+            Neighbour::Bulk => {
                 let bulk = Bulk::new(clients, options.shape);
-                let offered = maximum * f64::from(options.factor);
-                let tally = bulk.open_loop(offered, time).await?;
+                let tally = bulk.open_loop(self.bulk_rate, time).await?;
                 let rate = |count: u64| count as f64 / time.as_secs_f64();
                 let rates = |counts: [u64; 2]| counts.map(|it| digits(rate(it))).join(" / ");
-                report.row("Bulk: offered per second", digits(offered));
+                report.row(
+                    format!("{name}: offered per second"),
+                    digits(self.bulk_rate),
+                );
                 for (label, counts) in [
                     ("reads / writes", [tally.reads, tally.writes]),
                     ("rejected / timed out", [tally.rejected, tally.timed_out]),
@@ -170,12 +195,15 @@ impl Neighbour {
                         [tally.disconnected, tally.not_sent],
                     ),
                 ] {
-                    report.row(format!("Bulk: {label} per second"), rates(counts));
+                    report.row(format!("{name}: {label} per second"), rates(counts));
                 }
-                report.row("Bulk: in flight at the end", tally.unfinished.to_string());
+                report.row(
+                    format!("{name}: in flight at the end"),
+                    tally.unfinished.to_string(),
+                );
                 Ok(rate(tally.completed()))
             }
-            Self::Deletions => deletions::run(clients, options.deleted_keys, time).await,
+            Neighbour::Deletions => deletions::run(clients, options.deleted_keys, time).await,
         }
     }
 }

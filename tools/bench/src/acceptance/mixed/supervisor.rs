@@ -96,7 +96,7 @@ impl Supervisor {
 
     pub async fn lost(&self) -> Result<Lost> {
         // A lease that ran out at the very end, or that a new leader has extended, has yet to be revoked.
-        sleep(HOLDER_TTL * 2).await;
+        sleep(HOLDER_TTL * if self.kills == 0 { 1 } else { 2 }).await;
         self.holders.lost(&self.deployment.cluster_client()?).await
     }
 }
