@@ -14,11 +14,12 @@ from typing import Any
 HERE = Path(__file__).resolve().parent
 BUILD = HERE / "build"
 PYTHON = f"{BUILD}/python/bin/python"
-JAVA = ["java", "-cp", f"{BUILD}/java/classes:{BUILD}/java/lib/*"]
+JAVA_CLASSES = f"{BUILD}/java/classes"
 
 # Removes the variables that would override the defaults of a server or a client.
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("BATON", "ETCD"))}
 ENVIRONMENT["PYTHONPATH"] = f"{HERE.parent}/python/src:{BUILD}/python"
+ENVIRONMENT["CLASSPATH"] = f"{JAVA_CLASSES}:{BUILD}/java/lib/*"
 
 
 class BenchmarkError(Exception):

@@ -16,7 +16,6 @@ from statistics import median
 from harness import (
     BUILD,
     HERE,
-    JAVA,
     PYTHON,
     BenchmarkError,
     executable,
@@ -45,7 +44,7 @@ LANGUAGES = {
     "go": Language("Go", "`concurrency.Mutex`", 500, [f"{BUILD}/go/client", "latency"]),
     "typescript": Language("TypeScript", "`etcd3`", 3000, ["node", f"{HERE}/typescript/latency.mjs"]),
     # HotSpot's optimizing compiler takes a method after 5,000 invocations.
-    "java": Language("Java", "jetcd", 10000, [*JAVA, "Latency"]),
+    "java": Language("Java", "jetcd", 10000, ["java", "Latency"]),
 }
 
 # A batch maps each operation to its latencies in milliseconds.

@@ -1,4 +1,4 @@
-"""Starts and queries Baton, etcd and Redis on loopback."""
+"""Starts and queries Baton, etcd, ZooKeeper and Redis on loopback."""
 
 import json
 import socket
@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from harness import BUILD, BenchmarkError, running
+from harness import BUILD, JAVA_CLASSES, BenchmarkError, running
 
+DEBIAN_JARS = "/usr/share/java"
 USER, PASSWORD = "bench", "secret"
 TRUST = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 LOOPBACK = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=TRUST))
@@ -27,6 +28,7 @@ class Server:
     processes: list[subprocess.Popen[str]]
     token: str = ""
     variables: dict[str, str] = field(default_factory=dict)  # The environment that an SDK needs to connect.
+    followers: list[str] = field(default_factory=list)
 
     def shut_down(self) -> None:
         for process in self.processes:
@@ -116,12 +118,64 @@ def start_cluster(stack: ExitStack, program: str, size: int = 3, secure: bool = 
             continue
         for url, member in statuses.items():
             if all(other.get("leader") == member["header"]["member_id"] for other in statuses.values()):
-                server = Server(url, members)
+                server = Server(url, members, followers=[other for other in clients if other != url])
                 if secure:
                     server.token = enable_authentication(url)
                     server.variables = {"BATON_CACERT": tls["peer-trusted-ca-file"], "BATON_USER": f"{USER}:{PASSWORD}"}
                 return server
     raise BenchmarkError(f"{program} did not form a cluster. The server log ends with:\n{log.read_text()[-2000:]}")
+
+
+def zookeeper_status(url: str) -> dict[str, str]:
+    """Returns the fields of the `srvr` command. A member without a quorum has none."""
+    with socket.create_connection(("127.0.0.1", urlsplit(url).port or 0), timeout=10) as connection:
+        connection.sendall(b"srvr")
+        return dict(line.strip().split(": ", 1) for line in connection.makefile() if ": " in line)
+
+
+def zookeeper_version() -> str:
+    packages = ["libzookeeper-java", "libcurator-recipes-java"]
+    return " ".join(subprocess.check_output(["dpkg-query", "--show", *packages], text=True).split())
+
+
+def start_zookeeper(stack: ExitStack) -> Server:
+    """Starts three members of Debian's ZooKeeper, which by default syncs every write."""
+    directory = data_directory(stack)
+    urls = free_urls(9, "http")
+    clients, ports = urls[:3], [urlsplit(url).port for url in urls]
+    log = directory / "log"
+    output = stack.enter_context(log.open("a"))
+    java = ["java", "-cp", f"{DEBIAN_JARS}/zookeeper.jar:{DEBIAN_JARS}/slf4j-simple.jar"]
+    members = []
+    for number in range(3):
+        data = directory / f"m{number}"
+        settings = {
+            "dataDir": data,
+            "clientPortAddress": "127.0.0.1",
+            "clientPort": ports[number],
+            "admin.enableServer": "false",
+            "tickTime": 2000,
+            "initLimit": 10,
+            "syncLimit": 5,
+            **{f"server.{n + 1}": f"127.0.0.1:{ports[3 + n]}:{ports[6 + n]}" for n in range(3)},
+        }
+        data.mkdir()
+        (data / "myid").write_text(str(number + 1))
+        (data / "zoo.cfg").write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
+        command = [*java, "org.apache.zookeeper.server.quorum.QuorumPeerMain", f"{data}/zoo.cfg"]
+        members.append(stack.enter_context(running(command, stdout=output, stderr=output)))
+
+    # Omits jetcd's jars, which include other versions of Netty and Guava.
+    variables = {"CLASSPATH": f"{JAVA_CLASSES}:{DEBIAN_JARS}/curator-recipes.jar:{DEBIAN_JARS}/slf4j-nop.jar"}
+    deadline = time.monotonic() + 60
+    while time.monotonic() < deadline and all(member.poll() is None for member in members):
+        time.sleep(0.1)
+        with suppress(OSError):
+            modes = [zookeeper_status(url).get("Mode", "") for url in clients]
+            if sorted(modes) == ["follower", "follower", "leader"]:
+                leader = clients.pop(modes.index("leader"))
+                return Server(leader, members, variables=variables, followers=clients)
+    raise BenchmarkError(f"ZooKeeper did not form a cluster. The server log ends with:\n{log.read_text()[-2000:]}")
 
 
 def redis_integer(url: str, expression: str) -> int:

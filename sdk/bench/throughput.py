@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures job and lock throughput of each SDK on Baton, and of the language's usual libraries on Redis and etcd."""
+"""Measures job and lock throughput of each SDK on Baton, and of the language's usual libraries on Redis, etcd and ZooKeeper."""
 
 import argparse
 import math
@@ -18,7 +18,6 @@ from typing import NamedTuple
 from harness import (
     BUILD,
     HERE,
-    JAVA,
     PYTHON,
     BenchmarkError,
     executable,
@@ -29,7 +28,17 @@ from harness import (
     version,
     with_range,
 )
-from servers import Server, post, redis_integer, start_cluster, start_redis, status
+from servers import (
+    Server,
+    post,
+    redis_integer,
+    start_cluster,
+    start_redis,
+    start_zookeeper,
+    status,
+    zookeeper_status,
+    zookeeper_version,
+)
 
 NAME = "bench"
 RAMP_UP_SECONDS = 0.25
@@ -51,7 +60,7 @@ LANGUAGES = {
     "go": Language("Go", "go", 0.25, [f"{BUILD}/go/client", "load"], {"redis": "asynq", "etcd": "clientv3"}),
     "python": Language("Python", "python", 0.25, [PYTHON, f"{HERE}/python/load.py"], {"redis": "Dramatiq", "etcd": "grpcio"}),
     "asyncio": Language("Python asyncio", "python", 0.25, [PYTHON, f"{HERE}/python/load_asyncio.py"], {}),
-    "java": Language("Java", "java", 8, [*JAVA, "Load"], {"etcd": "jetcd"}),
+    "java": Language("Java", "java", 8, ["java", "Load"], {"etcd": "jetcd", "zookeeper": "Curator"}),
 }
 
 # Lua expressions for the number of jobs that are not yet acknowledged.
@@ -68,10 +77,6 @@ class Workload(NamedTuple):
 
     def __str__(self) -> str:
         return f"{self.operation}-{self.concurrency}"
-
-    @property
-    def peer_server(self) -> str:
-        return "etcd" if self.operation == "lock" else "redis"
 
 
 # The pushes come first, because the workers can then use their jobs.
@@ -92,14 +97,15 @@ def cpu_seconds(processes: Iterable[subprocess.Popen[str]]) -> float:
 class Contender:
     """A client process and its server. The process serves all rounds, and so warms up once."""
 
-    def __init__(self, stack: ExitStack, language: Language, system: str, server: Server) -> None:
+    def __init__(self, stack: ExitStack, language: Language, system: str, server: Server, via: str) -> None:
         self.library = language.peers.get(system, "Baton")
         self.label = f"{language.title} on {system}"
         self.server = server
+        self.via = via
         self.term = self.current_term()
         self.peak_rates: dict[Workload, float] = defaultdict(float)
         self.rounds: dict[Workload, list[Round]] = defaultdict(list)
-        command = [*language.command, system, server.url, NAME]
+        command = [*language.command, system, server.url if via == "leader" else server.followers[0], NAME]
         self.client = stack.enter_context(running(command, server.variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE))
 
     def send(self, command: str, concurrency: int = 0) -> int:
@@ -111,6 +117,9 @@ class Contender:
         raise BenchmarkError(f"{self.label}: the client exited with status {self.client.wait()}")
 
     def current_term(self) -> int:
+        if self.library == "Curator":
+            # The upper half of a zxid is the leader's epoch.
+            return int(zookeeper_status(self.server.url)["Zxid"], 16) >> 32
         return 0 if self.library in REDIS_BACKLOG else int(status(self.server.url, self.server.token)["raftTerm"])
 
     def backlog(self) -> int:
@@ -175,13 +184,20 @@ class Contender:
             raise BenchmarkError(f"{self.label}: the cluster held a leader election; run again on an idle machine")
 
 
+def start_peer(stack: ExitStack, peer: str, options: argparse.Namespace) -> Server:
+    if peer == "zookeeper":
+        return start_zookeeper(stack)
+    return start_cluster(stack, options.etcd) if peer == "etcd" else start_redis(stack, options.redis)
+
+
 def measure(language: Language, peer: str, workloads: list[Workload], options: argparse.Namespace) -> list[Contender]:
-    """Runs the workloads on new servers, and returns Baton followed by its peer, if any."""
+    """Runs the workloads on new servers, and returns Baton's clients followed by its peer's, if any."""
     with ExitStack() as stack:
-        servers = {"baton": start_cluster(stack, options.batond, 3 if options.secure or peer == "etcd" else 1, options.secure)}
+        servers = {"baton": start_cluster(stack, options.batond, 3 if options.secure or peer != "redis" else 1, options.secure)}
         if peer in language.peers and not options.no_peers:
-            servers[peer] = start_cluster(stack, options.etcd) if peer == "etcd" else start_redis(stack, options.redis)
-        contenders = [Contender(stack, language, system, server) for system, server in servers.items()]
+            servers[peer] = start_peer(stack, peer, options)
+        roles = ["leader"] if peer == "redis" else dict.fromkeys(options.via)
+        contenders = [Contender(stack, language, system, server, via) for system, server in servers.items() for via in roles]
         warmup = options.warmup or language.warmup_seconds
         for contender in contenders:
             for workload in workloads:
@@ -204,7 +220,8 @@ def medians(rounds: list[Round]) -> list[str]:
 
 
 def row(language: Language, workload: Workload, baton: Contender, peer: Contender | None = None) -> str:
-    cells = [language.title, str(workload), *medians(baton.rounds[workload])]
+    name = str(workload) if baton.via == "leader" else f"{workload} via {baton.via}"
+    cells = [language.title, name, *medians(baton.rounds[workload])]
     if peer:
         ratios = [ours.rate / theirs.rate for ours, theirs in zip(baton.rounds[workload], peer.rounds[workload], strict=True)]
         cells += peer.library, *medians(peer.rounds[workload]), with_range(median(ratios), ratios)
@@ -229,13 +246,17 @@ def main() -> None:
     parser.add_argument("--batond", type=executable, required=True, metavar="PATH", help="a release build of batond")
     parser.add_argument("--etcd", default="etcd", metavar="PATH", help="the etcd server (default: %(default)s)")
     parser.add_argument("--redis", default="redis-server", metavar="PATH", help="the Redis server (default: %(default)s)")
+    parser.add_argument("--lock-peer", choices=["etcd", "zookeeper"], default="etcd", help="default: etcd; zookeeper is for Java")
+    parser.add_argument(
+        "--via", choices=["leader", "follower"], nargs="+", default=["leader"], help="members that serve locks (default: leader)"
+    )
     parser.add_argument("--no-peers", action="store_true", help="measure only Baton")
     parser.add_argument("--secure", action="store_true", help="run Baton as three members with TLS and authentication")
     parser.add_argument("--language", choices=LANGUAGES, nargs="+", action="extend", help="default: all")
     defaults = " ".join(map(str, DEFAULT_WORKLOADS))
     parser.add_argument("--workload", type=parse_workload, nargs="+", action="extend", help=f"default: {defaults}")
     parser.add_argument("--rounds", type=positive, default=3, help="number of rounds (default: %(default)s)")
-    parser.add_argument("--seconds", type=duration, default=1, help="length of a measurement (default: %(default)s)")
+    parser.add_argument("--seconds", type=duration, default=2, help="length of a measurement (default: %(default)s)")
     parser.add_argument("--warmup", type=duration, help="warm-up seconds per workload (default: depends on the language)")
     options = parser.parse_args()
     languages = [LANGUAGES[name] for name in options.language or LANGUAGES]
@@ -243,11 +264,14 @@ def main() -> None:
     require_built(builds)
     groups: dict[str, list[Workload]] = defaultdict(list)
     for workload in options.workload or DEFAULT_WORKLOADS:
-        groups[workload.peer_server].append(workload)
+        groups[options.lock_peer if workload.operation == "lock" else "redis"].append(workload)
 
     versions = [version(options.batond, "Baton Version", "Git SHA", "Build")]
     for peer in groups:
         if not options.no_peers and any(peer in language.peers for language in languages):
+            if peer == "zookeeper":
+                versions.append(zookeeper_version())
+                continue
             try:
                 versions.append(version(getattr(options, peer), "etcd Version", "Redis"))
             except OSError as error:
@@ -260,7 +284,8 @@ def main() -> None:
         for peer, workloads in groups.items():
             contenders = measure(language, peer, workloads, options)
             for workload in workloads:
-                print(row(language, workload, *contenders), flush=True)
+                for via in dict.fromkeys(contender.via for contender in contenders):
+                    print(row(language, workload, *(contender for contender in contenders if contender.via == via)), flush=True)
     print(f"\nMedians of {options.rounds} rounds of {options.seconds:g} s, with the range of the ratios.", end=" ")
     print("The µs columns are CPU time per operation.\n")
     if options.secure:

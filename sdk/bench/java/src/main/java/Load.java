@@ -7,7 +7,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.LongAdder;
 import java.util.function.IntFunction;
 
-/** Generates load from threads: Load baton|etcd URL NAME. The benchmark's README describes the input and output. */
+/** Generates load from threads: Load SYSTEM URL NAME. The benchmark's README describes the input and output. */
 final class Load {
     private static final String PAYLOAD = "x".repeat(100);
     private static final LongAdder CALLS = new LongAdder();

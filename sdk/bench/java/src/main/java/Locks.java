@@ -7,7 +7,7 @@ import java.time.Duration;
 import java.util.concurrent.Callable;
 import java.util.function.Function;
 
-/** Locks of one client of Baton or etcd, by name. */
+/** Locks of one client of Baton, etcd or ZooKeeper, by name. */
 final class Locks {
     private static final int TTL_SECONDS = 60;
 
@@ -34,6 +34,10 @@ final class Locks {
     }
 
     static Function<String, Callable<AutoCloseable>> connect(String system, String url) throws Exception {
-        return system.equals("baton") ? batonLocks(url) : etcdLocks(url);
+        return switch (system) {
+            case "baton" -> batonLocks(url);
+            case "zookeeper" -> CuratorLocks.connect(url);
+            default -> etcdLocks(url);
+        };
     }
 }
