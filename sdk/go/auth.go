@@ -29,15 +29,19 @@ func newAuthenticator(o Options) *authenticator {
 	return a
 }
 
-// current returns the token for path, after one login attempt at r if necessary. Concurrent callers share the login.
-func (a *authenticator) current(ctx context.Context, path string, r *route, timeout time.Duration) (*string, error) {
+// current returns the token for call, after one login attempt at r if necessary. Concurrent callers
+// share the login. It uses the lane of call, which then reuses the connection.
+func (a *authenticator) current(ctx context.Context, call request, r *route, timeout time.Duration) (*string, error) {
 	if token := a.token.Load(); token != nil {
 		return token, nil
 	}
-	if token := a.renewalToken.Load(); token != nil && isRenewal(path) {
+	if token := a.renewalToken.Load(); token != nil && isRenewal(call.path) {
 		return token, nil
 	}
-	req := request{path: "/v3/auth/authenticate", lane: laneLong}
+	// A login at a failed endpoint must not hold up the calls that have failed over.
+	ctx, unlink := alsoUntil(ctx, r.ctx)
+	defer unlink()
+	req := request{path: "/v3/auth/authenticate", lane: call.lane}
 	x := newExchange(ctx, r, req, timeout)
 	defer x.close()
 	if err := a.loggingIn.acquire(x.ctx); err != nil {

@@ -23,7 +23,7 @@ type lane int
 const (
 	laneShort   lane = iota // calls that respond promptly; at most shortCallsMax at a time
 	laneRenewal             // renewals of the session
-	laneLong                // streams, long polls and logins
+	laneLong                // streams and long polls
 	laneCount
 )
 

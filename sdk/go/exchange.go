@@ -41,6 +41,8 @@ type request struct {
 	needsLeader bool
 	// optional ends the call after a failure, unless an attempt may have taken effect.
 	optional bool
+	// urgent exempts a call in laneShort from waiting for its turn.
+	urgent bool
 	// mayBlock keeps the call out of batches, which it could delay.
 	mayBlock bool
 	// onConnect, if set, runs once the request has a connection, before any of it is sent.

@@ -72,7 +72,7 @@ func (c *Client) openSession() (*session, error) {
 		renewal
 	}
 	body := object{"ttl_ms": millis(c.ttl), "label": c.label}
-	sent, err := t.call(t.ctx, request{path: "/v1/session/open", body: body, lane: laneRenewal}, &response)
+	sent, err := t.call(t.ctx, request{path: "/v1/session/open", body: body, urgent: true}, &response)
 	if err != nil {
 		return nil, err
 	}

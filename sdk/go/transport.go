@@ -198,7 +198,7 @@ type delivery struct {
 
 // attempt waits for the call's turn, and sends it once.
 func (r *retrier) attempt(ctx, limit context.Context, timeout time.Duration) delivery {
-	if r.req.lane == laneShort {
+	if r.req.lane == laneShort && !r.req.urgent {
 		if b := r.batchers[r.req.path]; b.accepts(r) {
 			return b.attempt(ctx, limit, r, timeout)
 		}
@@ -215,7 +215,7 @@ func (r *retrier) attempt(ctx, limit context.Context, timeout time.Duration) del
 // send logs in if necessary, and sends one request to the current endpoint.
 func (t *transport) send(ctx, limit context.Context, req request, payload []byte, timeout time.Duration, receive func(*exchange) error) delivery {
 	route := t.endpoints.current()
-	token, err := t.auth.current(limit, req.path, route, timeout)
+	token, err := t.auth.current(limit, req, route, timeout)
 	if err != nil {
 		return delivery{route: route, err: err}
 	}

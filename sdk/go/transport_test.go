@@ -225,6 +225,25 @@ func TestTheClientLogsInOnceWhenItsTokenIsRejected(t *testing.T) {
 	equal(t, p.count("/v3/auth/authenticate"), 2)
 }
 
+func TestAFirstLockUsesOneConnection(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	paths := []string{"/v3/auth/authenticate", "/v1/session/open", "/v1/session/acquire"}
+	peers := make(chan string, len(paths))
+	for _, path := range paths {
+		p.once(path, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			peers <- r.RemoteAddr
+			forward.ServeHTTP(w, r)
+		})
+	}
+	ok(t, p.client(t, baton.Options{User: "root:s3cret"}).WithLock(ctx, "a", nothing))
+	connections := map[string]bool{}
+	for range paths {
+		connections[receive(t, peers)] = true
+	}
+	equal(t, len(connections), 1)
+}
+
 func TestBadCredentialsAreDeniedWithoutARetry(t *testing.T) {
 	ctx, s := start(t, "--bcrypt-cost=4")
 	enableAuth(t, s)

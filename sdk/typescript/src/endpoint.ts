@@ -54,11 +54,17 @@ export class Failure extends Error {
   }
 }
 
+/**
+ * Selects a connection pool. In the shared one, the session's stream would take the connection that
+ * the first acquisition needs next.
+ */
+export type Lane = "shared" | "renewal" | "sessionStream";
+
 export interface Request {
   path: string;
   body: string;
   headers: Record<string, string>;
-  isRenewal: boolean;
+  lane: Lane;
   /** Sends the request on a new connection, which is not reused. */
   isProbe?: boolean;
   /** The address for a probe. Default: the endpoint's preferred one. */
@@ -79,8 +85,7 @@ export class Endpoint {
   readonly #tls: TlsSettings | undefined;
   /** Given a URL as well as options, `https.request` of Node.js 20.5 ignores `path`. */
   readonly #target: http.RequestOptions;
-  readonly #agent: http.Agent;
-  readonly #renewalAgent: http.Agent;
+  readonly #agents: Record<Lane, http.Agent>;
   readonly #addresses: Addresses;
   /** Connections that were busy during a failover. Reusing one could lead back to the failed address. */
   readonly #retired = new WeakSet<Socket>();
@@ -97,9 +102,9 @@ export class Endpoint {
     const Agent = this.#tls ? https.Agent : http.Agent;
     // A resumed TLS session has the client certificate of its first connection, even after that has been renewed and has expired.
     const options = { keepAlive: true, noDelay: true, maxCachedSessions: 0 };
-    this.#agent = new Agent({ ...options, maxFreeSockets: POOL_SIZE });
-    this.#renewalAgent = new Agent(options);
-    for (const agent of [this.#agent, this.#renewalAgent]) {
+    const shared = new Agent({ ...options, maxFreeSockets: POOL_SIZE });
+    this.#agents = { shared, renewal: new Agent(options), sessionStream: new Agent(options) };
+    for (const agent of Object.values(this.#agents)) {
       agent.on("free", (socket: Socket) => this.#retired.has(socket) && socket.destroy());
     }
   }
@@ -114,7 +119,7 @@ export class Endpoint {
       lookup: request.address === undefined ? this.#addresses.lookup : lookupOf(request.address),
       method: "POST",
       path: request.path.startsWith("/v1/") ? `${request.path}?fieldValidation=Strict` : request.path,
-      agent: !request.isProbe && (request.isRenewal ? this.#renewalAgent : this.#agent),
+      agent: !request.isProbe && this.#agents[request.lane],
       headers: { "Content-Type": "application/json", ...request.headers, ...expectation },
     };
     if (!this.#tls) return new Exchange(http.request(options), request, "connect");
@@ -137,20 +142,19 @@ export class Endpoint {
 
   /** Closes the busy connections once their exchanges have ended. */
   retire(): void {
-    const busy = [this.#agent, this.#renewalAgent].flatMap((agent) => Object.values(agent.sockets).flat());
+    const busy = Object.values(this.#agents).flatMap((agent) => Object.values(agent.sockets).flat());
     for (const socket of busy) if (socket) this.#retired.add(socket);
   }
 
   /** Drops the idle connections after a failure, and rereads the TLS files in case they were rotated. */
   reset(): void {
     this.#context = undefined;
-    const idle = [this.#agent, this.#renewalAgent].flatMap((agent) => Object.values(agent.freeSockets).flat());
+    const idle = Object.values(this.#agents).flatMap((agent) => Object.values(agent.freeSockets).flat());
     for (const socket of idle) socket?.destroy();
   }
 
   close(): void {
-    this.#agent.destroy();
-    this.#renewalAgent.destroy();
+    for (const agent of Object.values(this.#agents)) agent.destroy();
   }
 }
 

@@ -18,7 +18,7 @@ import {
 } from "./async.js";
 import { BATCH_REFUSALS, BATCHED_LENGTH_MAX, BATCHED_PATHS, Batcher, encodeBatch, resultAt } from "./batch.js";
 import { now } from "./clock.js";
-import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange } from "./endpoint.js";
+import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange, type Lane } from "./endpoint.js";
 import { Closed, hasReason, OutcomeUnknown, precedesDeduplication, serverError, Unavailable } from "./errors.js";
 import type { Settings } from "./settings.js";
 import type { StandbyRequest } from "./standby.js";
@@ -95,6 +95,11 @@ export function backoff(round: number): number {
 
 function authorization(token: string | undefined): Record<string, string> {
   return token ? { Authorization: token } : {};
+}
+
+function laneOf({ renewalTimeout, deferral }: CallOptions & StreamOptions): Lane {
+  if (renewalTimeout !== undefined) return "renewal";
+  return deferral ? "sessionStream" : "shared";
 }
 
 /** Whether an attempt that has failed with `error` may have taken effect. */
@@ -468,7 +473,7 @@ export class Transport {
       path: call.path,
       body: call.body,
       headers: Object.assign(headers, authorization(token)),
-      isRenewal: renewalTimeout !== undefined,
+      lane: laneOf(call.options),
       wasServed: this.#wasServed,
       dialTimeout: Math.min(this.#settings.dialTimeout, renewalTimeout ?? Infinity) * growth,
       responseTimeout: (renewalTimeout ?? ATTEMPT_TIMEOUT) * growth + wait,
@@ -605,7 +610,7 @@ export class Transport {
       exchange = endpoint.send({
         ...PROBE,
         headers: { ...REQUIRE_LEADER, ...authorization(this.#token) },
-        isRenewal: false,
+        lane: "shared",
         isProbe: true,
         address,
         wasServed: this.#wasServed,

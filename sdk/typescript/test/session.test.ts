@@ -287,3 +287,12 @@ test("many holds share a bounded number of connections, and close leaves none", 
   await client.close();
   await until(async () => (await proxy.connections()) === 0);
 });
+
+test("a first lock logs in, opens its session and acquires on one connection", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const { locks } = await connect(t, { endpoints: proxy.endpoint, user: "root", password: "s3cret" });
+  await locks.acquire(unique());
+  const calls = proxy.calls.filter(({ path }) => /(authenticate|open|acquire)$/.test(path));
+  assert.equal(calls.length, 3);
+  assert.equal(new Set(calls.map(({ response }) => response.req.socket)).size, 1);
+});

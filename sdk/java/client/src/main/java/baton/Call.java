@@ -16,8 +16,10 @@ final class Call {
     enum Lane {
         /** A short call, which waits for its turn in a {@link CallQueue}. */
         POOLED,
-        /** A renewal or a login, which never waits for other calls. */
+        /** A short call that shares the pooled connections, but never waits for its turn. */
         URGENT,
+        /** A renewal, which never waits for other calls and keeps its own connection. */
+        RENEWAL,
         /** A stream or a long poll, which takes no slot and is reopened when the client fails over. */
         LONG,
         /** A check of an endpoint's preferred address, on a connection of its own. */
@@ -118,6 +120,10 @@ final class Call {
         if (connection != null) {
             connection.close();
         }
+    }
+
+    boolean isSessionStream() {
+        return path.equals("/v1/session/watch");
     }
 
     boolean isCancelled() {

@@ -27,7 +27,7 @@ final class Http {
     private final Settings settings;
     private final Threads threads;
     private final Deque<Connection> idle = new ArrayDeque<>();
-    private final Deque<Connection> idleUrgent = new ArrayDeque<>();
+    private final Deque<Connection> idleRenewal = new ArrayDeque<>();
     private final Addresses addresses;
 
     /** Whether any endpoint has served a call under /v1/. After that, a bare 404 comes from a proxy. */
@@ -52,7 +52,8 @@ final class Http {
      * @throws BatonException if the server responded with an error
      */
     Json attempt(Call call, Endpoint endpoint, String token) throws IOException {
-        Connection pooled = call.lane == Call.Lane.PROBE ? null : takeIdle(call, endpoint);
+        // The session's stream would take the connection that the first acquisition needs next.
+        Connection pooled = call.lane == Call.Lane.PROBE || call.isSessionStream() ? null : takeIdle(call, endpoint);
         if (pooled != null) {
             try {
                 return attempt(call, pooled, token);
@@ -75,7 +76,8 @@ final class Http {
                 connect(call, connection, call.attemptTimeout == 0 ? settings.dialTimeout * call.patience : timeout);
             }
             watchdog = watch(call, connection, timeout + call.serverWait);
-            call.sentAt = call.lane == Call.Lane.URGENT ? Clock.nowWithSuspend() : Clock.now();
+            boolean maySetDeadline = call.lane == Call.Lane.URGENT || call.lane == Call.Lane.RENEWAL;
+            call.sentAt = maySetDeadline ? Clock.nowWithSuspend() : Clock.now();
             call.onSend.run();
             call.uncertain = true;
             String query = call.path.startsWith("/v1/") ? "?fieldValidation=Strict" : "";
@@ -233,7 +235,7 @@ final class Http {
     }
 
     private synchronized void recycle(Call call, Connection connection, boolean intact) {
-        if (call.lane == Call.Lane.URGENT) {
+        if (call.lane == Call.Lane.RENEWAL) {
             // An idle client makes only renewals, so no other call would find the connections that the peer has closed.
             while (!idle.isEmpty() && idle.peekLast().isStale()) {
                 idle.removeLast().close();
@@ -250,7 +252,7 @@ final class Http {
     /** Makes the next attempts prefer the endpoint's other addresses. */
     synchronized void avoid(Endpoint endpoint, InetAddress address) {
         addresses.markFailed(endpoint, address);
-        for (Deque<Connection> pool : List.of(idle, idleUrgent)) {
+        for (Deque<Connection> pool : List.of(idle, idleRenewal)) {
             List<Connection> failed =
                     pool.stream().filter(each -> each.address.equals(address)).toList();
             failed.forEach(Connection::close);
@@ -259,7 +261,7 @@ final class Http {
     }
 
     private Deque<Connection> idleOf(Call call) {
-        return call.lane == Call.Lane.URGENT ? idleUrgent : idle;
+        return call.lane == Call.Lane.RENEWAL ? idleRenewal : idle;
     }
 
     /** Makes the next attempts use new connections, and try the endpoint's addresses in their original order. */
@@ -274,7 +276,7 @@ final class Http {
 
     private synchronized void retire(long until) {
         retiredUntil = Math.max(retiredUntil, until);
-        for (Deque<Connection> pool : List.of(idle, idleUrgent)) {
+        for (Deque<Connection> pool : List.of(idle, idleRenewal)) {
             pool.forEach(Connection::close);
             pool.clear();
         }

@@ -69,7 +69,6 @@ final class Login {
     private String logIn(long deadline, Sender sender) throws IOException {
         Json credentials = Json.of("name", settings.user).with("password", settings.password);
         Call call = new Call("/v3/auth/authenticate", credentials, deadline);
-        call.lane = Call.Lane.URGENT;
         try {
             String received = sender.send(call).text("token");
             if (!isValidToken(received)) {

@@ -227,7 +227,7 @@ final class Session {
 
     private Call renewalCall(long until) {
         Call call = new Call("/v1/session/renew", request(), until);
-        call.lane = Call.Lane.URGENT;
+        call.lane = Call.Lane.RENEWAL;
         call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
         return call;
     }
@@ -525,7 +525,7 @@ final class Session {
     private void closeLost() {
         try {
             Call call = new Call("/v1/session/close", request(), Clock.NEVER);
-            call.lane = Call.Lane.URGENT;
+            call.lane = Call.Lane.RENEWAL;
             deliver(call);
             revoked = true;
         } catch (BatonException e) {

@@ -48,8 +48,6 @@ final class Transport {
     /** The client returns to its preferred endpoint after one to three times this long without a failover. */
     private static final long FAILBACK_DELAY = Clock.millis(15_000);
 
-    private static final String SESSION_STREAM = "/v1/session/watch";
-
     private final Settings settings;
     private final Threads threads;
     /** The endpoints in this client's order of preference. */
@@ -114,7 +112,7 @@ final class Transport {
             Retries retries = new Retries(call);
             while (true) {
                 checkOpen();
-                if (call.path.equals(SESSION_STREAM)) {
+                if (call.isSessionStream()) {
                     defer(call);
                 }
                 if (Thread.interrupted()) {
@@ -171,6 +169,8 @@ final class Transport {
         running.add(request);
         try {
             checkOpen();
+            // The call then reuses the login's connection.
+            request.lane = call.lane == Call.Lane.RENEWAL ? Call.Lane.RENEWAL : Call.Lane.URGENT;
             request.patience = call.patience;
             return http.attempt(request, endpoint, "");
         } finally {
@@ -211,7 +211,7 @@ final class Transport {
                 if (position == failovers.get()) {
                     return;
                 }
-            } else if (Clock.until(end) <= 0 && running.stream().noneMatch(other -> other.lane == Call.Lane.URGENT)) {
+            } else if (Clock.until(end) <= 0 && running.stream().noneMatch(other -> other.lane == Call.Lane.RENEWAL)) {
                 return;
             }
         }
@@ -293,9 +293,7 @@ final class Transport {
         http.reconnect(endpoints.get(0));
         noteServed(probe, endpoints.get(0), preferred);
         // Other streams stay, so that their views remain current.
-        running.stream()
-                .filter(call -> call.path.equals(SESSION_STREAM))
-                .forEach(call -> call.breakOff(endpointAt(position)));
+        running.stream().filter(Call::isSessionStream).forEach(call -> call.breakOff(endpointAt(position)));
     }
 
     private boolean serves(Endpoint endpoint, Call probe) {

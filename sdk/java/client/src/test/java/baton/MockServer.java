@@ -25,7 +25,7 @@ final class MockServer implements AutoCloseable {
     private final Function<Request, String> script;
 
     /** The names of the headers are in lower case. */
-    record Request(String path, Map<String, String> headers, Json body) {}
+    record Request(String path, Map<String, String> headers, Json body, Socket connection) {}
 
     /** The script returns a raw response, or null to close the connection. */
     MockServer(Function<Request, String> script) throws IOException {
@@ -102,8 +102,8 @@ final class MockServer implements AutoCloseable {
                     }
                     filled += count;
                 }
-                Request request =
-                        new Request(first.split("[ ?]")[1], headers, JsonParser.parse(new String(body).split("\n")[0]));
+                Json message = JsonParser.parse(new String(body).split("\n")[0]);
+                Request request = new Request(first.split("[ ?]")[1], headers, message, socket);
                 requests.add(request);
                 String response = script.apply(request);
                 if (response == null) {

@@ -8,6 +8,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.net.Socket;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
@@ -21,6 +22,7 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Supplier;
 import java.util.logging.Logger;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 class SessionTest {
@@ -42,6 +44,20 @@ class SessionTest {
         return server.requestsTo("/v1/session/" + rpc).stream()
                 .map(request -> request.body().number("id"))
                 .toList();
+    }
+
+    @Test
+    void aFirstLockUsesOneConnection() throws Exception {
+        try (MockCluster cluster = new MockCluster(60_000);
+                Client client = clientOf(cluster.server).user("root", "s3cret").build()) {
+            // The session's stream gets every chance to take the idle connection.
+            client.health();
+            cluster.awaitRequests("session/watch", 1);
+            client.lock("a").acquire().close();
+            Stream<Socket> connections = Stream.of("/v3/auth/authenticate", "/v1/session/open", "/v1/session/acquire")
+                    .map(path -> cluster.server.requestsTo(path).get(0).connection());
+            assertEquals(1, connections.distinct().count());
+        }
     }
 
     @Test
