@@ -3,6 +3,7 @@
 import { acquire } from "./acquire.js";
 import { isAborted, keepAlive, onAbort, sleep, type Cleanup } from "./async.js";
 import type { Core } from "./core.js";
+import { ALLOWANCE } from "./deadline.js";
 import { isPermanent, Lost, messageOf } from "./errors.js";
 import { describe, type Grant } from "./grant.js";
 import { RETRY_PAUSE } from "./session.js";
@@ -93,7 +94,7 @@ export class Membership implements AsyncDisposable {
     const signals = [this.#released.signal, this.signal];
     this.#adopt(await acquire(this.#core, resource, { timeout: Infinity, signals, outlastsOutage }));
     this.#mayBeReplacedBySelf = false;
-    await old.release(this.#core.settings.commandTimeout);
+    await old.release(ALLOWANCE);
   }
 
   #adopt(grant: Grant): void {
@@ -107,7 +108,7 @@ export class Membership implements AsyncDisposable {
     const signals = [this.#released.signal, this.signal];
     if (lost !== this.#grant) return;
     if (loss.code === "REPLACED" && !this.#mayBeReplacedBySelf) this.#end(loss);
-    await lost.release(this.#core.settings.commandTimeout);
+    await lost.release(ALLOWANCE);
     while (lost === this.#grant && !isAborted(signals)) {
       try {
         await this.#register({}, true);

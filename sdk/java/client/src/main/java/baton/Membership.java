@@ -49,7 +49,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
             inDoubt = false;
             next.whenLost().thenRun(context.threads.supervised(() -> recoverLater(next)));
             if (previous != null) {
-                previous.release(Transport.SHORT);
+                previous.release(Transport.ALLOWANCE);
             }
             return next;
         } finally {
@@ -81,7 +81,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
             if (closed || hold != ended) {
                 return;
             }
-            ended.release(Transport.SHORT);
+            ended.release(Transport.ALLOWANCE);
             try {
                 restore();
                 return;
