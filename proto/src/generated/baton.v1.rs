@@ -3303,7 +3303,7 @@ pub struct OpenSessionResponse {
     /// As in `RenewSessionResponse`.
     #[prost(uint32, tag = "3")]
     pub safe_ms: u32,
-    /// As in `Capabilities`.
+    /// Changes when the cluster is created, restored or forced. Not comparable with `Capabilities`.
     #[prost(uint64, tag = "4")]
     pub cluster_incarnation: u64,
 }
@@ -3319,8 +3319,8 @@ pub struct RenewSessionResponse {
     /// less a margin for clock drift. If it passes without another renewal, the client must treat all of its holds as lost.
     #[prost(uint32, tag = "1")]
     pub safe_ms: u32,
-    /// As in `Capabilities`. If it differs from that of `OpenSessionResponse`, the session was restored
-    /// from a backup, and may have expired in between.
+    /// If it differs from that of `OpenSessionResponse`, the cluster was restored or forced, and the
+    /// session may have expired in between.
     #[prost(uint64, tag = "2")]
     pub cluster_incarnation: u64,
 }
