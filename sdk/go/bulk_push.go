@@ -54,7 +54,7 @@ func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) (pushed []Pushed, e
 			return nil, err
 		}
 	}
-	err = q.pushInOrder(ctx, bodies, func() (err error) {
+	err = q.pushInOrder(ctx, bodies, nil, func() (err error) {
 		pushed, err = q.pushParts(ctx, encoded)
 		return err
 	})

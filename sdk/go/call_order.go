@@ -22,33 +22,43 @@ type turn struct {
 	ready    chan struct{}
 	// outage is the error of an earlier call that no endpoint has served.
 	outage error
+	// push is set if the call can be part of a pushBatch.
+	push *groupPush
 }
 
-// run makes a call after the earlier ones that have one of its names.
-func (o *callOrder) run(ctx context.Context, names []string, timeout time.Duration, call func() error) error {
+// run makes a call after the earlier ones that have one of its names. A push, which may be nil,
+// needs no call if a batch decides its result.
+func (o *callOrder) run(ctx context.Context, names []string, push *groupPush, timeout time.Duration, call func() error) (err error) {
 	if len(names) == 0 {
 		return call()
 	}
-	t, deadline := o.join(names), now().add(timeout)
+	t, deadline := o.join(names, push), now().add(timeout)
 	var outage error
-	defer func() { o.leave(t, outage) }()
+	defer func() {
+		// No batch can take the push after it has left.
+		if o.leave(t, outage); push.isBatched() {
+			err = push.leaveBatch(err)
+		}
+	}()
 	if !await(ctx, t.ready) {
 		return contextError(ctx)
 	}
 	// Otherwise each waiting call would add its own timeout to the wait of the others.
-	if t.outage != nil && deadline.remaining() <= 0 {
+	if t.outage != nil && deadline.remaining() <= 0 && !push.isBatched() {
 		outage = t.outage
 		return newError(ErrUnavailable, "an earlier push with the same group or key has failed: %v", outage)
 	}
-	err := call()
+	if err = o.pushInBatch(ctx, push); err == errPushAlone {
+		err = call()
+	}
 	if isOutage(err) && ctx.Err() == nil {
 		outage = err
 	}
 	return err
 }
 
-func (o *callOrder) join(names []string) *turn {
-	t := &turn{places: map[string]*list.Element{}, ready: make(chan struct{})}
+func (o *callOrder) join(names []string, push *groupPush) *turn {
+	t := &turn{places: map[string]*list.Element{}, ready: make(chan struct{}), push: push}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.queues == nil {

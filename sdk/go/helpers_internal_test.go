@@ -100,13 +100,13 @@ func TestAStackTagIsFoundOnlyByItsOwner(t *testing.T) {
 
 func TestACallWaitsForTheEarlierOnesWithItsNameEvenIfOneGivesUp(t *testing.T) {
 	var order callOrder
-	first := order.join([]string{"a", "b", "a"})
+	first := order.join([]string{"a", "b", "a"}, nil)
 	cancelled, cancel := context.WithCancel(context.Background())
 	cancel()
-	if err := order.run(cancelled, []string{"b"}, time.Hour, func() error { return nil }); !errors.Is(err, context.Canceled) {
+	if err := order.run(cancelled, []string{"b"}, nil, time.Hour, func() error { return nil }); !errors.Is(err, context.Canceled) {
 		t.Errorf("a blocked call ended with %v", err)
 	}
-	third := order.join([]string{"b", "c"})
+	third := order.join([]string{"b", "c"}, nil)
 	if first.blockers != 0 || third.blockers != 1 {
 		t.Errorf("the calls have %d and %d blockers", first.blockers, third.blockers)
 	}

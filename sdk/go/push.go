@@ -144,8 +144,9 @@ func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (p
 	if err != nil {
 		return Pushed{}, err
 	}
+	push := q.newGroupPush(body, &pushed)
 	body["queue"] = q.name
-	err = q.pushInOrder(ctx, []object{body}, func() error { return q.c.t.write(ctx, "/v1/queue/push", body, &pushed) })
+	err = q.pushInOrder(ctx, []object{body}, push, func() error { return q.c.t.write(ctx, "/v1/queue/push", body, &pushed) })
 	return pushed, err
 }
 
@@ -158,27 +159,46 @@ var gatedOptions = []struct{ field, option string }{
 	{"headers", "a job with headers"},
 }
 
-// pushInOrder calls send after the earlier pushes that share a group or a key with jobs, if the cluster supports their options.
-func (q *Queue) pushInOrder(ctx context.Context, jobs []object, send func() error) error {
-	var names []string
-	option := ""
+// gatedOption returns the first of the gatedOptions that one of the jobs has, or "".
+func gatedOption(jobs ...object) string {
 	for _, job := range jobs {
-		for _, field := range []string{"group", "key"} {
-			if value, _ := job[field].(string); value != "" {
-				names = append(names, q.name+"/"+field+"/"+value)
-			}
-		}
 		for _, gated := range gatedOptions {
-			if option == "" && job[gated.field] != nil {
-				option = gated.option
+			if job[gated.field] != nil {
+				return gated.option
 			}
 		}
 	}
-	return q.c.pushOrder.run(ctx, names, q.c.t.timeout, func() error {
-		if option != "" {
-			if err := q.c.requireJobOptions(ctx, option); err != nil {
-				return err
+	return ""
+}
+
+func (q *Queue) requireOption(ctx context.Context, option string) error {
+	if option == "" {
+		return nil
+	}
+	return q.c.requireJobOptions(ctx, option)
+}
+
+// orderName returns the name of a job's group or key in the callOrder, or "" if it has none.
+func (q *Queue) orderName(job object, field string) string {
+	if value, _ := job[field].(string); value != "" {
+		return q.name + "/" + field + "/" + value
+	}
+	return ""
+}
+
+// pushInOrder calls send after the earlier pushes that share a group or a key with jobs, if the cluster supports their options.
+func (q *Queue) pushInOrder(ctx context.Context, jobs []object, push *groupPush, send func() error) error {
+	var names []string
+	for _, job := range jobs {
+		for _, field := range []string{"group", "key"} {
+			if name := q.orderName(job, field); name != "" {
+				names = append(names, name)
 			}
+		}
+	}
+	return q.c.pushOrder.run(ctx, names, push, q.c.t.timeout, func() error {
+		if err := q.requireOption(ctx, gatedOption(jobs...)); err != nil {
+			return err
 		}
 		return send()
 	})

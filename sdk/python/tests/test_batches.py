@@ -95,7 +95,7 @@ def test_hung_batch_delays_neither_a_cancellation_nor_later_calls() -> None:
 
 
 def test_backlog_of_batches_is_not_an_outage(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(batch, "_CALLS_MAX", 2)
+    monkeypatch.setattr(batch, "CALLS_MAX", 2)
     monkeypatch.setattr(batch, "_BATCHES_MAX", 1)
     with Mock(lambda request: time.sleep(0.05) or serve(request)) as mock:
         assert add_to(mock.endpoint, "c" * 50, command_timeout=1) == [7] * 50

@@ -21,7 +21,7 @@ export const BATCH_REFUSALS = [400, 401, 403, 404, 405, 413, 501];
 /** A longer request is sent alone. This keeps a batch below nginx's default limit of 1 MiB, even at three bytes per character. */
 export const BATCHED_LENGTH_MAX = 4096;
 /** Smaller than the server's limit, so that the client prepares one batch of a burst while the server commits another. */
-const CALLS_MAX = 64;
+export const CALLS_MAX = 64;
 /** Maximum number of requests in flight for one path. */
 const REQUESTS_MAX = 4;
 

@@ -1,16 +1,36 @@
 // Orders the overlapping calls of one client that share a name.
 
 import { Deferred } from "./async.js";
+import { CALLS_MAX } from "./batch.js";
 import { now } from "./clock.js";
 import { OutcomeUnknown, Unavailable } from "./errors.js";
 
-/** Resolves when a call has ended, with its error if no endpoint has served it. */
-type Ending = Promise<Error | undefined>;
+/** @internal A call that can share a request with its neighbours under `name`. */
+export interface Batchable<Item, T> {
+  name: string;
+  item: Item;
+  /** Resolves to a result for each item, or to none if each call must be made alone. */
+  send: (items: Item[]) => Promise<T[]>;
+}
+
+/** One request for consecutive calls. Each keeps its turn, in case it must be made alone. */
+interface Batch<Item = unknown, T = unknown> {
+  /** The items of the calls that have not ended. */
+  items: Item[];
+  /** Their results. Set when the batch is sent, after which no call can join. */
+  results?: Promise<T[]>;
+}
+
+interface Turn {
+  /** Resolves when the call has ended, with its error if no endpoint has served it. */
+  ending: Promise<Error | undefined>;
+  batch: Batch | undefined;
+}
 
 /** @internal */
 export class CallOrder {
   /** The latest call with each name. */
-  readonly #latest = new Map<string, Ending>();
+  readonly #latest = new Map<string, Turn>();
   readonly #timeout: number;
 
   constructor(timeout: number) {
@@ -18,28 +38,42 @@ export class CallOrder {
   }
 
   /** Makes a call after the earlier ones that have one of its names. */
-  run<T>(names: ReadonlySet<string>, call: () => Promise<T>): Promise<T> {
-    return names.size === 0 ? call() : this.#runInTurn([...names], call);
+  run<Item, T>(names: ReadonlySet<string>, call: () => Promise<T>, batchable?: Batchable<Item, T>): Promise<T> {
+    return names.size === 0 ? call() : this.#runInTurn([...names], call, batchable);
   }
 
-  async #runInTurn<T>(names: string[], call: () => Promise<T>): Promise<T> {
+  /** Adds a call to its predecessor's batch if it waits for nothing else, or to a new batch. */
+  #joinBatch<Item, T>(names: string[], { name, item }: Batchable<Item, T>): Batch<Item, T> {
+    const batch = this.#latest.get(name)?.batch as Batch<Item, T> | undefined;
+    const isBlocked = names.some((other) => other !== name && this.#latest.has(other));
+    if (!batch || batch.results || batch.items.length === CALLS_MAX || isBlocked) return { items: [item] };
+    batch.items.push(item);
+    return batch;
+  }
+
+  async #runInTurn<Item, T>(names: string[], call: () => Promise<T>, batchable?: Batchable<Item, T>): Promise<T> {
     const [began, ended] = [now(), new Deferred<Error | undefined>()];
-    const predecessors = new Set(names.flatMap((name) => this.#latest.get(name) ?? []));
-    for (const name of names) this.#latest.set(name, ended.promise);
+    const predecessors = new Set(names.flatMap((name) => this.#latest.get(name)?.ending ?? []));
+    const batch = batchable && this.#joinBatch(names, batchable);
+    const turn = { ending: ended.promise, batch };
+    for (const name of names) this.#latest.set(name, turn);
     try {
       const outage = (await Promise.all(predecessors)).find(Boolean);
       // Otherwise each waiting call would add its own timeout to the wait of the others.
-      if (outage && now() - began >= this.#timeout) {
+      if (outage && now() - began >= this.#timeout && !batch?.results) {
         ended.resolve(outage);
         throw new Unavailable(`an earlier call with the same group or key has failed: ${outage.message}`);
       }
-      return await call();
+      if (!batch) return await call();
+      batch.results ??= batch.items.length > 1 ? batchable.send([...batch.items]) : Promise.resolve([]);
+      return (await batch.results).shift() ?? (await call());
     } catch (error) {
       if (error instanceof Unavailable || error instanceof OutcomeUnknown) ended.resolve(error);
       throw error;
     } finally {
+      batch?.items.shift();
       ended.resolve(undefined);
-      for (const name of names) if (this.#latest.get(name) === ended.promise) this.#latest.delete(name);
+      for (const name of names) if (this.#latest.get(name) === turn) this.#latest.delete(name);
     }
   }
 }

@@ -117,8 +117,13 @@ export function gatedOption(jobs: readonly EncodedJob[]): string | undefined {
 export function orderNames(queue: string, jobs: readonly EncodedJob[]): Set<string> {
   const names = new Set<string>();
   for (const { group, key } of jobs) {
-    if (group) names.add(`${queue}/group/${group}`);
+    if (group) names.add(groupOrderName(queue, group));
     if (key) names.add(`${queue}/key/${key}`);
   }
   return names;
+}
+
+/** @internal */
+export function groupOrderName(queue: string, group: string): string {
+  return `${queue}/group/${group}`;
 }

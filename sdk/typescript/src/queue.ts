@@ -1,14 +1,18 @@
 // The producer's and operator's side of a job queue.
 
+import { BATCHED_LENGTH_MAX } from "./batch.js";
 import { pushInParts } from "./bulk.js";
+import type { Batchable } from "./call-order.js";
 import { requireJobOptions } from "./capability.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
+import { OutcomeUnknown, precedesDeduplication, QueueFull } from "./errors.js";
 import { JobInfo } from "./job.js";
 import { JobDead, JobStatus, lookUp, waitForEnd, type JobFilter } from "./job-status.js";
 import { encodePayload, type Encoding } from "./payload.js";
 import {
   encodeJob,
   gatedOption,
+  groupOrderName,
   orderNames,
   PUSH_RULES,
   type EncodedJob,
@@ -20,7 +24,7 @@ import { Schedule, type ScheduleMessage, type ScheduleOptions } from "./schedule
 import type { CallOptions } from "./transport.js";
 import * as validate from "./validate.js";
 import type { JobState } from "./values.js";
-import type * as wire from "./wire.js";
+import * as wire from "./wire.js";
 import { Route, Worker, type Handler, type RouteOptions, type WorkerOptions } from "./worker.js";
 
 export interface QueueOptions {
@@ -115,7 +119,7 @@ export class Queue<T> {
   async push(payload: T, options: PushOptions = {}): Promise<Pushed> {
     validate.options(options, PUSH_RULES);
     const job = this.#encode({ payload, ...options });
-    return toPushed(await this.#pushInOrder([job], () => this.#write("push", job)));
+    return this.#pushInOrder([job], async () => toPushed(await this.#write("push", job)), this.#batchable(job));
   }
 
   /**
@@ -126,9 +130,7 @@ export class Queue<T> {
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
     validate.listOf((job) => validate.options(job as NewJob<T>, { ...PUSH_RULES, payload: () => undefined }))(jobs, "jobs");
     const encoded = jobs.map((job) => this.#encode(job));
-    const pushPart = async (part: object[]): Promise<Pushed[]> =>
-      (await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs: part })).jobs?.map(toPushed) ?? [];
-    return this.#pushInOrder(encoded, () => pushInParts(encoded, pushPart));
+    return this.#pushInOrder(encoded, () => pushInParts(encoded, (part) => this.#pushAll(part)));
   }
 
   /** Starts a worker that calls `handler` for each job. */
@@ -303,12 +305,35 @@ export class Queue<T> {
     return encodeJob(this, job, this.#core.settings.pushMiddleware);
   }
 
-  #pushInOrder<Result>(jobs: readonly EncodedJob[], send: () => Promise<Result>): Promise<Result> {
-    return this.#core.callOrder.run(orderNames(this.name, jobs), async () => {
-      const option = gatedOption(jobs);
-      if (option) await requireJobOptions(this.#core, `the option ${option}`);
-      return send();
-    });
+  #pushInOrder<R>(jobs: readonly EncodedJob[], send: () => Promise<R>, batchable?: Batchable<EncodedJob, R>): Promise<R> {
+    return this.#core.callOrder.run(orderNames(this.name, jobs), () => this.#ifSupported(jobs, send), batchable);
+  }
+
+  async #ifSupported<R>(jobs: readonly EncodedJob[], send: () => Promise<R>): Promise<R> {
+    const option = gatedOption(jobs);
+    if (option) await requireJobOptions(this.#core, `the option ${option}`);
+    return send();
+  }
+
+  async #pushAll(jobs: object[]): Promise<Pushed[]> {
+    return (await this.#write<{ jobs?: Partial<Pushed>[] }>("push-all", { jobs })).jobs?.map(toPushed) ?? [];
+  }
+
+  #batchable(job: EncodedJob): Batchable<EncodedJob, Pushed> | undefined {
+    if (!job.group || wire.encode(job).length > BATCHED_LENGTH_MAX) return undefined;
+    return { name: groupOrderName(this.name, job.group), item: job, send: (jobs) => this.#pushTogether(jobs) };
+  }
+
+  async #pushTogether(jobs: EncodedJob[]): Promise<Pushed[]> {
+    try {
+      const pushed = await this.#ifSupported(jobs, () => this.#pushAll(jobs));
+      if (pushed.length === jobs.length) return pushed;
+    } catch (error) {
+      // These refusals have no effect, and may not apply to each job alone.
+      if (error instanceof QueueFull || precedesDeduplication(error)) return [];
+      throw error;
+    }
+    throw new OutcomeUnknown("the response to a batch lacks a result");
   }
 
   async #checkStates(states: readonly JobState[]): Promise<void> {

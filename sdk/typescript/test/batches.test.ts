@@ -17,6 +17,34 @@ test("the first of a burst of pushes is sent at once, and the others share a req
   assert.deepEqual(await Promise.all(pushed.map(async ({ id }) => (await queue.job(id)).payload)), range(20));
 });
 
+test("pushes to a group share a request up to a repeated key", async (t) => {
+  const proxy = await mock(t, (call) => call.forward());
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  const pushed = await Promise.all(["a", "b", "c", "b", "d"].map((key, payload) => queue.push(payload, { group: "g", key })));
+  assert.deepEqual(
+    proxy.calls.map(({ body }) => (body.jobs as unknown[]).length),
+    [3, 2],
+  );
+  assert.deepEqual(await Promise.all(pushed.map(async ({ id }) => (await queue.job(id)).payload)), [0, 1, 2, 1, 4]);
+});
+
+test("pushes to a group fill the queue in call order", async (t) => {
+  const queue = await newQueue(t);
+  await queue.setPolicy({ capacity: 2 });
+  const results = await Promise.allSettled(range(3).map((payload) => queue.push(payload, { group: "g" })));
+  assert.deepEqual(
+    results.map((result) => result.status === "fulfilled" || (result.reason as Error).name),
+    [true, true, "QueueFull"],
+  );
+});
+
+test("pushes to a group take effect once if their response is lost", async (t) => {
+  const proxy = await interceptOnce(t, "/v1/queue/push-all", (call) => call.dropResponse());
+  const queue = await newQueue(t, { endpoints: proxy.endpoint });
+  await Promise.all(range(10).map((payload) => queue.push(payload, { group: "g" })));
+  assert.equal((await queue.stats()).blocked, 9);
+});
+
 test("a refusal fails only its own call of a batch", async (t) => {
   const [client, busy] = [await connect(t), unique()];
   await client.locks.acquire(busy);

@@ -26,15 +26,15 @@ REQUEST_ID = "Grpc-Metadata-Baton-Request-Id"
 # The HTTP statuses with which an older member or a proxy refuses a batch, although it may accept its calls.
 REFUSALS = (400, 401, 403, 404, 405, 413, 501)
 # Smaller than the server's limit, so that the client prepares one batch of a burst while the server commits another.
-_CALLS_MAX = 64
+CALLS_MAX = 64
 # A larger call is sent alone. This keeps a batch below nginx's default limit of 1 MiB.
-_CALL_BYTES_MAX = 12 << 10
+CALL_BYTES_MAX = 12 << 10
 # Maximum number of batches in flight for one path.
 _BATCHES_MAX = 4
 
 
 def fits(call: Request) -> bool:
-    return not call.may_block and len(call.encoded) <= _CALL_BYTES_MAX and call.headers.keys() <= {REQUEST_ID}
+    return not call.may_block and len(call.encoded) <= CALL_BYTES_MAX and call.headers.keys() <= {REQUEST_ID}
 
 
 class Batch:
@@ -52,7 +52,7 @@ class Batch:
         self.ended = Signal()
 
     def is_open(self) -> bool:
-        return self.request is None and 0 < len(self.calls) < _CALLS_MAX and not self.task.done()
+        return self.request is None and 0 < len(self.calls) < CALLS_MAX and not self.task.done()
 
     def encode(self, request: Request) -> None:
         """Fills in the request just before it is written, and counts an attempt of each call."""

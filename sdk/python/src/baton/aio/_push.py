@@ -108,7 +108,11 @@ def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) ->
 def order_names(queue: str, jobs: Iterable[NewJob | Content]) -> set[str]:
     """Returns the names under which a push is ordered among others. A queue's name contains no slash."""
     fields = ((field, getattr(job, field)) for job in jobs if isinstance(job, NewJob) for field in ("group", "key"))
-    return {f"{queue}/{field}/{value}" for field, value in fields if value}
+    return {order_name(queue, field, value) for field, value in fields if value}
+
+
+def order_name(queue: str, field: str, value: str) -> str:
+    return f"{queue}/{field}/{value}"
 
 
 def _start_millis(start: datetime) -> int:

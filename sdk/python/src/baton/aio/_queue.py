@@ -9,11 +9,25 @@ from collections.abc import AsyncIterator, Collection, Iterable, Sequence
 from typing import TYPE_CHECKING, get_args
 
 from .._core import wire
+from .._core.batch import CALL_BYTES_MAX
+from .._core.call_order import Batchable
 from .._core.engine import EngineRef
 from .._core.timing import now
 from .._core.transport import ATTEMPT_TIMEOUT, LONG_POLL, Request, request_id
 from .._core.wire import Json
-from ..errors import BatonError, Busy, Invalid, JobDead, NotFound, Unavailable
+from ..errors import (
+    BatonError,
+    Busy,
+    Denied,
+    Invalid,
+    JobDead,
+    NotFound,
+    OutcomeUnknown,
+    QueueFull,
+    QuotaExceeded,
+    Unavailable,
+    Unsupported,
+)
 from ..records import (
     Content,
     DeadJob,
@@ -82,7 +96,21 @@ class Queue:
             await self._require_options(job)
             return _pushed(await self._engine().write("/v1/queue/push", {"queue": self._name, **job}))
 
-        return await self._engine().call_order.run(names, send)
+        batchable = None
+        if job.get("group") and _size(job) <= CALL_BYTES_MAX:
+            batchable = Batchable(_push.order_name(self._name, "group", job["group"]), job, self._push_together)
+        return await self._engine().call_order.run(names, send, batchable)
+
+    async def _push_together(self, jobs: list[Json]) -> list[Pushed] | None:
+        try:
+            await self._require_options({field for job in jobs for field in job})
+            response = await self._engine().write("/v1/queue/push-all", {"queue": self._name, "jobs": jobs})
+        except (Denied, Invalid, QueueFull, QuotaExceeded, Unsupported):
+            # These refusals have no effect, and may not apply to each job alone.
+            return None
+        if len(response.get("jobs", ())) != len(jobs):
+            raise OutcomeUnknown("the response to a batch lacks a result")
+        return list(map(_pushed, response["jobs"]))
 
     async def _push_many(self, jobs: Iterable[Json], names: Collection[str]) -> list[Pushed]:
         return await self._engine().call_order.run(names, lambda: self._push_parts(jobs, _BATCH_BYTES))
@@ -309,13 +337,17 @@ class Queue:
         await self.worker(handler, middleware=middleware, **options)._work()
 
 
+def _size(job: Json) -> int:
+    return len(json.dumps(job, default=repr))
+
+
 async def _split(jobs: Iterable[Json], batch_bytes: int) -> tuple[list[list[Json]], set[str]]:
     """Divides encoded jobs into requests. Also returns the fields that any of the jobs has."""
     parts: list[list[Json]] = [[]]
     fields: set[str] = set()
     total = part_size = 0
     for job in jobs:
-        size = len(json.dumps(job, default=repr))
+        size = _size(job)
         if parts[-1] and (part_size + size > _PART_BYTES or len(parts[-1]) == _PART_JOBS):
             parts.append([])
             part_size = 0

@@ -22,7 +22,7 @@ final class Batch {
     static final int CALLS_MAX = 64;
 
     /** Keeps a batch below nginx's default limit of 1 MiB. */
-    private static final int CALL_BYTES_MAX = 12 << 10;
+    static final int CALL_BYTES_MAX = 12 << 10;
     /** The HTTP statuses with which an older member or a proxy refuses a batch, although it may accept the calls. */
     private static final Set<Integer> REFUSALS = Set.of(400, 401, 403, 404, 405, 413, 501);
 

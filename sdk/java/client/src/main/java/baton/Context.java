@@ -16,7 +16,7 @@ final class Context {
     final Transport transport;
     final StateTracker states;
     final Shutdown shutdown = new Shutdown(this);
-    final CallOrder pushOrder = new CallOrder();
+    final CallOrder<JobQueue.Pushed> pushOrder = new CallOrder<>();
     /** Each returns an error while a worker is unhealthy. */
     final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();
 

@@ -95,8 +95,10 @@ public final class JobQueue {
 
     /** Pushes a job. A client's pushes that share a group or a key take effect in the order of the calls. */
     public Pushed push(NewJob job) {
-        Json request = encode(job).with("queue", name);
-        return pushInOrder(List.of(request), () -> Pushed.from(context.transport.write("/v1/queue/push", request)));
+        Json encoded = encode(job);
+        Json request = encoded.copy().with("queue", name);
+        Supplier<List<Pushed>> send = () -> List.of(Pushed.from(context.transport.write("/v1/queue/push", request)));
+        return pushInOrder(List.of(encoded), batchable(encoded), send).get(0);
     }
 
     /**
@@ -108,7 +110,7 @@ public final class JobQueue {
      */
     public List<Pushed> pushMany(List<NewJob> jobs) {
         List<Json> encoded = jobs.stream().map(this::encode).toList();
-        return pushInOrder(encoded, () -> BulkPush.run(context.transport, name, encoded));
+        return pushInOrder(encoded, null, () -> BulkPush.run(context.transport, name, encoded));
     }
 
     private Json encode(NewJob job) {
@@ -116,20 +118,52 @@ public final class JobQueue {
     }
 
     /** Sends jobs after the earlier pushes that share a group or a key with them. A queue's name contains no slash. */
-    private <T> T pushInOrder(List<Json> jobs, Supplier<T> send) {
+    private List<Pushed> pushInOrder(
+            List<Json> jobs, CallOrder.Batchable<Pushed> batchable, Supplier<List<Pushed>> send) {
         Set<String> names = new HashSet<>();
         for (Json job : jobs) {
             Stream.of("group", "key")
                     .filter(field -> !job.text(field).isEmpty())
-                    .forEach(field -> names.add(name + "/" + field + "/" + job.text(field)));
+                    .forEach(field -> names.add(orderName(job, field)));
         }
-        return context.pushOrder.run(names, context.settings.timeout, () -> {
-            jobs.stream()
-                    .flatMap(job -> NewJob.gatedField(job).stream())
-                    .findFirst()
-                    .ifPresent(field -> context.requireJobOptions("the job option " + field));
+        return context.pushOrder.run(names, batchable, context.settings.timeout, () -> {
+            requireOptions(jobs);
             return send.get();
         });
+    }
+
+    private String orderName(Json job, String field) {
+        return name + "/" + field + "/" + job.text(field);
+    }
+
+    private void requireOptions(List<Json> jobs) {
+        jobs.stream()
+                .flatMap(job -> NewJob.gatedField(job).stream())
+                .findFirst()
+                .ifPresent(field -> context.requireJobOptions("the job option " + field));
+    }
+
+    /** Returns null if the job must be pushed alone. */
+    private CallOrder.Batchable<Pushed> batchable(Json job) {
+        boolean fits = !job.text("group").isEmpty() && job.size() <= Batch.CALL_BYTES_MAX;
+        return fits ? new CallOrder.Batchable<>(orderName(job, "group"), job, this::pushTogether) : null;
+    }
+
+    private List<Pushed> pushTogether(List<Json> jobs) {
+        try {
+            requireOptions(jobs);
+            List<Pushed> pushed = BulkPush.run(context.transport, name, jobs);
+            if (pushed.size() == jobs.size()) {
+                return pushed;
+            }
+        } catch (BatonException e) {
+            // These refusals have no effect, and may not apply to each job alone.
+            if (e instanceof QueueFullException || e.precedesDeduplication()) {
+                return List.of();
+            }
+            throw e;
+        }
+        throw new OutcomeUnknownException("the response to a batch lacks a result", "");
     }
 
     /**
