@@ -136,6 +136,7 @@ class Seen:
     headers: dict
     body: dict
     trailer: str
+    connection: socket.socket
 
 
 class Mock:
@@ -159,7 +160,8 @@ class Mock:
 
             def do_POST(self):
                 body, _, trailer = self.rfile.read(int(self.headers["Content-Length"])).decode().partition("\n")
-                request = Seen(self.path.partition("?")[0], dict(self.headers), json.loads(body), trailer)
+                path = self.path.partition("?")[0]
+                request = Seen(path, dict(self.headers), json.loads(body), trailer, self.connection)
                 mock.requests.append(request)
                 self.close_connection = not mock.respond(request, self.wfile)
 
@@ -243,7 +245,8 @@ def shorten_ttl(proxy: Proxy, **opened: object) -> Callable[[baton.Client | bato
 
     def open_session(request: Seen) -> bytes:
         with connect(proxy._upstream) as connection:
-            connection.request("POST", request.path, json.dumps(request.body))
+            token = {name: value for name, value in request.headers.items() if name == "Authorization"}
+            connection.request("POST", request.path, json.dumps(request.body), token)
             return reply({**json.load(connection.getresponse()), "ttl_ms": 1500, **opened})
 
     def miss_deadline(client: baton.Client | baton.aio.Client) -> None:

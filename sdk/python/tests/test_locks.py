@@ -1,3 +1,4 @@
+import asyncio
 import contextvars
 import os
 import threading
@@ -277,3 +278,21 @@ def test_ask_to_release_signals_the_holder(client, other, name):
     with client.lock(name) as held:
         assert other.lock(name).ask_to_release("deploying") == 1
         assert held.release_requested.wait(PATIENCE)
+
+
+def test_uncontended_lock_starts_no_task(client, name, monkeypatch):
+    started, create_task = [], asyncio.BaseEventLoop.create_task
+    caller = contextvars.ContextVar("caller", default=False)
+
+    def record(loop, coroutine, **options):
+        if caller.get():
+            started.append(coroutine)
+        return create_task(loop, coroutine, **options)
+
+    assert client.health(PATIENCE).healthy
+    monkeypatch.setattr(asyncio.BaseEventLoop, "create_task", record)
+    # The session's own tasks have an earlier context.
+    caller.set(True)
+    with client.lock(name):
+        pass
+    assert started == []

@@ -13,6 +13,7 @@ import pytest
 from support import PATIENCE, Proxy, await_line, background, dead_endpoint, eventually, line, reply, shorten_ttl
 
 import baton
+from baton._core import timing
 from baton.testing import Server
 
 # Timeouts that outlast a test, so that they cannot be what ends a call.
@@ -60,6 +61,15 @@ def test_waiter_whose_withdrawal_is_unanswered_is_not_busy(
         with failing(proxy, "release"), pytest.raises(baton.Unavailable):
             client.lock(name).acquire(timeout=2)
         await_line(baton_server, name, 1)
+
+
+def test_timeout_includes_the_wait_for_the_clients_thread(
+    client: baton.Client, other: baton.Client, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # The call seems to have waited for an hour when the event loop begins it.
+    monkeypatch.setattr("baton._core.work.now", lambda: timing.now() - 3600)
+    with other.lock(name):
+        assert isinstance(background(client.lock(name, timeout=600).acquire).exception(PATIENCE), baton.Unavailable)
 
 
 def test_cancelled_wait_does_not_wait_for_its_release(

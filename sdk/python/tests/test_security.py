@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from support import call
+from support import Proxy, call, eventually, shorten_ttl
 
 import baton
 from baton.testing import Server
@@ -83,6 +83,17 @@ def test_unreadable_certificate_names_its_file(tls_server, tmp_path):
 def test_login(auth_server, name):
     with auth_server.client(user="root:secret") as client, client.lock(name) as held:
         held.put(name, "as root")
+
+
+def test_first_lock_uses_one_connection_that_renewals_do_not_share(auth_server, name):
+    with Proxy(auth_server.endpoint) as proxy, baton.Client(proxy.endpoint, user="root:secret") as client:
+        shorten_ttl(proxy)
+        with client.lock(name):
+            renewal = eventually(lambda: proxy.seen("/v1/session/renew"))[0]
+    paths = ("/v3/auth/authenticate", "/v1/session/open", "/v1/session/acquire")
+    connections = {proxy.seen(path)[0].connection for path in paths}
+    assert len(connections) == 1
+    assert renewal.connection not in connections
 
 
 @pytest.mark.parametrize(

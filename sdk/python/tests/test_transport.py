@@ -95,7 +95,9 @@ def test_write_is_retried_with_the_same_request_id(failure):
         b"HTTP/1.1 100 Continue\r\n\r\n" + SEVEN,
     ],
 )
-def test_every_body_framing_is_understood(response):
+@pytest.mark.parametrize("read_size", [1, 4096])
+def test_every_body_framing_is_understood(response, read_size, monkeypatch):
+    monkeypatch.setattr("baton._core.http._READ_SIZE", read_size)
     with scripted(response) as (mock, counter):
         assert (counter.get(), counter.get(), len(mock.requests)) == (7, 7, 2)
 

@@ -107,7 +107,8 @@ class Claimant:
     async def _acquire(self, engine: Engine, ticket: Ticket, timeout: float | None) -> Entry:
         parent = next(filter(engine.is_current, ticket.parents()), None)
         stop = engine.closed if engine.is_inside_work(ticket) and not ticket.candidate else engine.stopping
-        entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure(), self._began)
+        began = self._began or ticket.requested
+        entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure(), began)
         if self._max_hold:
             entry.session.limit_hold(entry, str(self), self._max_hold)
         return entry

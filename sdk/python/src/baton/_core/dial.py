@@ -15,12 +15,8 @@ from typing import Any
 
 from ..errors import Invalid
 from .config import Config, Endpoint
+from .http import Address, Connection
 from .timing import entropy, now
-
-# One result of `getaddrinfo`.
-Address = tuple[Any, ...]
-
-_BUFFER_SIZE = 32 << 10
 
 _sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
@@ -48,25 +44,6 @@ def draw_rank(config: Config) -> float:
     return entropy.random() if config.shuffles else 0
 
 
-class _Protocol(asyncio.StreamReaderProtocol, asyncio.BufferedProtocol):
-    """Reuses one buffer. By default, asyncio allocates 256 KiB for each read."""
-
-    def __init__(self, reader: asyncio.StreamReader) -> None:
-        super().__init__(reader)
-        self._received = memoryview(bytearray(_BUFFER_SIZE))
-
-    def get_buffer(self, sizehint: int) -> memoryview:
-        return self._received
-
-    def buffer_updated(self, nbytes: int) -> None:
-        self.data_received(bytes(self._received[:nbytes]))
-
-    def eof_received(self) -> bool:
-        """Closes the socket. By default, an idle connection that the server has closed stays half open."""
-        super().eof_received()
-        return False
-
-
 class Dialer:
     """Opens connections."""
 
@@ -78,9 +55,7 @@ class Dialer:
         self._failed: dict[Endpoint, dict[Address, float]] = {endpoint: {} for endpoint in config.endpoints}
         self._ranks: dict[Endpoint, dict[Address, float]] = {}
 
-    async def connect(
-        self, endpoint: Endpoint, on_address: Callable[[Address], object]
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def connect(self, endpoint: Endpoint, on_address: Callable[[Address], object]) -> Connection:
         """Tries the addresses that never failed, then the oldest failures. Calls `on_address` before each try."""
         context = self._tls() if endpoint.tls else None
         found = await self._resolve(endpoint)
@@ -108,9 +83,7 @@ class Dialer:
     def forget_failures(self, endpoint: Endpoint) -> None:
         self._failed[endpoint].clear()
 
-    async def _open(
-        self, address: Address, endpoint: Endpoint, context: ssl.SSLContext | None
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def _open(self, address: Address, endpoint: Endpoint, context: ssl.SSLContext | None) -> Connection:
         loop, sock = asyncio.get_running_loop(), socket.socket(address[0])
         keep_from_forks(sock)
         try:
@@ -120,9 +93,9 @@ class Dialer:
         except BaseException:
             sock.close()
             raise
-        reader, name = asyncio.StreamReader(), endpoint.host if context else None
-        opened = await loop.create_connection(lambda: _Protocol(reader), sock=sock, ssl=context, server_hostname=name)
-        return reader, asyncio.StreamWriter(*opened, reader, loop)
+        connection, name = Connection(endpoint.authority, address), endpoint.host if context else None
+        await loop.create_connection(lambda: connection, sock=sock, ssl=context, server_hostname=name)
+        return connection
 
     async def _resolve(self, endpoint: Endpoint) -> list[Any]:
         def look_up(flags: int) -> list[Any] | OSError:

@@ -17,7 +17,7 @@ from .config import Config, default_label
 from .log import log
 from .observers import Observers
 from .pacing import Pacer
-from .session import ALLOWANCE, CLEANUP_TIMEOUT, Enclosure, Entry, Session, Tenure
+from .session import ALLOWANCE, CLEANUP_TIMEOUT, UNENCLOSED, Enclosure, Entry, Session, Tenure
 from .timing import Interrupted, Signal, backoff, now, wait_any, wait_for_io
 from .transport import Request, Transport, request_id
 from .wire import Json
@@ -63,15 +63,9 @@ class Engine:
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that close() cancels."""
-        task = asyncio.ensure_future(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._reap)
+        task = self._detach(work)
+        task.add_done_callback(_log_failure)
         return task
-
-    def _reap(self, task: asyncio.Task[None]) -> None:
-        self._tasks.discard(task)
-        if not task.cancelled() and task.exception():
-            log.error("a background task failed", exc_info=task.exception())
 
     def _detach(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a call that outlives an impatient caller, so that the next one finds its login or failover done."""
@@ -232,7 +226,7 @@ class Engine:
         timeout: float | None,
         stop: Signal,
         parent: Entry | None = None,
-        enclosure: Enclosure | None = None,
+        enclosure: Enclosure = UNENCLOSED,
         began: float | None = None,
     ) -> Entry:
         """Returns a granted entry. After any other outcome, releases the entry, in the background if need be.
@@ -244,7 +238,6 @@ class Engine:
         latest = expiry + ALLOWANCE if timeout else math.inf
         queued, failures = False, 0
         previous: Entry | None = None
-        enclosure = enclosure or Enclosure(())
 
         def call_deadline() -> float:
             return min(now() + self.config.command_timeout, latest)
@@ -374,6 +367,11 @@ class Engine:
                 task.cancel()
             await asyncio.wait(self._tasks)
         await self.transport.wait_closed()
+
+
+def _log_failure(task: asyncio.Task[None]) -> None:
+    if not task.cancelled() and task.exception():
+        log.error("a background task failed", exc_info=task.exception())
 
 
 class EngineRef:

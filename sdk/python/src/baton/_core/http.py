@@ -3,31 +3,41 @@
 from __future__ import annotations
 
 import asyncio
+import functools
 import json
 import os
 import re
-from collections.abc import Mapping
+import types
+from collections.abc import Coroutine, Generator, Mapping
+from typing import Any, cast
 
-from .dial import Address
+from .timing import Expired, Interrupted, Signal, wait_for_io
 from .wire import Json
 
-_READ_SIZE = 1 << 16
+# One result of `getaddrinfo`.
+Address = tuple[Any, ...]
+
+_READ_SIZE = 32 << 10
+_HEAD_MAX = 64 << 10
 # A larger body waits for `100 Continue`: a refusal during the upload can reset the connection before it is read.
 _LARGE_BODY = 1 << 20
 # Some proxies never send `100 Continue`.
 _CONTINUE_TIMEOUT = 0.5
 _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})\b")
+_LINE_END = re.compile(rb"\n")
+_HEAD_END = re.compile(rb"\n\r?\n")
 
 
-class Connection:
-    """Carries one request at a time. Every failure, including a malformed response, is an `OSError`."""
+class Connection(asyncio.BufferedProtocol):
+    """Carries one request at a time. Every failure, including a malformed response, is an `OSError`.
 
-    def __init__(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, authority: str, address: Address | None
-    ) -> None:
+    `post`, `read_body` and `read_message` can be awaited only under `run`.
+    """
+
+    _transport: asyncio.Transport
+
+    def __init__(self, authority: str, address: Address) -> None:
         self.address = address
-        self._reader = reader
-        self._writer = writer
         self._authority = authority
         self._pid = os.getpid()
         self._closed = False
@@ -36,29 +46,101 @@ class Connection:
         self._complete = True
         # Unread bytes of the chunk or body, or None if the body ends with the connection.
         self._remaining: int | None = 0
+        # Reused, because by default asyncio allocates 256 KiB for each read.
+        self._scratch = memoryview(bytearray(_READ_SIZE))
+        self._received = bytearray()
+        self._eof = False
+        self._failure: Exception | None = None
+        # The unread part of a stream's body.
         self._buffer = bytearray()
+        self._exchange: Coroutine[Any, Any, Json] | None = None
+        self._outcome: Json | Exception | None = None
+        self._ended = Signal()
         self.status = 0
+        # Whether any part of the latest request's response has arrived.
+        self.has_responded = False
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast(asyncio.Transport, transport)
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._scratch
+
+    def buffer_updated(self, nbytes: int) -> None:
+        self._received += self._scratch[:nbytes]
+        self.has_responded = True
+        self._advance()
+        # Nothing consumes what a peer sends on an idle connection.
+        if self._complete and len(self._received) > _HEAD_MAX:
+            self.close()
+
+    def eof_received(self) -> None:
+        self.connection_lost(None)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._eof, self._failure = True, error
+        self._advance()
 
     @property
     def reusable(self) -> bool:
-        return self._keep_alive and self._complete and not self._reader.at_eof() and not self._writer.is_closing()
+        return self._keep_alive and self._complete and not (self._eof or self._received or self._transport.is_closing())
 
     def close(self) -> None:
         # A forked child shares the parent's epoll instance, and must not unregister anything from it.
         if self._pid == os.getpid() and not self._closed:
             self._closed = True
-            self._writer.transport.abort()
+            self._transport.abort()
+
+    async def run(self, exchange: Coroutine[Any, Any, Json], deadline: float, *signals: Signal) -> Json:
+        """Like `race`, for a coroutine that waits only for this connection, and so needs no task."""
+        try:
+            if any(map(Signal.is_set, signals)):
+                raise Interrupted
+            self._exchange = exchange
+            self._ended._clear()
+            self._advance()
+            signalled = await wait_for_io(deadline, self._ended, *signals)
+            if self._outcome is None:
+                raise Interrupted if signalled else Expired
+            if isinstance(self._outcome, Exception):
+                raise self._outcome
+            return self._outcome
+        finally:
+            self._exchange = self._outcome = None
+            exchange.close()
+
+    def _advance(self) -> None:
+        if self._exchange:
+            try:
+                self._exchange.send(None)
+            except Exception as end:
+                self._exchange, self._outcome = None, end.value if isinstance(end, StopIteration) else end
+                self._ended._set()
+
+    @types.coroutine
+    def _receive(self) -> Generator[None, None, bool]:
+        """Waits for more bytes. Returns False at the end of the connection."""
+        known = len(self._received)
+        while len(self._received) == known:
+            if self._failure:
+                raise self._failure
+            if self._eof:
+                return False
+            yield
+        return True
 
     async def post(self, target: str, headers: Mapping[str, str], body: bytes) -> None:
         """Sends a request and reads the head of the response."""
-        self.status, self._complete = 0, False
-        fields = {"Host": self._authority, "Content-Type": "application/json", "Content-Length": len(body), **headers}
-        head = f"POST {target} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in fields.items())
+        self.status, self.has_responded, self._complete = 0, False, False
+        head = f"POST {target} HTTP/1.1\r\nHost: {self._authority}\r\n"
+        head += f"Content-Type: application/json\r\nContent-Length: {len(body)}\r\n"
+        for name, value in headers.items():
+            head += f"{name}: {value}\r\n"
         if len(body) > _LARGE_BODY:
-            self._writer.write(f"{head}Expect: 100-continue\r\n\r\n".encode())
+            self._transport.write(f"{head}Expect: 100-continue\r\n\r\n".encode())
             await self._send_unless_refused(body)
         else:
-            self._writer.write(f"{head}\r\n".encode() + body)
+            self._transport.write(f"{head}\r\n".encode() + body)
         while self.status < 200:
             await self._read_head()
 
@@ -90,7 +172,7 @@ class Connection:
 
         def send() -> None:
             if unsent:
-                self._writer.write(unsent.pop())
+                self._transport.write(unsent.pop())
 
         timer = asyncio.get_running_loop().call_later(_CONTINUE_TIMEOUT, send)
         try:
@@ -104,7 +186,7 @@ class Connection:
 
     def _parse(self, body: bytes | bytearray) -> Json:
         try:
-            message = json.loads(body)
+            message = json.loads(body.decode())
         except (ValueError, RecursionError):
             message = None
         if isinstance(message, dict):
@@ -114,49 +196,61 @@ class Connection:
         return {}
 
     async def _read_head(self) -> None:
-        line = await self._read_line()
-        match = _STATUS_LINE.match(line)
-        if not match:
-            raise ConnectionError(f"the response is not HTTP/1.1 (does the endpoint need https://?): {line[:40]!r}")
-        self.status = int(match[2])
-        fields = {}
-        while line := await self._read_line():
-            name, _, value = line.lower().partition(b":")
-            fields[name] = value.strip()
-        self._chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
-        length = fields.get(b"content-length")
-        self._remaining = 0 if self._chunked else None if length is None else _size(length, 10)
-        self._keep_alive = match[1] == b"1" and b"close" not in fields.get(b"connection", b"")
+        if not self._received:
+            await self._receive()
+        # Another protocol may never send an empty line.
+        end = _HEAD_END if b"HTTP/".startswith(self._received[:5]) else _LINE_END
+        self.status, self._keep_alive, self._chunked, self._remaining = _parse_head(await self._read_until(end))
 
     async def _read_part(self) -> bytes:
         """Returns the next bytes of the body, or none at its end."""
         if self._remaining is None:
-            return await self._reader.read(_READ_SIZE)
+            return self._take(_READ_SIZE) if self._received or await self._receive() else b""
         if self._remaining == 0 and self._chunked:
             # The first line is empty if it ends the previous chunk.
-            line = await self._read_line() or await self._read_line()
+            line = await self._read_until(_LINE_END) or await self._read_until(_LINE_END)
             self._remaining = _size(line.partition(b";")[0], 16)
             if self._remaining == 0:
                 self._chunked = False
-                while await self._read_line():
+                while await self._read_until(_LINE_END):
                     pass
         if self._remaining == 0:
             self._complete = True
             return b""
-        part = await self._reader.read(min(self._remaining, _READ_SIZE))
-        if not part:
+        if not (self._received or await self._receive()):
             raise ConnectionError("the connection closed during the response")
+        part = self._take(self._remaining)
         self._remaining -= len(part)
         return part
 
-    async def _read_line(self) -> bytes:
-        try:
-            line = await self._reader.readline()
-        except ValueError:
-            raise ConnectionError("a line of the response is too long") from None
-        if not line.endswith(b"\n"):
-            raise ConnectionError("the connection closed before the response was complete")
-        return line.strip()
+    async def _read_until(self, end: re.Pattern[bytes]) -> bytes:
+        while not (match := end.search(self._received, 0, _HEAD_MAX)):
+            if len(self._received) >= _HEAD_MAX:
+                raise ConnectionError("a header of the response is too long")
+            if not await self._receive():
+                raise ConnectionError("the connection closed before the response was complete")
+        return self._take(match.end()).strip()
+
+    def _take(self, most: int) -> bytes:
+        taken = bytes(self._received[:most])
+        del self._received[:most]
+        return taken
+
+
+@functools.lru_cache(maxsize=16)
+def _parse_head(head: bytes) -> tuple[int, bool, bool, int | None]:
+    """Returns the status, keep-alive, chunking and length. Heads repeat until the date changes."""
+    match = _STATUS_LINE.match(head)
+    if not match:
+        raise ConnectionError(f"the response is not HTTP/1.1 (does the endpoint need https://?): {head[:40]!r}")
+    fields = {}
+    for line in head.lower().split(b"\n")[1:]:
+        name, _, value = line.partition(b":")
+        fields[name] = value.strip()
+    keep_alive = match[1] == b"1" and b"close" not in fields.get(b"connection", b"")
+    chunked = b"chunked" in fields.get(b"transfer-encoding", b"")
+    length = fields.get(b"content-length")
+    return int(match[2]), keep_alive, chunked, 0 if chunked else None if length is None else _size(length, 10)
 
 
 def _size(text: bytes, base: int) -> int:

@@ -13,7 +13,7 @@ from .transport import Transport
 
 T = TypeVar("T")
 
-# The loop counts as blocked once handlers have used this much of one turn. A call takes 10 to 20 turns.
+# The loop counts as blocked once handlers have used this much of one turn. A call takes up to 20 turns.
 _TURN_BUDGET = 0.05
 _PAUSE_MAX = 1.0
 _PAUSE_POLL = 0.001

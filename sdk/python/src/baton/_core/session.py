@@ -60,7 +60,7 @@ class Tenure:
         self.stopped = Signal()
         # None for a waiter or a registration, which a suspension does not affect.
         self.period: Period | None = None
-        self._enclosure = Enclosure(())
+        self._enclosure = UNENCLOSED
         self._error: Lost | None = None
         self._loss: Lost | None = None
         # The end of the maximum hold time or of the job's time limit, and the loss that follows.
@@ -72,9 +72,11 @@ class Tenure:
         """Sets the expiry. For `slack` seconds after it, the owner can still postpone it or call `lose`."""
         self._overdue, self.expiry, self._slack = overdue, now() + seconds, slack
 
-    def depend_on(self, tenures: Iterable[Tenure]) -> None:
-        self._enclosure = Enclosure(tenures)
-        self._enclosure.watch(self.lose)
+    def depend_on(self, tenures: Collection[Tenure]) -> None:
+        # Watching makes a reference cycle, which would leave every hold to the garbage collector.
+        if tenures:
+            self._enclosure = Enclosure(tenures)
+            self._enclosure.watch(self.lose)
 
     def bind(self, period: Period) -> None:
         """Makes the tenure valid only until the period ends."""
@@ -184,6 +186,9 @@ class Enclosure:
         tenures, self.tenures = self.tenures, []
         for tenure in tenures:
             tenure.forfeited._unsubscribe(self._notify)
+
+
+UNENCLOSED = Enclosure(())
 
 
 class Entry(Tenure):
@@ -542,18 +547,17 @@ class Session:
 
     async def await_resignation(self, election: str, deadline: float, stop: Signal) -> None:
         """Waits until the previous candidacy is released. Until then, the server refuses one with a priority."""
-        while election in self._unreleased.values():
-            if not await wait_any(deadline, self._vacated, self.ended, stop):
-                raise Unavailable(f"cannot release the previous candidacy: {self._transport.describe_failures()}")
-            if self.ended.is_set() or stop.is_set():
-                raise Interrupted
+        await self._await_releases(lambda: election in self._unreleased.values(), deadline, self.ended, stop)
 
     async def await_release(self, entry: Entry, deadline: float, stop: Signal) -> None:
         """Waits until the cluster has confirmed the release of an entry that has ended."""
-        while entry.release_request in self._unreleased:
-            if not await wait_any(deadline, self._vacated, stop):
-                raise Unavailable(f"cannot release the previous attempt: {self._transport.describe_failures()}")
-            if stop.is_set():
+        await self._await_releases(lambda: entry.release_request in self._unreleased, deadline, stop)
+
+    async def _await_releases(self, is_pending: Callable[[], bool], deadline: float, *until: Signal) -> None:
+        while is_pending():
+            if not await wait_any(deadline, self._vacated, *until):
+                raise Unavailable(f"cannot release the previous acquisition: {self._transport.describe_failures()}")
+            if any(signal.is_set() for signal in until):
                 raise Interrupted
 
     def _acquire_request(self, entry: Entry, deadline: float, *until: Signal) -> Request:

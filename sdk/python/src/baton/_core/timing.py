@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import math
 import random
 import sys
 import time
+import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
@@ -18,19 +20,20 @@ T = TypeVar("T")
 
 # A timer that fires this late means that the event loop was blocked, or waited for the GIL.
 _STALL = 0.05
+# Most waits end long before their deadline, so they share one timer for up to this time.
+_SHARED_TIMER = 1.0
 
 # Has no state that forked children could share, or that an application's `random.seed` could reset.
 entropy = random.SystemRandom()
 
-
-def now() -> float:
-    """Reads a monotonic clock that keeps running while the system is suspended."""
-    if sys.platform == "linux":
-        return time.clock_gettime(time.CLOCK_BOOTTIME)
-    elif sys.platform == "darwin":  # noqa: RET505 (type checkers need the whole chain)
-        return time.clock_gettime(time.CLOCK_MONOTONIC)
-    else:
-        return time.monotonic()
+# Reads a monotonic clock that keeps running while the system is suspended.
+now: Callable[[], float]
+if sys.platform == "linux":
+    now = functools.partial(time.clock_gettime, time.CLOCK_BOOTTIME)
+elif sys.platform == "darwin":
+    now = functools.partial(time.clock_gettime, time.CLOCK_MONOTONIC)
+else:
+    now = time.monotonic
 
 
 def backoff(failures: int, limit: float = 1.0) -> float:
@@ -78,8 +81,9 @@ class Signal:
 
     def _pulse(self) -> None:
         """Wakes the current waiters only."""
-        self._set()
-        self._clear()
+        if self._callbacks:
+            self._set()
+        self._is_set = False
 
     def _subscribe(self, callback: Callable[[], object]) -> None:
         self._callbacks[callback] = None
@@ -90,40 +94,66 @@ class Signal:
         self._callbacks.pop(callback, None)
 
 
+# Only a loop's timer and its waits keep an item alive.
+_shared_timers: weakref.WeakValueDictionary[asyncio.AbstractEventLoop, Signal] = weakref.WeakValueDictionary()
+
+
+class _Wait:
+    """A future that yields True after `wake`, or False at the deadline."""
+
+    __slots__ = ("_deadline", "_shared", "_timer", "future")
+
+    def __init__(self, deadline: float) -> None:
+        loop = asyncio.get_running_loop()
+        self.future: asyncio.Future[bool] = loop.create_future()
+        self._deadline = deadline
+        self._timer: asyncio.TimerHandle | None = None
+        self._shared: Signal | None = None
+        if deadline == math.inf:
+            return
+        if (left := deadline - now()) <= _SHARED_TIMER:
+            self._timer = loop.call_later(left, self._tick)
+            return
+        self._shared = _shared_timers.get(loop)
+        if not self._shared or self._shared._is_set:
+            self._shared = _shared_timers[loop] = Signal()
+            loop.call_later(_SHARED_TIMER, self._shared._set)
+        self._shared._subscribe(self._tick)
+
+    def wake(self, _: object = None) -> None:
+        if not self.future.done():
+            self.future.set_result(True)
+
+    def _tick(self) -> None:
+        # The loop has a clock of its own, so even the wait's own timer can fire early.
+        if (left := self._deadline - now()) > 0:
+            self._timer = self.future.get_loop().call_later(left, self._tick)
+        elif not self.future.done():
+            self.future.set_result(False)
+
+    def close(self) -> None:
+        if self._shared:
+            self._shared._unsubscribe(self._tick)
+        if self._timer:
+            self._timer.cancel()
+
+
 async def wait_any(deadline: float, *events: Signal | asyncio.Future[Any]) -> bool:
     """Waits for a signal to fire or a future to finish. Returns False at the deadline. Cancels nothing."""
     for event in events:
         if event._is_set if isinstance(event, Signal) else event.done():
             return True
-    loop = asyncio.get_running_loop()
-    woken: asyncio.Future[bool] = loop.create_future()
-
-    timer = None
-
-    def wake(*_: object) -> None:
-        if not woken.done():
-            woken.set_result(True)
-
-    def tick() -> None:
-        nonlocal timer
-        # The loop has a clock of its own, so a timer can fire early.
-        if now() < deadline:
-            timer = loop.call_later(deadline - now(), tick)
-        elif not woken.done():
-            woken.set_result(False)
-
-    if deadline < math.inf:
-        timer = loop.call_later(deadline - now(), tick)
+    wait = _Wait(deadline)
+    wake = wait.wake
     for event in events:
         if isinstance(event, Signal):
             event._subscribe(wake)
         else:
             event.add_done_callback(wake)
     try:
-        return await woken
+        return await wait.future
     finally:
-        if timer:
-            timer.cancel()
+        wait.close()
         for event in events:
             if isinstance(event, Signal):
                 event._unsubscribe(wake)

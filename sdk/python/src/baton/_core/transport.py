@@ -17,8 +17,8 @@ from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, QuotaE
 from . import batch, wire
 from .batch import Batch, Batcher
 from .config import Config, Endpoint
-from .dial import Address, Dialer, draw_rank
-from .http import Connection
+from .dial import Dialer, draw_rank
+from .http import Address, Connection
 from .log import log
 from .timing import Expired, Interrupted, Signal, Slots, backoff, entropy, now, race, wait_any, wait_for_io
 from .wire import Json
@@ -438,6 +438,9 @@ class Transport:
         # Timeouts start short to get past a silent member, and grow so that a slow cluster still succeeds.
         growth = 2 ** min(max(request.timeouts - 1, 0), 4)
         breakers = (*stops, left) if pool is self._long else stops
+        # The calls that wait for a login then find its connection open.
+        if request.path == _LOGIN:
+            pool = self._short
         connection = None if request.on_message else pool.take(endpoint)
         while True:
             reused = connection is not None
@@ -449,7 +452,7 @@ class Transport:
                 connection = await self._connect(request, endpoint, min(deadline, now() + timeout), breakers)
             try:
                 limit = min(deadline, now() + request.wait + growth * request.attempt_timeout)
-                response = await race(_exchange(connection, request, token, self._served), limit, *breakers)
+                response = await connection.run(_exchange(connection, request, token, self._served), limit, *breakers)
                 self._served = self._served or request.path.startswith("/v1/")
                 if request.on_message:
                     stream = _consume(connection, response, request.on_message, request.keepalive, left)
@@ -457,7 +460,7 @@ class Transport:
                 return response
             except OSError:
                 # The peer may close an idle connection at any time, which is not a failure of the endpoint.
-                if not reused or connection.status:
+                if not reused or connection.has_responded:
                     raise
             finally:
                 if request.on_message or self._closed.is_set() or moved.is_set():
@@ -473,8 +476,7 @@ class Transport:
         began = now()
 
         async def dial() -> None:
-            streams = await self._dialer.connect(endpoint, lambda address: setattr(request, "address", address))
-            opened.append(Connection(*streams, endpoint.authority, request.address))
+            opened.append(await self._dialer.connect(endpoint, lambda address: setattr(request, "address", address)))
 
         try:
             await race(dial(), deadline, *breakers)
@@ -623,7 +625,7 @@ async def _consume(
 ) -> Json:
     try:
         while not on_message(message):
-            message = _unwrap(await race(connection.read_message(), now() + max_silence(keepalive), left))
+            message = _unwrap(await connection.run(connection.read_message(), now() + max_silence(keepalive), left))
     except Expired:
         raise _Reopen("the stream's keepalives stopped") from None
     except Interrupted:

@@ -8,7 +8,8 @@ import threading
 from collections.abc import Callable
 from contextvars import Context, ContextVar
 
-from .session import Enclosure, Tenure
+from .session import UNENCLOSED, Enclosure, Tenure
+from .timing import now
 
 # The context, and not the thread, determines nesting: a web framework enters a block on a pooled thread, and then uses
 # that thread for other requests while the block is still open.
@@ -69,6 +70,8 @@ class Work:
         self.alive = alive
         self.thread = threading.current_thread() if _THREADS_INHERIT else None
         self.outer = open_blocks()
+        # A timeout counts from here, because a thread's call can wait for a busy event loop.
+        self.requested = now()
         self.is_open = False
         # Whether the work has called close(), which therefore cannot wait for it.
         self.closing = False
@@ -76,7 +79,7 @@ class Work:
             _blocks.set((*self.outer, self))
 
     def enclosure(self) -> Enclosure:
-        return Enclosure(work.tenure for work in self.outer if self.block)
+        return Enclosure(work.tenure for work in self.outer) if self.block and self.outer else UNENCLOSED
 
     def delays_shutdown(self) -> bool:
         return self.block or (not self.closing and self.alive())

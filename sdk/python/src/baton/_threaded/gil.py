@@ -25,7 +25,7 @@ _CONTENDED = 8
 
 
 def new_loop() -> asyncio.AbstractEventLoop:
-    """Returns a loop that skips most polls that would not wait. asyncio polls in each of a call's 10 to 20 turns."""
+    """Returns a loop that skips most polls that would not wait. asyncio polls in each of a call's turns."""
     # Unlike epoll and kqueue, poll has no kernel state that a forked child would share.
     selector = selectors.PollSelector() if hasattr(selectors, "PollSelector") else selectors.SelectSelector()
     select, polled = selector.select, -math.inf

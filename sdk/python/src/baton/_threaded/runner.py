@@ -14,9 +14,9 @@ import sys
 import threading
 import weakref
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import Context, copy_context
-from typing import Generic, TypeVar
+from typing import Any, Generic, TypeVar
 
 from .._core import timing, wire
 from .._core.log import log
@@ -105,14 +105,63 @@ class Threads:
 
 
 class _Call(Generic[T]):
-    """One coroutine that a thread waits for."""
+    """One coroutine that a thread waits for.
 
-    def __init__(self, start: Callable[[], Awaitable[T]]) -> None:
+    The call steps the coroutine itself, because a task costs two more turns of the loop. In the
+    coroutine, `asyncio.current_task` returns None, so `asyncio.wait_for` is not available.
+    """
+
+    _coroutine: Coroutine[Any, None, None]
+    _context: Context
+
+    def __init__(self, start: Callable[[], Awaitable[T]], loop: _Loop) -> None:
         self._start = start
+        self._loop = loop
         self._results: list[T] = []
         self._error: BaseException | None = None
-        self.task: asyncio.Task[None] | None = None
-        self.finished = timing.Signal()
+        self._awaited: asyncio.Future[Any] | None = None
+        self._must_cancel = False
+        self._finished = False
+        self._gate = threading.Lock()
+        self._gate.acquire()
+
+    def begin(self) -> None:
+        self._loop.calls.add(self)
+        self._coroutine, self._context = self.run(), copy_context()
+        self._context.run(self._step)
+
+    def cancel(self) -> None:
+        if self in self._loop.calls:
+            self._must_cancel = not (self._awaited and self._awaited.cancel())
+        elif not self._finished:
+            self._finish()
+
+    def _step(self, _: object = None) -> None:
+        must_cancel, self._must_cancel, self._awaited = self._must_cancel, False, None
+        try:
+            awaited = self._coroutine.throw(asyncio.CancelledError()) if must_cancel else self._coroutine.send(None)
+        except (StopIteration, asyncio.CancelledError):
+            self._finish()
+        except BaseException:
+            self._finish()
+            raise
+        else:
+            if awaited is None:
+                asyncio.get_running_loop().call_soon(self._step, context=self._context)
+            else:
+                self._awaited, awaited._asyncio_future_blocking = awaited, False
+                awaited.add_done_callback(self._step, context=self._context)
+
+    def _finish(self) -> None:
+        self._loop.calls.discard(self)
+        self._loop.call_ended._pulse()
+        self._finished = True
+        self._gate.release()
+
+    def wait(self) -> None:
+        # An interrupted wait may have taken the gate already.
+        if not self._finished:
+            self._gate.acquire()
 
     async def run(self) -> None:
         try:
@@ -147,7 +196,8 @@ class _Loop:
         self._mutex = threading.RLock()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._thread: threading.Thread | None = None
-        self._calls: set[asyncio.Task[None]] = set()
+        self.calls: set[_Call[Any]] = set()
+        self.call_ended = timing.Signal()
         self._posted: deque[tuple[Context, Callback]] = deque()
         # How often `_drain` has begun, and that count at the latest wake-up. If they are equal, a drain is pending.
         self._drains, self._woken_at = 0, -1
@@ -197,17 +247,6 @@ class _Loop:
         except BaseException:
             asyncio.get_running_loop().call_soon(self._drain)
             raise
-
-    def begin(self, call: _Call[T]) -> None:
-        def finish(task: asyncio.Task[None]) -> None:
-            self._calls.discard(task)
-            # Freeing a task runs a weak reference's callback, which would swallow an interrupt in the calling thread.
-            call.task = None
-            call.finished._set()
-
-        call.task = asyncio.ensure_future(call.run())
-        call.task.add_done_callback(finish)
-        self._calls.add(call.task)
 
     def is_current(self) -> bool:
         return self._thread is threading.current_thread()
@@ -261,8 +300,8 @@ class _Loop:
 
     async def _main(self) -> None:
         await self._stop.wait()
-        if self._calls:
-            await asyncio.wait(self._calls)
+        while self.calls:
+            await self.call_ended.wait()
 
 
 class Runner:
@@ -278,28 +317,22 @@ class Runner:
 
     def __call__(self, start: Callable[[], Awaitable[T]]) -> T:
         """Returns the result of `start()`. An interrupt cancels the coroutine and waits for its cleanup."""
-        call, loop = _Call(start), self.loop
+        loop = self.loop
         if sys.is_finalizing():
             raise Closed("the interpreter is shutting down, so the client's thread has stopped")
         if loop.is_current():
             raise RuntimeError("a finalizer or a log handler cannot make a blocking call on the client's own thread")
-
-        def cancel() -> None:
-            if call.task:
-                call.task.cancel()
-            else:
-                call.finished._set()
-
+        call = _Call(start, loop)
         try:
-            if loop.post(lambda: loop.begin(call)):
-                Signal(call.finished).wait()
+            if loop.post(call.begin):
+                call.wait()
             else:
                 # After close(), every operation either fails or finishes without suspending.
                 with contextlib.closing(call.run()) as coroutine, contextlib.suppress(StopIteration):
                     coroutine.send(None)
         except BaseException:
-            if loop.post(cancel):
-                Signal(call.finished).wait()
+            if loop.post(call.cancel):
+                call.wait()
             raise
         return call.result()
 
@@ -312,7 +345,7 @@ class Runner:
             return None
         loop = self.loop
         if loop.is_current():
-            loop.post(lambda: loop.begin(_Call(start)))
+            loop.post(_Call(start, loop).begin)
             return None
         return self(start)
 
