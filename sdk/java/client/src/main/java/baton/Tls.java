@@ -60,7 +60,12 @@ final class Tls {
             engine.wrap(
                     ByteBuffer.allocate(0),
                     ByteBuffer.allocate(engine.getSession().getPacketBufferSize()));
-        } catch (IOException | RuntimeException e) {
+            if (!skipVerify) {
+                // The first check of a host name parses all of the JDK's CA certificates, even
+                // if they are not trusted. This puts them into the JDK's cache.
+                TrustManagerFactory.getInstance("PKIX").init((KeyStore) null);
+            }
+        } catch (GeneralSecurityException | IOException | RuntimeException e) {
             Threads.LOG.log(Level.DEBUG, "cannot prepare TLS, so the first call tries again: " + e.getMessage());
         }
     }
