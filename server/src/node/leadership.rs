@@ -34,9 +34,6 @@ pub(super) async fn watch(
     // The term this member leads, and since when.
     let mut elected: Option<(u64, Instant)> = None;
     let mut leading = None;
-    let slow_commit = core.identity().election_timeout / 10;
-    // The index of a sampled entry, and when it was first seen in the log.
-    let mut sampled = (0, Instant::now());
     let changed = Arc::new(tokio::sync::Notify::new());
     let notify = Arc::clone(&changed);
     let on_change = raft.on_change(move || notify.notify_one());
@@ -91,11 +88,6 @@ pub(super) async fn watch(
             lessor.note_quorum(quorum_at);
         } else if leading.take().is_some() {
             lessor.follow();
-        }
-        if leading.is_none() || view.committed >= sampled.0 {
-            sampled = (raft.last_index(), Instant::now());
-        } else if sampled.1.elapsed() >= slow_commit {
-            lessor.note_slow_commit();
         }
         let awaits_first_entry = view.leads && leading.is_none();
         let has_ended = tokio::select! {

@@ -528,7 +528,6 @@ fn apply_loop(
         hub: WatchHub::new(Arc::clone(&ring), revision),
         history: Arc::new(History::new(ring, Box::new(read_row))),
         wakes: Arc::default(),
-        lock_traffic: Arc::default(),
         activity: Arc::default(),
         removal: Arc::default(),
         waiters: Arc::new(PendingProposals::new(options.raft.seed << 24)),
@@ -571,7 +570,7 @@ fn core(
         response_timeout: 2 * identity.election_timeout,
     });
     let shared = Shared {
-        overload: Overload::new(apply_loop.lock_traffic.clone(), identity.request_timeout),
+        overload: Overload::new(identity.request_timeout),
         identity,
         // What the apply loop writes, the services read.
         state: apply_loop.state.clone(),

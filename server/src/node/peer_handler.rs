@@ -433,7 +433,10 @@ impl Acceptor {
             Some(call::Question::Health(query)) if query.detailed => {
                 reply::Answer::Health(Box::pin(self.core.detailed_health_report()).await)
             }
-            Some(call::Question::Health(_)) => reply::Answer::Health(self.core.health_report()),
+            Some(call::Question::Health(query)) => {
+                self.core.record_peer_load(member.id, query.load);
+                reply::Answer::Health(self.core.health_report())
+            }
             Some(call::Question::Vote(_) | call::Question::PreVote(_))
                 if cluster_has_served && lineage::may_have_lost_data(&self.core) =>
             {
@@ -573,7 +576,8 @@ impl Acceptor {
             Some(mut ttls) => reply::Answer::LeaseRenew(LeaseRenewResponse {
                 ttl: ttls.remove(0),
                 more_ttls: ttls,
-                is_congested: self.lessor.congestion().is_present(),
+                // A member of an earlier release paces its drain by this.
+                is_congested: self.core.is_congested(),
             }),
             None => not_leader(),
         }

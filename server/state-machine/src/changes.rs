@@ -78,6 +78,7 @@ impl Encoded {
     }
 }
 
+#[inline]
 pub(crate) fn number(bytes: &mut &[u8]) -> u64 {
     decode_varint(bytes).expect("encoded above")
 }

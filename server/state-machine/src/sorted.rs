@@ -99,10 +99,9 @@ impl Mark {
         };
         let head = head(rest);
         let start = self.heads.partition_point(|other| *other < head);
-        let same = self.heads[start..]
-            .iter()
-            .take_while(|other| **other == head);
-        let same = &items[start..start + same.count()];
+        // The keys of a session differ only near their end, so a whole block can share one head.
+        let same = self.heads[start..].partition_point(|other| *other == head);
+        let same = &items[start..start + same];
         let found = same.binary_search_by(|item| item.key().cmp(key));
         found.map(|at| start + at).map_err(|at| start + at)
     }

@@ -1,101 +1,106 @@
-//! What gives way when many renewals are late.
+//! What narrows the window for other work, and on which members.
 
 use std::time::Duration;
 
+use baton_proto::v1::acquire_request::What;
 use baton_proto::v1::baton_client::BatonClient;
-use baton_proto::v1::{OpenSessionRequest, RenewSessionRequest};
+use baton_proto::v1::{AcquireRequest, OpenSessionRequest, RenewSessionRequest};
 use batond::api::grpc::AuthInterceptor;
-use futures_util::future::{join_all, try_join_all};
 use tokio::time::{sleep, timeout};
-use tonic::Status;
 
 use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, serve, with_cluster};
 
-const INTERVAL: Duration = Duration::from_secs(3);
+const TTL: Duration = Duration::from_secs(9);
 
-/// Sessions on one follower.
-struct Fleet {
+/// A session on a follower.
+struct Session {
     follower: u64,
     client: BatonClient<AuthInterceptor>,
-    sessions: Vec<i64>,
+    id: i64,
 }
 
-impl Fleet {
-    /// Returns once the leader knows the rhythm of the sessions.
-    async fn start(cluster: &Cluster) -> Self {
+impl Session {
+    async fn open(cluster: &Cluster) -> Self {
         cluster.publish_all().await;
         let follower = cluster.leader() % MEMBERS + 1;
-        let mut fleet = Self {
-            follower,
-            client: BatonClient::new(serve(cluster, follower)),
-            sessions: Vec::new(),
-        };
-        fleet.sessions = try_join_all((0..40).map(|_| fleet.open())).await.unwrap();
-        fleet.renew_after(INTERVAL).await;
-        fleet.renew_after(INTERVAL).await;
-        fleet
-    }
-
-    async fn open(&self) -> Result<i64, Status> {
+        let mut client = BatonClient::new(serve(cluster, follower));
         let request = OpenSessionRequest {
-            ttl_ms: 3 * INTERVAL.as_millis() as u32,
+            ttl_ms: TTL.as_millis() as u32,
             ..Default::default()
         };
-        let opened = self.client.clone().open_session(request).await?;
-        Ok(opened.into_inner().session)
+        let opened = client.open_session(request).await.unwrap();
+        Self {
+            follower,
+            client,
+            id: opened.into_inner().session,
+        }
     }
 
-    async fn renew_after(&self, pause: Duration) {
-        sleep(pause).await;
-        let renew = async |&session: &i64| {
-            let request = RenewSessionRequest { session };
-            self.client.clone().renew_session(request).await.unwrap();
-        };
-        join_all(self.sessions.iter().map(renew)).await;
+    async fn renew(&mut self) {
+        let request = RenewSessionRequest { session: self.id };
+        self.client.renew_session(request).await.unwrap();
     }
 
-    fn would_slow_a_drain(&self, cluster: &Cluster) -> bool {
-        let members = cluster.members.lock();
-        let node = members[&self.follower].node.as_ref().unwrap();
-        node.lessor().congestion().is_present()
+    async fn acquire_slowly(&mut self, cluster: &Cluster) {
+        for member in 1..=MEMBERS {
+            cluster.disks(member).slow_down(ELECTION / 4);
+        }
+        for id in 1..10 {
+            let request = AcquireRequest {
+                session: self.id,
+                id,
+                what: Some(What::Lock(id.to_string())),
+                ..Default::default()
+            };
+            self.client.acquire(request).await.unwrap();
+        }
     }
 }
 
+fn narrowed(cluster: &Cluster) -> Vec<u64> {
+    let cores = cluster.cores().into_iter();
+    let narrowed = cores.filter(|(_, core)| core.load().window_share() < 1.0);
+    narrowed.map(|(id, _)| id).collect()
+}
+
 #[test]
-fn a_follower_knows_whether_renewals_are_late() {
-    with_cluster(1, |cluster| async move {
-        let fleet = Fleet::start(&cluster).await;
-        assert!(!fleet.would_slow_a_drain(&cluster));
-        fleet.renew_after(INTERVAL + ELECTION / 2).await;
-        assert!(fleet.would_slow_a_drain(&cluster));
-        fleet.renew_after(INTERVAL).await;
-        assert!(!fleet.would_slow_a_drain(&cluster));
+fn delayed_locks_on_one_member_narrow_the_window_of_all() {
+    with_cluster(1, async |cluster| {
+        Session::open(&cluster).await.acquire_slowly(&cluster).await;
+        assert_eq!(narrowed(&cluster), [1, 2, 3]);
     });
 }
 
 #[test]
-fn slow_clients_do_not_keep_out_new_sessions() {
-    with_cluster(1, |cluster| async move {
-        let fleet = Fleet::start(&cluster).await;
-        fleet.renew_after(INTERVAL + ELECTION / 2).await;
-        fleet.open().await.unwrap();
+fn the_window_of_a_crashed_member_is_forgotten() {
+    with_cluster(1, async |cluster| {
+        let mut session = Session::open(&cluster).await;
+        session.acquire_slowly(&cluster).await;
+        cluster.crash(session.follower).await;
+        sleep(2 * ELECTION).await;
+        assert_eq!(narrowed(&cluster), [0; 0]);
     });
 }
 
 #[test]
-fn a_member_sheds_new_sessions_while_it_is_slow_to_renew() {
-    with_cluster(1, |cluster| async move {
-        let fleet = Fleet::start(&cluster).await;
-        cluster.isolate(fleet.follower);
-        let given_up = timeout(ELECTION * 3 / 5, fleet.renew_after(Duration::ZERO)).await;
-        assert!(given_up.is_err());
-        cluster.heal();
-        // The member's batches notice that their clients have given up.
-        sleep(Duration::from_millis(1)).await;
-        let refusal = fleet.open().await.unwrap_err();
-        assert_eq!(refusal.message(), "etcdserver: too many requests");
-        fleet.renew_after(INTERVAL).await;
-        sleep(ELECTION).await;
-        fleet.open().await.unwrap();
+fn a_client_that_renews_late_narrows_no_window() {
+    with_cluster(1, async |cluster| {
+        let mut session = Session::open(&cluster).await;
+        sleep(TTL - ELECTION).await;
+        session.renew().await;
+        sleep(ELECTION / 5).await;
+        assert_eq!(narrowed(&cluster), [0; 0]);
+    });
+}
+
+#[test]
+fn a_renewal_that_its_client_gives_up_narrows_the_window() {
+    with_cluster(1, async |cluster| {
+        let mut session = Session::open(&cluster).await;
+        sleep(TTL / 3).await;
+        cluster.isolate(session.follower);
+        timeout(ELECTION / 2, session.renew()).await.unwrap_err();
+        sleep(ELECTION / 5).await;
+        assert_eq!(narrowed(&cluster), [session.follower]);
     });
 }

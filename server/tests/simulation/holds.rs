@@ -96,7 +96,7 @@ fn safe_until_does_not_outlast_the_hold_when_renewals_are_slow() {
     });
 }
 
-/// A late renewal must not wait for the Raft log, although the leader would otherwise have announced the lease as quiet.
+/// A late renewal must not wait for the Raft log, as the retraction for a quiet lease does.
 #[test]
 fn a_hold_survives_a_slow_renewal_while_writes_congest_the_raft_log() {
     with_simulated_clock(1, |cluster| async move {

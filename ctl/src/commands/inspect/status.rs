@@ -173,7 +173,15 @@ fn print_members(context: &Context, overview: &pb::Overview) -> Result<()> {
             None => "-".to_owned(),
         };
         let lag = it.lag.map_or("-".to_owned(), |lag| lag.to_string());
-        vec![name, role.to_owned(), status.to_owned(), lag, contact]
+        let (delay, window) = match it.resources.filter(|it| it.window_ppm > 0) {
+            Some(it) => (
+                format!("{}ms", it.lock_delay_us / 1000),
+                format!("{:.1}%", f64::from(it.window_ppm) / 1e4),
+            ),
+            None => ("-".to_owned(), "-".to_owned()),
+        };
+        let (role, status) = (role.to_owned(), status.to_owned());
+        vec![name, role, status, lag, contact, delay, window]
     };
     let columns = [
         Column::Text("MEMBER"),
@@ -181,6 +189,8 @@ fn print_members(context: &Context, overview: &pb::Overview) -> Result<()> {
         Column::Text("STATUS"),
         Column::Number("LAG"),
         Column::Number("LAST CONTACT"),
+        Column::Number("LOCK DELAY"),
+        Column::Number("WINDOW"),
     ];
     print_rows(context, &columns, overview.members.iter().map(row), "")?;
     output::print("\n")

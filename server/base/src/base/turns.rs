@@ -1,22 +1,21 @@
-//! Lets costly work take turns on a thread that also serves locks and renewals.
+//! Lets TLS handshakes take turns on a thread that also serves locks and renewals.
 //!
 //! Each step of a renewal waits for one pass over its thread's ready tasks. A pass must therefore not include the public-key
-//! operations of hundreds of handshakes, or megabytes of requests from each overloading connection.
+//! operations of hundreds of handshakes.
 
 use std::sync::Arc;
 
 use tokio::sync::Mutex;
 
-// Separate queues, or the handshake of a session that fails over would wait for every bulk connection.
 thread_local! {
     static HANDSHAKES: Arc<Mutex<()>> = Arc::default();
-    static BULK: Arc<Mutex<()>> = Arc::default();
 }
 
 /// Waits until a TLS handshake may begin. More than one per pass would make the renewals of established sessions time out in a large
 /// failover. Busy writers make a pass long, so they [give way](after_handshakes) instead.
 pub async fn for_handshake() {
-    take(HANDSHAKES.with(Arc::clone)).await;
+    let _turn = HANDSHAKES.with(Arc::clone).lock_owned().await;
+    tokio::task::yield_now().await;
 }
 
 /// Waits for the handshakes that are queued on this thread.
@@ -26,17 +25,6 @@ pub async fn after_handshakes() {
         // A heavy entry may pause the caller, which must not then block the queue.
         let _ = tokio::spawn(async move { drop(turns.lock().await) }).await;
     }
-}
-
-/// Waits until a connection with queued bulk calls may be polled.
-pub async fn for_bulk() {
-    take(BULK.with(Arc::clone)).await;
-}
-
-/// Admits one caller per pass.
-async fn take(turns: Arc<Mutex<()>>) {
-    let _turn = turns.lock().await;
-    tokio::task::yield_now().await;
 }
 
 #[cfg(test)]

@@ -56,7 +56,7 @@ impl Ids {
 impl Renew for Context {
     /// Renews one or more leases locally or through the leader, retrying across leader changes.
     async fn renew_all(&self, ids: &[i64]) -> Result<Vec<i64>, RpcError> {
-        let timer = self.core.time_renewals(ids.len());
+        let timer = self.core.time_renewals();
         let attempts = async {
             loop {
                 let ttls = match self.core.is_leader() {
@@ -209,9 +209,6 @@ impl Context {
         };
         let (first, rest) = ids.split_first()?;
         let reply = forward(*first, rest.to_vec()).await?;
-        if reply.is_congested {
-            self.lessor.congestion().adopt();
-        }
         let mut ttls = reply.more_ttls;
         if ttls.len() != rest.len() {
             // A leader of an earlier release renews only the first lease of a request.

@@ -14,7 +14,7 @@ use super::handlers::handlers;
 use crate::base::core_thread;
 use crate::core::Core;
 use crate::core::overload::Reservation;
-use crate::core::scan::{self, ScanError};
+use crate::core::scan;
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::table::kv as rpcs;
@@ -51,9 +51,7 @@ impl Kv {
         let core = &self.rpc.core;
         let mut ticket = core.read_ticket(caller);
         if !request.serializable {
-            let queued = core.queue_read_early(caller, request, &mut ticket);
-            queued.await.map_err(ScanError::from)?;
-            core.read_barrier_for(&ticket).await?;
+            core.read_barrier().await?;
         }
         self.ranges.increment(1);
         let started = Instant::now();

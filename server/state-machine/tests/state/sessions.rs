@@ -272,3 +272,52 @@ fn a_session_whose_keys_are_refused_leaves_no_lease() {
         world.rejected(open(1));
     }
 }
+
+/// Members of different releases must apply a command identically. If this fails, do not update the
+/// checksum: introduce a new feature level.
+#[test]
+fn a_history_at_level_19_has_this_checksum() {
+    let (mut world, mut checksum, mut holds) = (World::new(), 0, Vec::new());
+    let mut apply = |request: Request| {
+        let applied = world.apply(request);
+        for row in &applied.rows {
+            checksum = crc32c::crc32c_append(checksum, &row.key);
+            checksum = crc32c::crc32c_append(checksum, row.value.as_deref().unwrap_or_default());
+        }
+        applied.outcome.unwrap()
+    };
+    apply(open(1).into());
+    // The IDs arrive and end out of order, so that some get tombstones.
+    for step in 0..200 {
+        let (id, limit) = ((step ^ 3) + 1, 3);
+        let permits = semaphore::Request { wanted: 2, limit };
+        let position = match step % 4 {
+            0 => Position::exclusive(b"a", 1),
+            1 => Position::numbered("a", 1, id),
+            2 => Position::shared("b", 1, id),
+            _ => Position::permits(&keys::semaphore("s"), 1, Number::Server(id), permits),
+        };
+        let record = HoldRecord {
+            keys: vec![position.key],
+            parent: (step % 3).into(),
+            ..HoldRecord::default()
+        };
+        let command = AcquireHold {
+            lease: 1,
+            id: id.into(),
+            record: Some(record),
+            value: bytes("value"),
+            is_try: step % 5 == 0,
+            limit,
+        };
+        if let Response::AcquireHold(entered) = apply(command.into())
+            && let session_holds::Entered::Created(hold) = *entered
+        {
+            holds.push(hold);
+        }
+        if holds.len() > 3 {
+            apply(release_of(&holds.remove(step as usize % 3)).unwrap().into());
+        }
+    }
+    assert_eq!(checksum, 0);
+}

@@ -31,7 +31,6 @@ use super::activity::{Activity, AppliedEntry, Cause};
 use super::apply_thread::ApplyThread;
 use super::delete_notify::DeleteNotifier;
 use super::lessor::LeaseView;
-use super::lock_traffic::LockTraffic;
 use super::pending_proposals::{Outcome, PendingProposals};
 use crate::base::chaos::{Point, point, reach};
 use crate::base::state_lock::StateLock;
@@ -105,8 +104,6 @@ pub struct ApplyLoop {
     pub hub: Arc<WatchHub>,
     /// Wakes waiters when keys are deleted.
     pub wakes: Arc<DeleteNotifier>,
-    /// Tells overload control whether clients are acquiring locks.
-    pub lock_traffic: Arc<LockTraffic>,
     /// Observes locks and job queues for metrics.
     pub activity: Arc<Activity>,
     /// Receives the effects of each batch.
@@ -194,8 +191,9 @@ impl ApplyTimes {
             Some(Op::Put(_)) => ("Put", &self.puts),
             Some(Op::DeleteRange(_)) => ("DeleteRange", &self.deletes),
             Some(Op::Txn(_) | Op::QueueStep(_) | Op::AddToCounter(_)) => ("Txn", &self.txns),
+            Some(Op::AcquireHold(_) | Op::ReleaseHold(_)) => ("Txn", &self.txns),
             Some(Op::Compact(_)) => ("Compaction", &self.compactions),
-            Some(Op::LeaseGrant(_)) => ("LeaseGrant", &self.grants),
+            Some(Op::LeaseGrant(_) | Op::OpenSession(_)) => ("LeaseGrant", &self.grants),
             Some(Op::LeaseRevoke(_)) => ("LeaseRevoke", &self.revocations),
             Some(Op::Alarm(_)) => ("Alarm", &self.alarms),
             _ => return,
@@ -227,8 +225,6 @@ impl ApplyLoop {
     pub async fn apply(self: &Arc<Self>, mut entries: Vec<Entry>) -> io::Result<()> {
         self.check_order(&entries)?;
         self.until_loaded_for(&entries).await;
-        let ops = entries.iter().flat_map(|entry| entry.payload.ops());
-        self.lock_traffic.observe(ops);
         while !entries.is_empty() {
             let (len, cost) = self.next_batch(&entries);
             let rest = entries.split_off(len);
@@ -756,7 +752,6 @@ mod tests {
             history: Arc::new(History::new(Arc::clone(&ring), Box::new(|_| Ok(None)))),
             hub: WatchHub::new(ring, revision),
             wakes: Arc::default(),
-            lock_traffic: Arc::default(),
             activity: Arc::default(),
             effects: Box::new(|_| {}),
             waiters: Arc::new(PendingProposals::new(0)),

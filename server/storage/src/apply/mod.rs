@@ -5,5 +5,4 @@ pub mod apply_loop;
 pub mod apply_thread;
 pub mod delete_notify;
 pub mod lessor;
-pub mod lock_traffic;
 pub mod pending_proposals;

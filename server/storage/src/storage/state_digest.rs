@@ -57,14 +57,11 @@ enum Progress {
 pub struct StateDigests {
     latest: watch::Sender<Latest>,
     view: Mutex<Option<PendingView>>,
-    /// When this member, as the leader of any term, first postponed the next comparison.
-    postponed: Mutex<Option<Instant>>,
 }
 
 impl StateDigests {
     /// Starts the digest of `view`, the store after the entry `index`.
     pub fn start(&self, index: u64, revision: i64, view: PendingView) {
-        *self.postponed.lock() = None;
         self.latest.send_modify(|latest| {
             *self.view.lock() = Some(view);
             *latest = Latest {
@@ -74,12 +71,6 @@ impl StateDigests {
                 computed: None,
             };
         });
-    }
-
-    /// Records that a comparison is due but postponed, and returns for how long it has been.
-    pub fn postpone(&self) -> Duration {
-        let mut postponed = self.postponed.lock();
-        postponed.get_or_insert_with(Instant::now).elapsed()
     }
 
     /// Withdraws the digest, because a snapshot has replaced the rows that it covers.
@@ -217,16 +208,6 @@ mod tests {
 
     use super::*;
     use crate::storage::{MemStore, StateStore};
-
-    #[tokio::test(start_paused = true)]
-    async fn a_postponement_lasts_until_a_comparison_starts() {
-        let (digests, minute) = (StateDigests::default(), Duration::from_secs(60));
-        digests.postpone();
-        tokio::time::advance(minute).await;
-        assert_eq!(digests.postpone(), minute);
-        digests.start(1, 1, std::future::pending().boxed());
-        assert_eq!(digests.postpone(), Duration::ZERO);
-    }
 
     fn put(key: &'static str, value: &'static str) -> Op {
         Op::Put(PutRequest {

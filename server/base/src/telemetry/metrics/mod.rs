@@ -447,6 +447,14 @@ const GAUGES: &[(&str, &str)] = &[
         "Whether this member is a learner.",
     ),
     (
+        "baton_overload_delay_seconds",
+        "Mean delay of this member's locks or renewals in the last 100 ms, whichever is longer.",
+    ),
+    (
+        "baton_overload_window_ratio",
+        "Limit on the jobs and bulk work in flight, as a share of its maximum.",
+    ),
+    (
         "etcd_server_proposals_committed_total",
         "Index of the last committed entry.",
     ),

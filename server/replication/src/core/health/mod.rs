@@ -118,6 +118,7 @@ impl Core {
             leader_priority: self.identity().leader_priority,
             shortage: recent_shortage().map_or_else(String::new, |it| it.to_string()),
             details: None,
+            load: self.load_for_peers(),
             is_stopping: self.shared.is_stop_requested.load(Ordering::Relaxed),
         }
     }
@@ -136,6 +137,7 @@ impl Core {
         tokio::join!(
             self.probe_forever(),
             self.sample_forever(),
+            self.control_overload(),
             self.shed_leadership()
         );
     }

@@ -29,7 +29,7 @@ impl Core {
         if member == self.member_id() {
             return Ok(self.health_report());
         }
-        self.request_health(member, HealthRequest::default()).await
+        self.request_health(member, false).await
     }
 
     /// Like [`health_of`](Self::health_of), with the details for the overview.
@@ -37,8 +37,7 @@ impl Core {
         if member == self.member_id() {
             return Ok(self.detailed_health_report().await);
         }
-        let request = HealthRequest { detailed: true };
-        self.request_health(member, request).await
+        self.request_health(member, true).await
     }
 
     /// Returns the time since a voter last replied to this member's probe.
@@ -47,12 +46,9 @@ impl Core {
         last_probed.get(&member).map(Instant::elapsed)
     }
 
-    async fn request_health(
-        &self,
-        member: u64,
-        request: HealthRequest,
-    ) -> Result<HealthReport, CallError> {
-        let question = call::Question::Health(request);
+    async fn request_health(&self, member: u64, detailed: bool) -> Result<HealthReport, CallError> {
+        let load = self.load_for_peers();
+        let question = call::Question::Health(HealthRequest { detailed, load });
         match self
             .shared
             .peers
@@ -89,6 +85,7 @@ impl Core {
         let Ok(Ok(report)) = timeout(limit, self.health_of(member)).await else {
             return;
         };
+        self.record_peer_load(member, report.load);
         let round_trip = uptime().saturating_sub(sent);
         let probe = Probe {
             report,

@@ -31,10 +31,8 @@ impl Core {
             return pending().await;
         };
         sleep(attempt_timeout * 2 / 3).await;
-        let overload = &self.shared.overload;
-        // Without a leader, renewals count as slow only once their clients give up.
-        let is_busy = || overload.is_short_of_capacity() || overload.slow_renewals.is_present();
-        while !(self.is_in_leader_outage() && is_busy()) {
+        // Without a leader, renewals count as delayed only once their clients give up.
+        while !(self.is_in_leader_outage() && self.is_congested()) {
             sleep(PROBE_INTERVAL).await;
         }
     }

@@ -1,55 +1,29 @@
 //! Paces background work that no writer pays for: surveys, digests, the compactor's own batches, and the loading of history.
 //!
-//! Such work has no window to narrow, and it can occupy a core for many seconds, on all members at once. It therefore pauses in
-//! proportion to its run time in a failover, and while renewals are late. It never stops.
+//! Such work can occupy a core for many seconds, on all members at once. It therefore pauses in
+//! proportion to its run time, and the longer the narrower the window is. It never stops.
 
 use std::time::Duration;
 
 use baton_state_machine::State;
 use tokio::time::{Instant, sleep};
 
-use super::Overload;
+use super::limits::{PAUSE_FACTOR, PAUSE_MAX, WINDOW_MIN};
 use crate::base::time_slice::TimeSlice;
 use crate::core::Core;
 
-/// Length of a pause relative to the work before it, while renewals are delayed.
-const PAUSE_IF_DELAYED: u32 = 4;
-/// Replaces [`PAUSE_IF_DELAYED`] in a failover.
-const PAUSE_IN_FAILOVER: u32 = 20;
-/// Bounds the pause after work that took long only because it had to wait.
-const PAUSE_MAX: Duration = Duration::from_millis(500);
-
-impl Overload {
-    /// Pauses background work that has run for `worked`. `if_delayed` is the factor outside a [failover](Core::failover).
-    async fn pause(&self, worked: Duration, is_failover: bool, if_delayed: u32) {
-        let factor = if is_failover || self.slow_renewals.is_present() {
-            PAUSE_IN_FAILOVER
-        } else if self.delayed_renewals.is_present() {
-            if_delayed
-        } else {
-            0
-        };
-        let pause = PAUSE_MAX.min(worked * factor);
-        if !pause.is_zero() {
-            sleep(pause).await;
-        }
-    }
+/// Falls with the square of the window, so that locks without a delay cause no pause.
+fn pause_after(worked: Duration, window: u64) -> Duration {
+    PAUSE_MAX.min(worked * (PAUSE_FACTOR * WINDOW_MIN.pow(2) / window.pow(2)) as u32)
 }
 
 impl Core {
-    /// Pauses background work that has just run for `worked`, but only in a failover. For work that others wait for.
-    pub async fn yield_to_failover(&self, worked: Duration) {
-        self.shared
-            .overload
-            .pause(worked, self.failover().is_some(), 0)
-            .await;
-    }
-
-    /// Like [`yield_to_failover`](Self::yield_to_failover), but also pauses while renewals are delayed, which can last as long as
-    /// the load does.
+    /// Pauses background work that has just run for `worked`, if the window is narrow.
     pub async fn yield_to_sessions(&self, worked: Duration) {
-        let (overload, is_failover) = (&self.shared.overload, self.failover().is_some());
-        overload.pause(worked, is_failover, PAUSE_IF_DELAYED).await;
+        let pause = pause_after(worked, self.load().window);
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
     }
 
     /// Calls `step` until it returns true. Holds the state's read lock for one [`TimeSlice`] at a time.
@@ -73,34 +47,18 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
+    use super::super::limits::WINDOW_MAX;
     use super::*;
 
-    async fn pause_ms(overload: &Overload, worked_ms: u64, are_reconnecting: bool) -> u128 {
-        let worked = Duration::from_millis(worked_ms);
-        let began = Instant::now();
-        overload
-            .pause(worked, are_reconnecting, PAUSE_IF_DELAYED)
-            .await;
-        began.elapsed().as_millis()
+    #[test]
+    fn maintenance_pauses_the_longer_the_narrower_the_window_is() {
+        let pause = |window| pause_after(Duration::from_millis(10), window).as_millis();
+        let windows = [WINDOW_MAX, 2 * WINDOW_MIN, WINDOW_MIN];
+        assert_eq!(windows.map(pause), [0, 10, 40]);
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn background_work_pauses_the_longer_the_later_renewals_are() {
-        let overload = Overload::new(Arc::default(), Duration::MAX);
-        assert_eq!(pause_ms(&overload, 10, false).await, 0);
-        overload.delayed_renewals.record(100, true);
-        assert_eq!(pause_ms(&overload, 10, false).await, 40);
-        overload.slow_renewals.record(100, true);
-        assert_eq!(pause_ms(&overload, 10, false).await, 200);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_pause_for_reconnecting_sessions_grows_with_the_work_up_to_a_limit() {
-        let overload = Overload::new(Arc::default(), Duration::MAX);
-        for (worked, paused) in [(0, 0), (10, 200), (10_000, 500)] {
-            assert_eq!(pause_ms(&overload, worked, true).await, paused);
-        }
+    #[test]
+    fn a_pause_is_bounded() {
+        assert_eq!(pause_after(Duration::from_secs(10), WINDOW_MIN), PAUSE_MAX);
     }
 }

@@ -1,14 +1,17 @@
 //! Overload control: bounds the work in flight, so that a lock waits behind little of it.
 //!
 //! Raft traffic, renewals and light releases never queue here. Every other kind of work has a [`Pool`], whose excess is queued
-//! fairly. Queue work waits for its turn; other excess is shed before it has any effect. Outside a failover, no request sleeps,
-//! so bulk work gets all capacity that locks do not use. This file holds the limits; [`write`], [`read`] and [`renewals`] apply them.
-//! [`maintenance`] paces background work.
+//! fairly. Queue work waits for its turn; other excess is shed before it has any effect.
+//!
+//! One [`controller`] turns the delay of locks and renewals into a window. [`write`], [`read`] and
+//! [`maintenance`] apply that window, and [`limits`] has the constants.
 
+mod controller;
+mod feedback;
 mod leader_outage;
+mod limits;
 mod maintenance;
 mod read;
-mod renewals;
 mod ticket;
 mod write;
 
@@ -16,85 +19,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::log::Caller;
-use baton_state_machine::cost;
 use metrics::{Gauge, counter, gauge};
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
-use crate::apply::lock_traffic::LockTraffic;
-use crate::base::congestion::Congestion;
 use crate::base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
 use crate::base::log_throttle::LogThrottle;
 use crate::base::{core_thread, memory};
+use limits::{
+    ACQUISITION_WINDOW, BUFFER_BYTES, MEMORY_DIVISOR, QUEUED_READS, READ_SEATS_MIN, READ_WAIT,
+    READ_WAIT_AT_HEAD, RESPONSE_BYTES_PER_COST, WINDOW_MAX, WRITE_WAIT,
+};
 
+pub use controller::Load;
+pub(super) use limits::BULK_FLUSH_BYTES;
 pub use read::{ReadTicket, Reservation};
 pub use ticket::{DetachedProposer, INTERNAL_CALLER, Proposer, WriteTicket};
-pub(super) use write::BULK_FLUSH_BYTES;
-
-/// The [cost] of the acquisitions that a member has in flight.
-const ACQUISITION_WINDOW: u64 = 64 * cost::LIGHT;
-/// The cost that a member has in flight of each of these: heavy releases, queue work and bulk writes.
-const LOOSE_WINDOW: u64 = 32 * cost::LIGHT;
-/// Replaces [`LOOSE_WINDOW`] during lock traffic. A lock's entry waits behind this much from each pool of each member.
-const TIGHT_WINDOW: u64 = cost::LIGHT / 2;
-/// The tight window grows by this much per millisecond of commit latency, so that slow disks and long links stay busy.
-const TIGHT_WINDOW_PER_MS: u64 = 512;
-/// Divides the tight window while the member is [short of capacity](Overload::is_short_of_capacity).
-const NARROW_DIVISOR: u64 = 4;
-/// Time for which the window stays narrow. Narrowing ends the delays, so a short time would make the window oscillate.
-const NARROW_TIME: Duration = Duration::from_secs(30);
-/// The first part of a failover, in which a member that is short of capacity holds back queue work. An SDK would time out after 1.5 s.
-const FAILOVER_PAUSE: Duration = Duration::from_secs(1);
-/// Replaces the windows and the response budget while renewals are slow. Any request fills it, so they run one at a time.
-const MINIMAL_CAPACITY: u64 = 1;
-/// A release whose rows cost this much needs room in its own window.
-const HEAVY_RELEASE: u64 = cost::LIGHT / 4;
-/// Maximum bytes of queued writes in each pool.
-const QUEUED_WRITE_BYTES: u64 = 256 << 20;
-/// Maximum wait in a long queue of writes. It outlasts a typical leader election.
-const WRITE_WAIT: Duration = Duration::from_secs(2);
-/// Number of committed but unapplied entries at which bulk writes are shed. Acquisitions are shed at twice as many.
-const BACKLOG_ENTRIES: u64 = 5000;
-
-/// A read up to this size needs no seat.
-const SMALL_READ: Size = Size {
-    keys: 2048,
-    bytes: 256 << 10,
-};
-/// Replaces the bytes of [`SMALL_READ`] during lock traffic. Also the largest response that is exempt from the budget.
-const TIGHT_SMALL_BYTES: usize = 64 << 10;
-/// Reads beyond this size have their own seats, so that a medium read never waits for one that takes seconds.
-const MEDIUM_READ: Size = Size {
-    keys: 32 << 10,
-    bytes: 4 << 20,
-};
-/// Number of keys between two checks of the size of a read that may have to queue.
-const PROBE_KEYS: usize = 64;
-/// Minimum number of seats for medium reads, and for large reads. There is one of each per RPC thread.
-const READ_SEATS_MIN: usize = 2;
-/// Maximum number of queued reads in each pool.
-const QUEUED_READS: u64 = 4096;
-/// Maximum wait in a long queue of reads.
-const READ_WAIT: Duration = Duration::from_secs(1);
-/// Maximum wait at the head of a queue of reads.
-const READ_WAIT_AT_HEAD: Duration = Duration::from_secs(60);
-/// Bytes of responses in flight. Encoding takes up to five times as much memory.
-const RESPONSE_BYTES: u64 = 256 << 20;
-/// Replaces [`RESPONSE_BYTES`] during lock traffic. If the clients cannot keep up, a larger budget fills with responses that time out.
-const TIGHT_RESPONSE_BYTES: u64 = 16 << 20;
-/// The response budget and the queues of writes are each at most the memory limit divided by this.
-const MEMORY_DIVISOR: u64 = 16;
-
-/// The work that a read has turned out to need.
-#[derive(Clone, Copy, Debug)]
-struct Size {
-    keys: usize,
-    bytes: usize,
-}
 
 /// The pools of one member.
 pub struct Overload {
-    lock_traffic: Arc<LockTraffic>,
     acquisitions: Pool,
     releases: Pool,
     jobs: Pool,
@@ -102,31 +44,9 @@ pub struct Overload {
     medium_reads: Pool,
     large_reads: Pool,
     responses: Pool,
-    delayed_renewals: Congestion,
-    slow_renewals: Congestion,
+    feedback: Mutex<feedback::Feedback>,
     outage_probes: Mutex<leader_outage::OutageProbes>,
-    fastest_commit: LowestLatency,
-    fastest_renewal: LowestLatency,
-    /// The latest start of a read barrier that a queued read has passed.
-    barrier_passed: Mutex<Option<Instant>>,
     logged: LogThrottle<&'static str>,
-}
-
-/// A Raft term, and the lowest latency that was measured in it. Another leader may be further away.
-#[derive(Default)]
-struct LowestLatency(Mutex<Option<(u64, Duration)>>);
-
-impl LowestLatency {
-    fn record(&self, term: u64, latency: Duration) {
-        let mut fastest = self.0.lock();
-        if fastest.is_none_or(|(in_term, lowest)| in_term != term || latency < lowest) {
-            *fastest = Some((term, latency));
-        }
-    }
-
-    fn get(&self) -> Duration {
-        self.0.lock().unwrap_or_default().1
-    }
 }
 
 /// A kind of work that can queue.
@@ -164,7 +84,7 @@ struct Pool {
 
 impl Overload {
     /// Creates the pools. Call it on the core thread, after the RPC threads have started.
-    pub fn new(lock_traffic: Arc<LockTraffic>, request_timeout: Duration) -> Self {
+    pub fn new(request_timeout: Duration) -> Self {
         let pool = |name, class: Class, capacity, limits| {
             counter!("baton_requests_queued_total", "priority" => class.label()).increment(0);
             counter!("baton_requests_shed_total", "priority" => class.label()).increment(0);
@@ -176,7 +96,7 @@ impl Overload {
             }
         };
         let writes = QueueLimits {
-            size: memory::share(MEMORY_DIVISOR, QUEUED_WRITE_BYTES),
+            size: memory::share(MEMORY_DIVISOR, BUFFER_BYTES),
             wait: WRITE_WAIT,
             wait_at_head: request_timeout,
         };
@@ -186,49 +106,27 @@ impl Overload {
             wait_at_head: READ_WAIT_AT_HEAD,
         };
         let seats = core_thread::rpc_thread_count().max(READ_SEATS_MIN) as u64;
-        let budget = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES);
+        let budget = response_budget(WINDOW_MAX);
         let bulk = Class::Bulk;
         Self {
-            lock_traffic,
             acquisitions: pool("acquisitions", Class::Acquire, ACQUISITION_WINDOW, writes),
-            releases: pool("heavy releases", Class::Release, LOOSE_WINDOW, writes),
-            jobs: pool("queue work", Class::Jobs, LOOSE_WINDOW, writes),
-            bulk_writes: pool("bulk writes", bulk, LOOSE_WINDOW, writes),
+            releases: pool("heavy releases", Class::Release, WINDOW_MAX, writes),
+            jobs: pool("queue work", Class::Jobs, WINDOW_MAX, writes),
+            bulk_writes: pool("bulk writes", bulk, WINDOW_MAX, writes),
             medium_reads: pool("medium reads", bulk, seats, reads(QUEUED_READS)),
             large_reads: pool("large reads", bulk, seats, reads(QUEUED_READS)),
             responses: pool("response bytes", bulk, budget, reads(u64::MAX)),
-            delayed_renewals: Congestion::default(),
-            slow_renewals: Congestion::default(),
+            feedback: Mutex::default(),
             outage_probes: Mutex::default(),
-            fastest_commit: LowestLatency::default(),
-            fastest_renewal: LowestLatency::default(),
-            barrier_passed: Mutex::default(),
             logged: LogThrottle::default(),
         }
     }
 
-    /// Whether renewals were delayed so recently that the sessions would not survive the added load of a failover.
-    pub(crate) fn is_short_of_capacity(&self) -> bool {
-        self.delayed_renewals.was_present_within(NARROW_TIME)
-    }
-
-    /// Returns the capacity of a pool in the current conditions.
-    fn capacity(&self, loose: u64, tight: impl FnOnce() -> u64) -> u64 {
-        if self.slow_renewals.is_present() {
-            MINIMAL_CAPACITY
-        } else if self.lock_traffic.is_recent() {
-            loose.min(tight())
-        } else {
-            loose
+    fn resize(&self, window: u64) {
+        for pool in [&self.releases, &self.jobs, &self.bulk_writes] {
+            pool.semaphore.resize(window);
         }
-    }
-
-    /// Adapts the response budget to the current conditions, and returns its size.
-    fn resize_responses(&self) -> u64 {
-        let loose = memory::share(MEMORY_DIVISOR, RESPONSE_BYTES);
-        let budget = self.capacity(loose, || TIGHT_RESPONSE_BYTES);
-        self.responses.semaphore.resize(budget);
-        budget
+        self.responses.semaphore.resize(response_budget(window));
     }
 
     /// Queues in `pool` on behalf of `flow`.
@@ -265,6 +163,14 @@ impl Overload {
         }
         Shed
     }
+}
+
+/// Returns the bytes of responses that may be in flight.
+fn response_budget(window: u64) -> u64 {
+    memory::share(
+        MEMORY_DIVISOR,
+        BUFFER_BYTES.min(window * RESPONSE_BYTES_PER_COST),
+    )
 }
 
 /// Returns the flow of the call that is being polled.

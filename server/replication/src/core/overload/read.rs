@@ -3,21 +3,17 @@
 //! A read starts without permission. As it grows, it needs a seat, and room in the response budget before it fetches its values.
 //! If either is unavailable, the read discards its progress, queues, and starts over. A queued read thus holds no memory and pins no
 //! revision. A seated read never waits for the budget, so the pools cannot deadlock.
-//!
-//! While reads are queued, a large one joins them before its read barrier, so that shedding it costs no round trip to the leader.
 
 use std::sync::Arc;
 
-use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
-use tokio::time::Instant;
 
-use super::{
-    MEDIUM_READ, Overload, PROBE_KEYS, Pool, SMALL_READ, Size, TIGHT_SMALL_BYTES, flow_of,
-};
+use super::limits::{MEDIUM_READ, SMALL_READ, Size};
+use super::{Overload, Pool, flow_of};
+use crate::base::core_thread::BRIEF_BYTES;
 use crate::base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
 use crate::base::time_slice::TimeSlice;
-use crate::core::{Core, ReadError};
+use crate::core::Core;
 
 /// A response's share of the budget. As a response extension, it lasts until the transport has written the body.
 #[derive(Clone, Debug)]
@@ -41,6 +37,19 @@ enum SizeClass {
     Large,
 }
 
+impl SizeClass {
+    fn of(keys: usize, bytes: usize) -> Self {
+        let exceeds = |size: Size| keys > size.keys || bytes > size.bytes;
+        if exceeds(MEDIUM_READ) {
+            Self::Large
+        } else if exceeds(SMALL_READ) {
+            Self::Medium
+        } else {
+            Self::Small
+        }
+    }
+}
+
 /// The permits of one read. The default ticket is exempt from all limits: it is for the reads that coordination itself makes.
 #[derive(Default)]
 pub struct ReadTicket<'a> {
@@ -51,8 +60,6 @@ pub struct ReadTicket<'a> {
     wanted_bytes: u64,
     reserved: Option<Permit>,
     slice: TimeSlice,
-    /// When the read began to queue, if that was before its read barrier.
-    queued_early: Option<Instant>,
 }
 
 impl Core {
@@ -61,74 +68,12 @@ impl Core {
         self.shared.overload.ticket(flow_of(caller))
     }
 
-    /// Queues a large read for its seat ahead of its [read barrier](Self::read_barrier_for), if other reads are already queued. A
-    /// state that may be stale suffices to estimate the size.
-    ///
-    /// # Errors
-    /// The read was shed.
-    pub async fn queue_read_early(
-        &self,
-        caller: &Caller,
-        request: &RangeRequest,
-        ticket: &mut ReadTicket<'_>,
-    ) -> Result<(), Shed> {
-        let overload = &self.shared.overload;
-        let pools = [&overload.medium_reads, &overload.large_reads];
-        if request.range_end.is_empty() || !pools.iter().any(|pool| pool.semaphore.has_waiters()) {
-            return Ok(());
-        }
-        if request.revision > 0 {
-            self.state().loaded().require(request.revision).await;
-        }
-        {
-            let state = self.state().read();
-            let allowed = state.may_read(Some(caller), request);
-            // The read itself reports any error.
-            let Ok(mut scan) = allowed.and_then(|()| state.begin_range(request)) else {
-                return Ok(());
-            };
-            let (mut keys, mut visited) = (0, false);
-            while !visited && !ticket.is_bulk() {
-                visited = scan.step(&state, PROBE_KEYS);
-                keys += PROBE_KEYS;
-                ticket.try_grow(keys, scan.bytes());
-            }
-        }
-        if ticket.lacks_seat() {
-            ticket.queued_early = Some(Instant::now());
-        } else {
-            // A read that need not queue must not occupy a seat during its barrier.
-            (ticket.class, ticket.seat) = (SizeClass::Small, None);
-        }
-        ticket.wait().await
-    }
-
-    /// Like [`read_barrier`](Self::read_barrier). A read that has queued holds a seat, so it avoids the round trip if it can: any
-    /// barrier that began after the read arrived suffices.
-    ///
-    /// # Errors
-    /// See [`read_barrier`](Self::read_barrier).
-    pub async fn read_barrier_for(&self, ticket: &ReadTicket<'_>) -> Result<(), ReadError> {
-        let passed = &self.shared.overload.barrier_passed;
-        let started = match ticket.queued_early {
-            Some(arrived) if *passed.lock() > Some(arrived) => return Ok(()),
-            Some(_) => Some(Instant::now()),
-            None => None,
-        };
-        self.read_barrier().await?;
-        if started.is_some() {
-            let mut passed = passed.lock();
-            *passed = started.max(*passed);
-        }
-        Ok(())
-    }
-
     /// Charges an existing response to the budget, if it is large. The response to a write cannot wait for room, but can make
     /// reads wait.
     pub fn charge_response(&self, bytes: usize) -> Option<Reservation> {
         let overload = &self.shared.overload;
         let charge = || overload.responses.semaphore.overdraw(bytes as u64);
-        (bytes > TIGHT_SMALL_BYTES).then(|| overload.reservation(charge()))
+        (bytes as u64 > BRIEF_BYTES).then(|| overload.reservation(charge()))
     }
 }
 
@@ -137,18 +82,6 @@ impl Overload {
         ReadTicket {
             limited: Some((self, flow)),
             ..ReadTicket::default()
-        }
-    }
-
-    fn class_of(&self, keys: usize, bytes: usize) -> SizeClass {
-        let exceeds = |size: Size| keys > size.keys || bytes > size.bytes;
-        if exceeds(MEDIUM_READ) {
-            SizeClass::Large
-        } else if exceeds(SMALL_READ) || bytes > TIGHT_SMALL_BYTES && self.lock_traffic.is_recent()
-        {
-            SizeClass::Medium
-        } else {
-            SizeClass::Small
         }
     }
 
@@ -185,7 +118,7 @@ impl ReadTicket<'_> {
         let Some((overload, _)) = self.limited else {
             return true;
         };
-        let class = overload.class_of(keys, bytes);
+        let class = SizeClass::of(keys, bytes);
         if class > self.class {
             self.class = class;
             let pool = overload.seats(class);
@@ -196,10 +129,9 @@ impl ReadTicket<'_> {
 
     /// Tries to reserve room for a response. If this fails, the read must [wait](Self::wait) and start over.
     pub fn try_reserve(&mut self, bytes: usize) -> bool {
-        let Some((overload, _)) = self.limited.filter(|_| bytes > TIGHT_SMALL_BYTES) else {
+        let Some((overload, _)) = self.limited.filter(|_| bytes as u64 > BRIEF_BYTES) else {
             return true;
         };
-        overload.resize_responses();
         let (budget, bytes) = (&overload.responses.semaphore, bytes as u64);
         self.reserved = match self.reserved {
             // The read has had its turn, even if the range has grown since.
@@ -255,18 +187,18 @@ mod tests {
 
     use futures_util::FutureExt;
 
-    use super::super::{READ_SEATS_MIN, RESPONSE_BYTES};
+    use super::super::limits::{BUFFER_BYTES, READ_SEATS_MIN};
     use super::*;
 
     const FLOW: Flow<'_> = Flow {
         user: "",
         connection: 1,
     };
-    const HUGE: usize = 2 * RESPONSE_BYTES as usize;
+    const HUGE: usize = 2 * BUFFER_BYTES as usize;
 
     #[tokio::test(start_paused = true)]
     async fn smaller_reads_do_not_wait_for_larger_ones() {
-        let overload = Overload::new(Arc::default(), Duration::MAX);
+        let overload = Overload::new(Duration::MAX);
         let mut seated = Vec::new();
         for keys in [MEDIUM_READ.keys + 1, SMALL_READ.keys + 1] {
             for _ in 0..READ_SEATS_MIN {
@@ -281,7 +213,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_read_waits_for_the_budget_without_a_seat() {
-        let overload = Overload::new(Arc::default(), Duration::MAX);
+        let overload = Overload::new(Duration::MAX);
         let mut first = overload.ticket(FLOW);
         assert!(first.try_grow(0, HUGE) && first.try_reserve(HUGE));
         let unsent = first.finish().unwrap();

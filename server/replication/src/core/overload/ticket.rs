@@ -3,6 +3,7 @@
 use baton_proto::log::Caller;
 use tokio::time::Instant;
 
+use super::controller::Sample;
 use crate::base::fair_semaphore::Permit;
 
 /// Proposes for the member itself, without authorization or admission: maintenance, lease expiry, and the cleanup and bookkeeping
@@ -15,8 +16,8 @@ pub struct WriteTicket {
     pub(super) _permit: Option<Permit>,
     /// Room in the response budget, if the response may be large.
     pub(super) response: Option<Permit>,
-    /// When the write was admitted, if its commit latency sizes the tight window.
-    pub(super) admitted: Option<Instant>,
+    /// The kind of write and the time of its admission, for the controller.
+    pub(super) admitted: Option<(Sample, Instant)>,
 }
 
 impl WriteTicket {

@@ -125,20 +125,12 @@ async fn compare_when_due(
     let mut enforcer = Enforcer::default();
     // The incarnation in which each member was last compared.
     let (mut compared, mut due) = last_comparison(core, interval).await;
-    let postponement_max = interval.map_or(FULL_INTERVAL, |it| it.min(FULL_INTERVAL));
     while polled.changed().await.is_ok() {
         let present = polled.borrow_and_update().clone();
         let restart_hash = present.values().any(|it| it.hash.is_none());
         let is_new =
             |(id, it): (&u64, &StateHashResponse)| compared.get(id) != Some(&it.incarnation);
         if !restart_hash && !present.iter().any(is_new) && Instant::now() < due {
-            continue;
-        }
-        // A comparison occupies a core of every member. The running hashes are still compared meanwhile.
-        if !restart_hash
-            && core.shared.overload.is_short_of_capacity()
-            && core.shared.digests.postpone() < postponement_max
-        {
             continue;
         }
         let Some((mut responses, took)) = collect_digests(core, &present, restart_hash).await

@@ -13,15 +13,15 @@ use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::wake_batch::batched;
+use crate::base::clock;
 use crate::base::core_thread::{self, Thread};
-use crate::base::{clock, turns};
 
 /// Consecutive brief calls after which a connection may run on the core thread.
 const BRIEF_CALLS: isize = 4;
@@ -278,11 +278,6 @@ impl Placement {
         self.runtimes.0.bulk_until.store(until, Ordering::Relaxed);
     }
 
-    fn is_bulk(&self) -> bool {
-        let now = self.runtimes.now_if_bulk();
-        now.is_some_and(|now| self.is_bulk_at(now))
-    }
-
     fn is_bulk_at(&self, now: u64) -> bool {
         now < self.bulk_until.load(Ordering::Relaxed)
     }
@@ -375,8 +370,6 @@ struct PlacedTask {
     thread_id: ThreadId,
     is_connection: bool,
     long: Option<LongCall>,
-    /// A bulk connection's wait for its turn.
-    turn: Option<Work>,
 }
 
 impl PlacedTask {
@@ -400,7 +393,6 @@ impl PlacedTask {
             thread_id,
             is_connection,
             long,
-            turn: None,
         }
     }
 
@@ -463,18 +455,9 @@ impl Future for PlacedTask {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         let this = &mut *self;
         sample_load(&this.placement.runtimes, this.thread_id);
-        // A connection that waits for its turn queues no calls. It must not take its backlog to the threads of the others.
-        if this.turn.is_some() && !this.placement.is_bulk() {
-            this.placement.note_excess();
-        }
         if this.try_migrate() {
             return Poll::Ready(());
         }
-        if this.is_connection && this.placement.is_bulk() {
-            let turn = this.turn.get_or_insert_with(|| Box::pin(turns::for_bulk()));
-            ready!(turn.as_mut().poll(context));
-        }
-        this.turn = None;
         let Some(work) = &mut this.work else {
             return Poll::Ready(());
         };
@@ -516,7 +499,6 @@ impl Future for PlacedTask {
 mod tests {
     use std::os::unix::net::UnixStream;
 
-    use futures_util::FutureExt;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::sync::mpsc;
 
@@ -591,18 +573,6 @@ mod tests {
         tokio::time::advance(Duration::from_millis(BULK_MS)).await;
         assert_eq!(placed(), [1, 2, 1]);
         threads.stop();
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_connection_stays_bulk_while_it_waits_for_its_turn() {
-        let placement = Placement::new(&Runtimes::one(Handle::current()));
-        placement.note_excess();
-        let connection = Box::pin(std::future::pending());
-        let mut task = PlacedTask::new(connection, &placement, ThreadId(1), true, None);
-        assert!((&mut task).now_or_never().is_none());
-        tokio::time::advance(Duration::from_millis(BULK_MS)).await;
-        assert!((&mut task).now_or_never().is_none());
-        assert!(placement.is_bulk());
     }
 
     #[tokio::test]

@@ -12,7 +12,7 @@
 //! missed one gives the full TTL.
 //!
 //! A retraction waits behind all bulk writes in the Raft log, and load is also what makes renewals late. The leader therefore
-//! postpones announcements while [commits are slow](Lessor::note_slow_commit) or [many renewals are late](Lessor::congestion).
+//! announces only long leases, whose holders have time for that wait.
 //!
 //! Time without quorum does not count against a lease, because no renewal can succeed then: see
 //! [`Lessor::note_quorum`].
@@ -20,7 +20,6 @@
 //! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
 
 mod bindings;
-mod cadence;
 mod unapplied;
 mod view;
 
@@ -39,9 +38,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::base::congestion::Congestion;
 use crate::base::core_thread;
-use cadence::Cadence;
 
 /// Time that a lease outlives its TTL. It covers the transit of the response, so the lease does not expire early for a client
 /// that counts the TTL from the response's arrival.
@@ -54,10 +51,8 @@ const TIMER_BATCH_MAX: usize = 2000;
 const RETRY: Duration = Duration::from_millis(200);
 /// Percentage of its TTL after which an unrenewed lease counts as quiet.
 const QUIET_PERCENT: u32 = 40;
-/// Percentage of late renewals that means congestion. The first to be late are those of the few clients that wait for a handshake.
-const LATE_PERCENT: usize = 1;
-/// Time after a sign of congestion, in election timeouts, during which no lease is announced.
-const CONGESTED_TIMEOUTS: u32 = 5;
+/// Minimum TTL of a lease that is announced, in election timeouts.
+const ANNOUNCED_TIMEOUTS: u32 = 20;
 /// Maximum delay of an expiry, in election timeouts, while a blocked thread may have unread renewals.
 const DRAIN_TIMEOUTS: u32 = 30;
 
@@ -75,7 +70,6 @@ pub struct Lessor {
     /// Signals that a lease was removed, announcements were committed, or leadership was lost.
     ended: Notify,
     unapplied: Mutex<Unapplied>,
-    congestion: Congestion,
     renewed: Counter,
 }
 
@@ -115,8 +109,6 @@ struct Primary {
     /// When a quorum last acknowledged this leader.
     quorum_at: Option<Instant>,
     announcements: Announcements,
-    /// No lease is announced before this time.
-    congested_until: Option<Instant>,
 }
 
 /// Announcements and retractions, in the order in which they have to reach the log.
@@ -149,7 +141,6 @@ struct Lease {
     timer: Instant,
     /// The expiry has been proposed, so the lease can no longer be renewed.
     ending: bool,
-    cadence: Cadence,
 }
 
 impl Lease {
@@ -181,7 +172,6 @@ impl Primary {
             deadline,
             timer: deadline,
             ending: false,
-            cadence: Cadence::default(),
         };
         lease.timer = lease.next_timer();
         self.timers.insert((lease.timer, id));
@@ -243,8 +233,7 @@ impl Primary {
                 due.lease_ids.push(id);
                 continue;
             }
-            let congested_until = self.congested_until.filter(|until| *until > now);
-            if !lease.is_quiet && lease.next_timer() <= now && congested_until.is_none() {
+            if !lease.is_quiet && lease.next_timer() <= now {
                 lease.is_quiet = true;
                 let left = lease.deadline.duration_since(now).as_millis();
                 // Round up to whole milliseconds.
@@ -252,8 +241,7 @@ impl Primary {
                 self.announcements.push(id, ms);
                 quiet += 1;
             }
-            let earliest = congested_until.map_or(now, |until| until.min(lease.deadline));
-            lease.timer = lease.next_timer().max(earliest);
+            lease.timer = lease.next_timer();
             self.timers.insert((lease.timer, id));
         }
         (due, None)
@@ -271,7 +259,6 @@ impl Lessor {
             queued: Notify::new(),
             ended: Notify::new(),
             unapplied: Mutex::default(),
-            congestion: Congestion::new(LATE_PERCENT),
             renewed: counter!("etcd_debugging_lease_renewed_total"),
         }
     }
@@ -287,9 +274,8 @@ impl Lessor {
 
     /// Returns how long a lease may go unrenewed before its remaining time is announced.
     fn quiet_after(&self, ttl: Duration) -> Duration {
-        match ttl > 2 * self.election_timeout {
+        match ttl >= ANNOUNCED_TIMEOUTS * self.election_timeout {
             true => ttl * QUIET_PERCENT / 100,
-            // Not worth announcing: the next leader's extension is about as long as the TTL.
             false => ttl + GRACE,
         }
     }
@@ -323,20 +309,6 @@ impl Lessor {
         }
         self.rearm.notify_one();
         self.ended.notify_waiters();
-    }
-
-    /// Records that an entry is taking long to commit, which postpones announcements.
-    pub fn note_slow_commit(&self) {
-        if let Some(primary) = self.primary.lock().as_mut() {
-            primary.congested_until =
-                Some(Instant::now() + self.election_timeout * CONGESTED_TIMEOUTS);
-        }
-    }
-
-    /// Tells whether many renewals in the cluster are late, be it because of their clients, their members or the network. A
-    /// follower learns this from the responses to its renewals.
-    pub fn congestion(&self) -> &Congestion {
-        &self.congestion
     }
 
     /// Records that a quorum acknowledged this leader `at` that time.
@@ -501,8 +473,6 @@ impl Lessor {
                     primary.announcements.committed + primary.announcements.uncommitted.len();
                 assert!(lease.retracted_at <= queued, "a retraction was lost");
                 if !lease.ending && primary.announcements.committed >= lease.retracted_at {
-                    let is_late = lease.cadence.observe(Instant::now(), lease.ttl);
-                    self.congestion.record(1, is_late);
                     return Ok(self.acknowledge(lease.ttl));
                 }
             }
@@ -607,10 +577,6 @@ impl Lessor {
         let Some(primary) = primary.as_mut().filter(|it| it.complete && has_quorum(it)) else {
             return (None, None);
         };
-        if self.congestion.is_present() {
-            primary.congested_until =
-                Some(Instant::now() + self.election_timeout * CONGESTED_TIMEOUTS);
-        }
         let (due, next) = primary.take_due(cutoff, EXPIRE_BATCH_MAX);
         if !primary.announcements.uncommitted.is_empty() {
             self.queued.notify_one();
@@ -726,25 +692,6 @@ mod tests {
         });
         assert!(tokio::time::timeout(until, run).await.is_err());
         ends.into_inner()
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn the_late_renewals_of_a_small_share_of_the_leases_are_congestion() {
-        let lessor = Lessor::new(ELECTION);
-        lead(&lessor, 1, (0..1000).map(|id| (id, 9)));
-        for (pause_ms, ids) in [
-            (0, 0..1000),
-            (3000, 0..1000),
-            (3000, 20..1000),
-            (400, 0..20),
-        ] {
-            assert!(!lessor.congestion().is_present());
-            tokio::time::advance(Duration::from_millis(pause_ms)).await;
-            for id in ids {
-                lessor.renew(id).await.unwrap();
-            }
-        }
-        assert!(lessor.congestion().is_present());
     }
 
     #[tokio::test(start_paused = true)]
@@ -871,18 +818,13 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_commit_postpones_announcements_but_no_expiry() {
+    async fn only_a_long_lease_is_announced() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, []);
-        lessor.effects(&granted(7, 3));
-        lessor.effects(&granted(8, 10));
-        lessor.note_slow_commit();
-        let announced = || Vec::from_iter(lessor.announced.lock().in_term.keys().copied());
-        assert_eq!(ends(&lessor, seconds(2)).await, []);
-        assert_eq!(announced(), [0; 0]);
-        assert_eq!(ends(&lessor, seconds(2)).await, [(7, seconds(1) + GRACE)]);
-        assert_eq!(ends(&lessor, seconds(2)).await, []);
-        assert_eq!(announced(), [8]);
+        lessor.effects(&granted(7, 19));
+        lessor.effects(&granted(8, 20));
+        assert_eq!(ends(&lessor, seconds(18)).await, []);
+        assert!(lessor.announced.lock().in_term.keys().eq(&[8]));
     }
 
     /// The intervening leader may ignore announcements, as earlier releases do.

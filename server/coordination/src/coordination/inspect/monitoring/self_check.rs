@@ -58,7 +58,7 @@ impl Coordinator {
             trends.sweep();
             core.publish_self_check(HealthDetails {
                 problems: found,
-                resources: Some(resources(&samples)),
+                resources: Some(resources(core, &samples)),
                 ..HealthDetails::default()
             });
             let requested = timeout(INTERVAL, core.until_self_check_is_requested()).await;
@@ -86,13 +86,15 @@ fn low_disk_space(core: &Core, process: &ProcessInfo) -> Option<u64> {
     })
 }
 
-fn resources(samples: &Samples) -> pb::MemberResources {
+fn resources(core: &Core, samples: &Samples) -> pb::MemberResources {
     let certificates = samples.series("baton_certificate_days_left");
     let remaining_ms = certificates.map(|(_, days)| (days * 86_400_000.0) as i64);
     pb::MemberResources {
         memory_bytes: resident_bytes(),
         memory_limit_bytes: memory::limit_bytes().unwrap_or(0),
         certificate_remaining_ms: remaining_ms.min(),
+        lock_delay_us: core.own_load().delay.as_micros() as u64,
+        window_ppm: (core.load().window_share() * 1e6) as u32,
     }
 }
 

@@ -78,7 +78,7 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
 /// behind the workers.
 fn batch_len(coordinator: &Coordinator, queue: &Queue) -> usize {
     let core = coordinator.core();
-    let admitted = core.write_window() * core.voters().len() as u64;
+    let admitted = core.load().window * core.voters().len() as u64;
     // Finishing a job writes at least twice as many rows as deleting its record.
     let jobs = (admitted / (2 * cost::ROW)) as usize;
     let job_bytes = JOB_BYTES + NAMES_PER_JOB * queue.keys.name().len();

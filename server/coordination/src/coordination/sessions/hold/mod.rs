@@ -577,6 +577,9 @@ impl Hold {
                 entered.map_err(|_| RpcError::Timeout)??
             }
         };
+        if self.resumed == 0 {
+            ticket.committed(coordinator.core());
+        }
         self.fencing_token
             .store(waiter.create_revision, Ordering::Relaxed);
         Ok(waiter)

@@ -1,0 +1,123 @@
+//! Runs the [controller](super::controller): takes its samples, and applies its window.
+//!
+//! All members write to one Raft log, so work through one member delays locks through another. The
+//! members therefore exchange their loads in health probes, and each applies the narrowest window.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use baton_proto::peer;
+use metrics::gauge;
+use tokio::time::{Instant, sleep};
+
+use super::controller::{Controller, Load, Sample};
+use super::limits::{DELAY_TARGET, INTERVAL, WINDOW_MAX, WINDOW_MIN};
+use crate::core::Core;
+
+#[derive(Default)]
+pub(super) struct Feedback {
+    controller: Controller,
+    /// The load of each peer, and when it arrived.
+    peers: BTreeMap<u64, (Load, Instant)>,
+}
+
+impl Feedback {
+    fn worst(&self) -> Load {
+        let peers = self.peers.values();
+        peers.fold(self.controller.load(), |worst, (load, _)| Load {
+            delay: worst.delay.max(load.delay),
+            window: worst.window.min(load.window),
+        })
+    }
+}
+
+/// RAII guard that samples a batch of renewals, also if its clients give up.
+pub struct RenewalTimer<'a> {
+    core: &'a Core,
+    sample: Sample,
+    started: Instant,
+}
+
+impl RenewalTimer<'_> {
+    /// Records that the leader has responded with these TTLs in seconds.
+    pub fn succeed(mut self, ttls: &[i64]) {
+        let shortest = ttls.iter().filter(|ttl| **ttl > 0).min();
+        let ttl = shortest.map_or(Duration::MAX, |it| Duration::from_secs(it.cast_unsigned()));
+        self.sample = Sample::Renewal(ttl);
+    }
+}
+
+impl Drop for RenewalTimer<'_> {
+    fn drop(&mut self) {
+        self.core.record_latency(self.sample, self.started);
+    }
+}
+
+impl Core {
+    /// Returns the longest delay and the narrowest window in the cluster.
+    pub fn load(&self) -> Load {
+        self.shared.overload.feedback.lock().worst()
+    }
+
+    /// Whether locks or renewals on any member are delayed beyond the target.
+    pub fn is_congested(&self) -> bool {
+        self.load().delay > DELAY_TARGET
+    }
+
+    /// Returns this member's own delay, and the window that this delay calls for.
+    pub fn own_load(&self) -> Load {
+        self.shared.overload.feedback.lock().controller.load()
+    }
+
+    /// Returns the load for a health probe. A stalled member has none, because less work would not
+    /// help its clients, which fail over.
+    pub(crate) fn load_for_peers(&self) -> Option<peer::Load> {
+        let Load { delay, window } = self.own_load();
+        let delay_us = delay.as_micros() as u64;
+        (!self.is_out_of_service()).then_some(peer::Load { delay_us, window })
+    }
+
+    /// Records the load in a peer's health probe or report.
+    pub fn record_peer_load(&self, member: u64, load: Option<peer::Load>) {
+        let load = load.map_or_else(Load::default, |it| Load {
+            delay: Duration::from_micros(it.delay_us),
+            window: it.window.clamp(WINDOW_MIN, WINDOW_MAX),
+        });
+        let mut feedback = self.shared.overload.feedback.lock();
+        feedback.peers.insert(member, (load, Instant::now()));
+    }
+
+    /// Starts timing a batch of renewals.
+    pub fn time_renewals(&self) -> RenewalTimer<'_> {
+        RenewalTimer {
+            core: self,
+            sample: Sample::FailedRenewal,
+            started: Instant::now(),
+        }
+    }
+
+    pub(super) fn record_latency(&self, sample: Sample, started: Instant) {
+        let mut feedback = self.shared.overload.feedback.lock();
+        feedback.controller.record(sample, started.elapsed());
+    }
+
+    /// Steps the controller and resizes the pools. Never returns.
+    pub(crate) async fn control_overload(&self) {
+        let overload = &self.shared.overload;
+        let delay = gauge!("baton_overload_delay_seconds");
+        let window = gauge!("baton_overload_window_ratio");
+        // Two rounds of health probes.
+        let is_recent = |at: &Instant| at.elapsed() < self.identity().election_timeout;
+        loop {
+            let (own, worst) = {
+                let mut feedback = overload.feedback.lock();
+                feedback.peers.retain(|_, (_, at)| is_recent(at));
+                (feedback.controller.step(), feedback.worst())
+            };
+            overload.resize(worst.window);
+            delay.set(own.delay);
+            window.set(worst.window_share());
+            sleep(INTERVAL).await;
+        }
+    }
+}
