@@ -67,7 +67,7 @@ fn narrowed(cluster: &Cluster) -> Vec<u64> {
 fn delayed_locks_on_one_member_narrow_the_window_of_all() {
     with_cluster(1, async |cluster| {
         Session::open(&cluster).await.acquire_slowly(&cluster).await;
-        assert_eq!(narrowed(&cluster), [1, 2, 3]);
+        assert_eq!(narrowed(&cluster), Vec::from_iter(1..=MEMBERS));
     });
 }
 

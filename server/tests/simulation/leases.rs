@@ -5,12 +5,15 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest};
 use batond::api::grpc::AuthInterceptor;
+use batond::core::proposal::INTERNAL_CALLER;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, serve, successor, with_seeds};
+use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, put_request, serve, successor, with_seeds};
 
 const SEEDS: u64 = 3;
 const TTL: Duration = Duration::from_secs(2);
+/// Long enough for the leader to announce the remaining time.
+const LONG_TTL: Duration = Duration::from_secs(20);
 const TICK: Duration = Duration::from_millis(50);
 
 /// A lease, and a client that is connected to a follower.
@@ -18,19 +21,28 @@ struct Lease {
     client: LeaseClient<AuthInterceptor>,
     follower: u64,
     id: i64,
+    ttl: Duration,
 }
 
 impl Lease {
     async fn grant(cluster: &Cluster) -> Self {
+        Self::with_ttl(cluster, TTL).await
+    }
+
+    async fn with_ttl(cluster: &Cluster, ttl: Duration) -> Self {
         let follower = cluster.leader() % MEMBERS + 1;
         let mut client = LeaseClient::new(serve(cluster, follower));
-        let ttl = TTL.as_secs().cast_signed();
-        let granted = client.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await;
+        let request = LeaseGrantRequest {
+            ttl: ttl.as_secs().cast_signed(),
+            id: 0,
+        };
+        let granted = client.lease_grant(request).await;
         let id = granted.unwrap().into_inner().id;
         Self {
             client,
             follower,
             id,
+            ttl,
         }
     }
 
@@ -51,6 +63,12 @@ impl Lease {
         assert_eq!(self.renew().await, Some(TTL.as_secs().cast_signed()));
     }
 
+    async fn fail_over(&self, cluster: &Cluster) {
+        let leader = cluster.leader();
+        cluster.crash(leader).await;
+        successor(&cluster.core(self.follower).unwrap(), leader).await;
+    }
+
     /// Waits for the expiry, and asserts that it comes between one TTL and `latest` after `start`.
     async fn expires(&mut self, start: Instant, latest: Duration) {
         loop {
@@ -62,7 +80,7 @@ impl Lease {
             sleep(TICK).await;
         }
         assert!(
-            start.elapsed() >= TTL,
+            start.elapsed() >= self.ttl,
             "expired after {:?}",
             start.elapsed()
         );
@@ -85,12 +103,35 @@ fn a_new_leader_restarts_the_ttl_of_an_abandoned_lease() {
     with_seeds(SEEDS, async |_, cluster| {
         let mut lease = Lease::grant(&cluster).await;
         sleep(TTL / 2).await;
-        let leader = cluster.leader();
-        cluster.crash(leader).await;
-        successor(&cluster.core(lease.follower).unwrap(), leader).await;
+        lease.fail_over(&cluster).await;
         lease
             .expires(Instant::now(), TTL + ELECTION + 4 * TICK)
             .await;
+    });
+}
+
+#[test]
+fn an_abandoned_long_lease_expires_on_time_across_a_failover() {
+    with_seeds(1, async |_, cluster| {
+        let start = Instant::now();
+        let mut lease = Lease::with_ttl(&cluster, LONG_TTL).await;
+        sleep(LONG_TTL / 2).await;
+        lease.fail_over(&cluster).await;
+        lease.expires(start, LONG_TTL + ELECTION).await;
+    });
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_late_renewal_of_a_long_lease_lasts_its_ttl_across_a_failover() {
+    with_seeds(SEEDS, async |seed, cluster| {
+        let mut lease = Lease::with_ttl(&cluster, LONG_TTL).await;
+        // The earliest renewal races with the announcement.
+        sleep(LONG_TTL * (2 + (seed % SEEDS) as u32) / 5).await;
+        let start = Instant::now();
+        assert_eq!(lease.renew().await, Some(20));
+        lease.fail_over(&cluster).await;
+        lease.expires(start, LONG_TTL + 5 * ELECTION).await;
     });
 }
 
@@ -115,7 +156,7 @@ fn a_deposed_leader_does_not_expire_a_lease_that_its_successor_renewed() {
 }
 
 #[test]
-fn time_without_quorum_does_not_count_against_a_lease() {
+fn the_lease_clock_stops_while_the_leader_has_no_quorum() {
     with_seeds(SEEDS, async |seed, cluster| {
         let mut lease = Lease::grant(&cluster).await;
         let leader = cluster.leader();
@@ -123,16 +164,21 @@ fn time_without_quorum_does_not_count_against_a_lease() {
         for id in followers() {
             cluster.crash(id).await;
         }
+        // With the longest log in a bare quorum, the leader cannot be replaced.
+        let core = cluster.core(leader).unwrap();
+        let put = core.propose(INTERNAL_CALLER, put_request("key"));
+        assert!(timeout(TICK, put).await.is_err());
+        let term = core.term().await;
         sleep(TTL * (2 + seed as u32)).await;
         let returned = Instant::now();
-        for id in followers() {
+        for id in followers().take(MEMBERS as usize / 2) {
             cluster.start_member(id).await;
         }
-        let mut leadership = cluster.core(leader).unwrap().leadership();
+        let mut leadership = core.leadership();
         let leadership = *leadership.wait_for(|it| it.leader != 0).await.unwrap();
-        assert_eq!(leadership.leader, leader);
+        assert_eq!(leadership.term, term);
         lease.client = LeaseClient::new(serve(&cluster, leader));
         let latest = returned.elapsed() + TTL + ELECTION + 4 * TICK;
-        lease.expires(returned, latest).await;
+        lease.expires(returned - ELECTION, latest).await;
     });
 }

@@ -116,8 +116,12 @@ fn renewals_do_not_queue_behind_linearizable_reads() {
 #[test]
 fn a_late_renewal_of_a_quiet_lease_is_acknowledged() {
     with_cluster(3, async |cluster| {
-        stall(&cluster, cluster.leader(), |_| {}).await;
-        hold(&cluster, TTL * 3 / 4).await;
+        let (leader, long) = (cluster.leader(), LeaseGrantRequest { id: 8, ttl: 20 });
+        let core = core(&cluster, leader);
+        core.propose(INTERNAL_CALLER, long).await.unwrap();
+        sleep(Duration::from_secs(9)).await;
+        stall(&cluster, leader, |_| {}).await;
+        assert_eq!(renew(&cluster, leader, long.id).await, Some(long.ttl));
     });
 }
 
@@ -126,7 +130,8 @@ fn a_lease_that_is_not_renewed_expires_when_the_stall_ends() {
     with_cluster(4, async |cluster| {
         let leader = cluster.leader();
         stall(&cluster, leader, |_| {}).await;
-        sleep(2 * TTL).await;
+        // The stalled leader hands over, and its successor restarts the TTL.
+        sleep(3 * TTL).await;
         resume(&cluster, leader).await;
         sleep(ELECTION / 2).await;
         assert!(!exists(&cluster, leader, LEASE));

@@ -125,7 +125,8 @@ impl Twins {
             key,
             ..RangeRequest::default()
         };
-        self.txns.range(request).unwrap().kvs.pop()
+        // A CORRUPT alarm refuses reads too.
+        self.txns.range(request).ok()?.kvs.pop()
     }
 
     fn retire(&self, lease: i64, id: u64) -> Vec<RequestOp> {
@@ -319,5 +320,5 @@ fn a_history_at_level_19_has_this_checksum() {
             apply(release_of(&holds.remove(step as usize % 3)).unwrap().into());
         }
     }
-    assert_eq!(checksum, 0);
+    assert_eq!(checksum, 1_381_500_154);
 }

@@ -6,8 +6,8 @@
 //! limits the window to the work that, by the cost model, fits into the target.
 //!
 //! The delay excludes the latency of the disks and the network, which the lowest latency shows. That
-//! baseline can rise, for example with a more distant leader. It is measured again only if the
-//! window stays at its minimum, where other work cannot inflate it.
+//! baseline can rise, for example with a more distant leader. It is measured again only after
+//! the window has often been at its minimum, where other work cannot inflate it.
 
 use std::time::Duration;
 

@@ -14,7 +14,7 @@
 //! A retraction waits behind all bulk writes in the Raft log, and load is also what makes renewals late. The leader therefore
 //! announces only long leases, whose holders have time for that wait.
 //!
-//! Time without quorum does not count against a lease, because no renewal can succeed then: see
+//! The lease clock stops while the leader has no quorum, because no renewal can succeed then: see
 //! [`Lessor::note_quorum`].
 //!
 //! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
@@ -313,18 +313,18 @@ impl Lessor {
 
     /// Records that a quorum acknowledged this leader `at` that time.
     ///
-    /// A gap of more than an election timeout is an outage. No timer fires during the rest of the
-    /// gap, and each lease then gets back the time that it has lost.
+    /// The lease clock stops one election timeout after an acknowledgement, until the next one.
+    /// Each outage thus costs a lease some time, so a flapping quorum cannot keep it alive forever.
     pub fn note_quorum(&self, at: Instant) {
         let mut primary = self.primary.lock();
         let Some(primary) = primary.as_mut() else {
             return;
         };
         let before = primary.quorum_at.replace(at).unwrap_or(at);
-        let gap = at.saturating_duration_since(before);
-        if gap > self.election_timeout {
+        let stopped = at.saturating_duration_since(before + self.election_timeout);
+        if !stopped.is_zero() {
             for lease in primary.leases.values_mut().filter(|lease| !lease.ending) {
-                let restored = (lease.deadline + gap).min(at + lease.ttl + GRACE);
+                let restored = (lease.deadline + stopped).min(at + lease.ttl + GRACE);
                 lease.deadline = lease.deadline.max(restored);
             }
         }
@@ -886,7 +886,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_lease_has_as_much_time_left_after_an_outage_as_before_it() {
+    async fn an_outage_of_any_length_costs_a_lease_one_election_timeout() {
         for (ttl, age, outage) in [(3, 1, 2), (10, 3, 30), (10, 8, 5), (100, 50, 3600)] {
             let lessor = Lessor::new(ELECTION);
             lead(&lessor, 1, []);
@@ -895,7 +895,7 @@ mod tests {
             lessor.note_quorum(Instant::now());
             assert_eq!(ends(&lessor, seconds(outage)).await, []);
             lessor.note_quorum(Instant::now());
-            assert_eq!(lessor.remaining(7), Ok(Some(seconds(ttl - age))));
+            assert_eq!(lessor.remaining(7), Ok(Some(seconds(ttl - age) - ELECTION)));
         }
     }
 
