@@ -1,4 +1,4 @@
-//! What narrows the window for other work, and on which members.
+//! Delays that narrow the window for other work, on one member or on all.
 
 use std::time::Duration;
 

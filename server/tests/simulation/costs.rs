@@ -44,7 +44,7 @@ const BASELINE: [(&str, f64); 16] = [
     ("bytes for a renewal", 15_257.7),
     ("syncs of the leader's log for 1,000 puts", 66.0),
     ("allocations for a lock and unlock", 1_203.5),
-    ("bytes for a lock and unlock", 716_898.0),
+    ("bytes for a lock and unlock", 654_657.4),
     ("rows for a lock and unlock", 5.0),
     ("allocations for a job", 347.7),
     ("bytes for a job", 87_247.8),
