@@ -576,8 +576,7 @@ impl Acceptor {
             Some(mut ttls) => reply::Answer::LeaseRenew(LeaseRenewResponse {
                 ttl: ttls.remove(0),
                 more_ttls: ttls,
-                // A member of an earlier release paces its drain by this.
-                is_congested: self.core.is_congested(),
+                is_congested: self.lessor.congestion().is_present(),
             }),
             None => not_leader(),
         }

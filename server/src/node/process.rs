@@ -505,11 +505,15 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     // Keep serving clients until a new leader can take their requests, then let in-flight requests finish.
     let is_only_voter = core.voters() == [core.member_id()];
     let drains = *stop_requested.borrow() && !*differs.borrow() && !is_only_voter;
-    member.node.hand_over().await;
+    // A new leader needs two renewals of each lease before it can tell a late one, so it could not pace the drain.
+    let drains_first = drains && handlers.limiter.needs_long_drain();
+    if !drains_first {
+        member.node.hand_over().await;
+    }
     if drains {
-        let has_transfer_failed = core.is_leader();
+        let has_transfer_failed = !drains_first && core.is_leader();
         tokio::select! {
-            () = clients.drain(&handlers.limiter) => {}
+            () = clients.drain(&handlers.limiter, member.node.lessor().congestion()) => {}
             _ = differs.wait_for(|differs| *differs) => {}
         }
         // Leadership can also return during a drain.

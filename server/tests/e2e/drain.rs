@@ -31,19 +31,19 @@ async fn a_stopping_member_keeps_the_streams_of_many_clients_open_for_a_renewal_
 }
 
 #[tokio::test]
-#[ignore = "slow"]
-async fn a_leader_with_many_clients_transfers_leadership_before_its_drain() {
+#[ignore = "real time"]
+async fn a_leader_with_very_many_clients_transfers_leadership_after_its_drain() {
     let mut cluster = start_cluster(&baton(), 3).await;
     let leader = cluster.leader().await.unwrap();
     let member = &mut cluster.members[leader];
     let mut clients = Vec::new();
-    for _ in 0..120 {
+    for _ in 0..800 {
         let client = member.client();
         client.status().await.unwrap();
         clients.push(client);
     }
     assert!(member.terminate().await.unwrap().success());
     let log = std::fs::read_to_string(member.log_file()).unwrap();
-    let (before_drain, _) = log.split_once("draining client connections").unwrap();
-    assert!(before_drain.contains("transferred leadership"), "{log}");
+    let (_, after_drain) = log.split_once("draining client connections").unwrap();
+    assert!(after_drain.contains("transferred leadership"), "{log}");
 }

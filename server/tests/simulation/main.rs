@@ -7,6 +7,7 @@ mod health;
 mod holds;
 mod idle_keys;
 mod key_memory;
+mod late_renewals;
 mod leader_outage;
 mod leadership;
 mod leases;

@@ -8,6 +8,7 @@ pub mod client_capacity;
 pub mod clock;
 pub mod cluster_clock;
 pub mod cluster_version;
+pub mod congestion;
 pub mod core_thread;
 pub mod fair_semaphore;
 pub mod feature_level;

@@ -209,6 +209,9 @@ impl Context {
         };
         let (first, rest) = ids.split_first()?;
         let reply = forward(*first, rest.to_vec()).await?;
+        if reply.is_congested {
+            self.lessor.congestion().adopt();
+        }
         let mut ttls = reply.more_ttls;
         if ttls.len() != rest.len() {
             // A leader of an earlier release renews only the first lease of a request.

@@ -20,8 +20,9 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use super::drain_pace;
+use super::drain_pace::{self, DrainPace};
 use crate::base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
+use crate::base::congestion::Congestion;
 use crate::base::{memory, platform};
 
 /// Descriptors reserved for files, as in etcd, capped at half the limit. A multi-gigabyte state store needs about 50 for open
@@ -44,6 +45,8 @@ const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// A stopping member closes up to this many connections at once, without a drain.
 const DRAIN_MIN: usize = 100;
+/// Number of client connections from which a drain lasts long enough for its pace to adapt.
+const LONG_DRAIN_MIN: usize = 800;
 /// Interval between the progress messages of a drain.
 const DRAIN_LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum wait for streams after the last batch. It exceeds the renewal interval of a session with the default TTL.
@@ -144,22 +147,31 @@ impl ConnectionLimiter {
         Ok(limiter)
     }
 
+    /// Whether a [drain](Self::drain) would take more than a few seconds.
+    pub(crate) fn needs_long_drain(&self) -> bool {
+        self.open_clients().len() >= LONG_DRAIN_MIN
+    }
+
     /// Closes the clients' connections at a [safe pace](drain_pace), and waits until few remain. A client fails over at its next
     /// call, and then closes its streams.
-    pub(super) async fn drain(&self) {
+    pub(super) async fn drain(&self, congestion: &Congestion) {
         let mut open = self.open_clients();
         if open.len() <= DRAIN_MIN {
             return;
         }
-        let (batch_len, mut next_log) = (drain_pace::batch_len(open.len()), Instant::now());
+        let (mut pace, mut next_log) = (DrainPace::new(open.len()), Instant::now());
         while !open.is_empty() {
-            let connections = open.len();
+            let (connections, are_renewals_late) = (open.len(), congestion.is_present());
             if next_log <= Instant::now() {
-                tracing::info!(connections, "draining client connections");
+                tracing::info!(
+                    connections,
+                    are_renewals_late,
+                    "draining client connections"
+                );
                 next_log += DRAIN_LOG_INTERVAL;
             }
-            // The longest-idle connections renew next, so their clients move soonest.
-            let batch = batch_len.min(connections);
+            // The longest-idle connections renew next, so the effect of closing them shows soonest.
+            let batch = pace.next_batch(connections, are_renewals_late);
             open.select_nth_unstable_by_key(batch - 1, |(order, _)| *order);
             open[..batch].iter().for_each(|(_, it)| it.evict());
             tokio::time::sleep(drain_pace::INTERVAL).await;
@@ -589,14 +601,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_drain_closes_the_longest_idle_clients_first_and_no_peer() {
-        let limiter = limiter();
+        let (limiter, congestion) = (limiter(), Congestion::default());
         let take = |is_client| limiter.take(10, is_client).unwrap();
         let (peer, stream, recent) = (take(false), take(true), take(true));
         let idle = [(); DRAIN_MIN].map(|()| take(true));
         let _call = stream.begin_call();
         tokio::time::advance(Duration::from_millis(1)).await;
         drop(recent.begin_call());
-        let mut drain = pin!(limiter.drain());
+        let mut drain = pin!(limiter.drain(&congestion));
         let _ = tokio::time::timeout(drain_pace::INTERVAL / 2, &mut drain).await;
         let is_evicted = |slot: &Slot| slot.connection.activity.lock().is_closing;
         assert!(idle.iter().any(is_evicted) && !idle.iter().all(is_evicted));

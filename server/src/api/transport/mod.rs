@@ -51,6 +51,7 @@ use super::http::{CallError, Encrypted, Handler, Paths, RequestBody, UpgradeGuar
 pub use crate::auth::ClientCertificate;
 use crate::base::ack_timeout::AckTimeout;
 use crate::base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
+use crate::base::congestion::Congestion;
 use crate::config::Config;
 use crate::core::overload::Reservation;
 use crate::rpc::reason::with_reason;
@@ -208,9 +209,9 @@ impl Server {
     }
 
     /// Stops accepting, and gradually moves the clients to other members. Returns at once if there are only a few.
-    pub async fn drain(&self, limiter: &ConnectionLimiter) {
+    pub async fn drain(&self, limiter: &ConnectionLimiter, congestion: &Congestion) {
         self.acceptors.iter().for_each(JoinHandle::abort);
-        limiter.drain().await;
+        limiter.drain(congestion).await;
     }
 
     /// Stops accepting and sends GOAWAY, so that clients fail over. In-flight calls continue; new gRPC calls are rejected with

@@ -60,7 +60,7 @@ impl Core {
     }
 
     /// Whether locks or renewals on any member are delayed beyond the target.
-    pub fn is_congested(&self) -> bool {
+    pub(super) fn is_congested(&self) -> bool {
         self.load().delay > DELAY_TARGET
     }
 

@@ -20,6 +20,7 @@
 //! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
 
 mod bindings;
+mod cadence;
 mod unapplied;
 mod view;
 
@@ -38,7 +39,9 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::base::congestion::Congestion;
 use crate::base::core_thread;
+use cadence::Cadence;
 
 /// Time that a lease outlives its TTL. It covers the transit of the response, so the lease does not expire early for a client
 /// that counts the TTL from the response's arrival.
@@ -70,6 +73,7 @@ pub struct Lessor {
     /// Signals that a lease was removed, announcements were committed, or leadership was lost.
     ended: Notify,
     unapplied: Mutex<Unapplied>,
+    congestion: Congestion,
     renewed: Counter,
 }
 
@@ -141,6 +145,7 @@ struct Lease {
     timer: Instant,
     /// The expiry has been proposed, so the lease can no longer be renewed.
     ending: bool,
+    cadence: Cadence,
 }
 
 impl Lease {
@@ -172,6 +177,7 @@ impl Primary {
             deadline,
             timer: deadline,
             ending: false,
+            cadence: Cadence::default(),
         };
         lease.timer = lease.next_timer();
         self.timers.insert((lease.timer, id));
@@ -259,6 +265,7 @@ impl Lessor {
             queued: Notify::new(),
             ended: Notify::new(),
             unapplied: Mutex::default(),
+            congestion: Congestion::default(),
             renewed: counter!("etcd_debugging_lease_renewed_total"),
         }
     }
@@ -331,6 +338,12 @@ impl Lessor {
         if self.is_outage(before) && !self.is_outage(at) {
             self.rearm.notify_one();
         }
+    }
+
+    /// Tells whether many renewals in the cluster are late. A follower learns this from the
+    /// responses to its renewals.
+    pub fn congestion(&self) -> &Congestion {
+        &self.congestion
     }
 
     fn is_outage(&self, quorum_at: Instant) -> bool {
@@ -473,6 +486,8 @@ impl Lessor {
                     primary.announcements.committed + primary.announcements.uncommitted.len();
                 assert!(lease.retracted_at <= queued, "a retraction was lost");
                 if !lease.ending && primary.announcements.committed >= lease.retracted_at {
+                    let is_late = lease.cadence.observe(Instant::now(), lease.ttl);
+                    self.congestion.record(is_late);
                     return Ok(self.acknowledge(lease.ttl));
                 }
             }
