@@ -419,6 +419,13 @@ pub struct QueuePush {
     /// A `baton.v1.OnDuplicate`.
     #[prost(int32, tag = "9")]
     pub on_duplicate: i32,
+    /// This and the following fields need the rules of feature level 20.
+    #[prost(string, tag = "10")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "11")]
+    pub part_of: ::prost::alloc::string::String,
+    #[prost(string, tag = "12")]
+    pub after: ::prost::alloc::string::String,
 }
 /// Ends or updates the claim on a job.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -597,6 +604,9 @@ pub struct QueueFinished {
     /// Backoff of a job that will be retried, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub retry_ms: u64,
+    /// The job was deleted, because another job replaces it.
+    #[prost(bool, tag = "4")]
+    pub is_superseded: bool,
 }
 /// The jobs that were claimed for one worker.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

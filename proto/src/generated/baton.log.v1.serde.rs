@@ -5119,6 +5119,9 @@ impl serde::Serialize for QueueFinished {
         if self.retry_ms != 0 {
             len += 1;
         }
+        if self.is_superseded {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueueFinished", len)?;
         if self.is_lost {
             struct_ser.serialize_field("isLost", &self.is_lost)?;
@@ -5130,6 +5133,9 @@ impl serde::Serialize for QueueFinished {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("retryMs", ToString::to_string(&self.retry_ms).as_str())?;
+        }
+        if self.is_superseded {
+            struct_ser.serialize_field("isSuperseded", &self.is_superseded)?;
         }
         struct_ser.end()
     }
@@ -5147,6 +5153,8 @@ impl<'de> serde::Deserialize<'de> for QueueFinished {
             "isDead",
             "retry_ms",
             "retryMs",
+            "is_superseded",
+            "isSuperseded",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -5154,6 +5162,7 @@ impl<'de> serde::Deserialize<'de> for QueueFinished {
             IsLost,
             IsDead,
             RetryMs,
+            IsSuperseded,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -5178,6 +5187,7 @@ impl<'de> serde::Deserialize<'de> for QueueFinished {
                             "isLost" | "is_lost" => Ok(GeneratedField::IsLost),
                             "isDead" | "is_dead" => Ok(GeneratedField::IsDead),
                             "retryMs" | "retry_ms" => Ok(GeneratedField::RetryMs),
+                            "isSuperseded" | "is_superseded" => Ok(GeneratedField::IsSuperseded),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -5200,6 +5210,7 @@ impl<'de> serde::Deserialize<'de> for QueueFinished {
                 let mut is_lost__ = None;
                 let mut is_dead__ = None;
                 let mut retry_ms__ = None;
+                let mut is_superseded__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::IsLost => {
@@ -5222,12 +5233,19 @@ impl<'de> serde::Deserialize<'de> for QueueFinished {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::IsSuperseded => {
+                            if is_superseded__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("isSuperseded"));
+                            }
+                            is_superseded__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueueFinished {
                     is_lost: is_lost__.unwrap_or_default(),
                     is_dead: is_dead__.unwrap_or_default(),
                     retry_ms: retry_ms__.unwrap_or_default(),
+                    is_superseded: is_superseded__.unwrap_or_default(),
                 })
             }
         }
@@ -5269,6 +5287,15 @@ impl serde::Serialize for QueuePush {
         if self.on_duplicate != 0 {
             len += 1;
         }
+        if !self.tenant.is_empty() {
+            len += 1;
+        }
+        if !self.part_of.is_empty() {
+            len += 1;
+        }
+        if !self.after.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueuePush", len)?;
         if !self.payload.is_empty() {
             #[allow(clippy::needless_borrow)]
@@ -5301,6 +5328,15 @@ impl serde::Serialize for QueuePush {
         if self.on_duplicate != 0 {
             struct_ser.serialize_field("onDuplicate", &self.on_duplicate)?;
         }
+        if !self.tenant.is_empty() {
+            struct_ser.serialize_field("tenant", &self.tenant)?;
+        }
+        if !self.part_of.is_empty() {
+            struct_ser.serialize_field("partOf", &self.part_of)?;
+        }
+        if !self.after.is_empty() {
+            struct_ser.serialize_field("after", &self.after)?;
+        }
         struct_ser.end()
     }
 }
@@ -5322,6 +5358,10 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
             "timeLimitMs",
             "on_duplicate",
             "onDuplicate",
+            "tenant",
+            "part_of",
+            "partOf",
+            "after",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -5335,6 +5375,9 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
             Attempts,
             TimeLimitMs,
             OnDuplicate,
+            Tenant,
+            PartOf,
+            After,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -5365,6 +5408,9 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                             "attempts" => Ok(GeneratedField::Attempts),
                             "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
                             "onDuplicate" | "on_duplicate" => Ok(GeneratedField::OnDuplicate),
+                            "tenant" => Ok(GeneratedField::Tenant),
+                            "partOf" | "part_of" => Ok(GeneratedField::PartOf),
+                            "after" => Ok(GeneratedField::After),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -5393,6 +5439,9 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                 let mut attempts__ = None;
                 let mut time_limit_ms__ = None;
                 let mut on_duplicate__ = None;
+                let mut tenant__ = None;
+                let mut part_of__ = None;
+                let mut after__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Payload => {
@@ -5463,6 +5512,24 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Tenant => {
+                            if tenant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenant"));
+                            }
+                            tenant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::PartOf => {
+                            if part_of__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("partOf"));
+                            }
+                            part_of__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::After => {
+                            if after__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("after"));
+                            }
+                            after__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueuePush {
@@ -5475,6 +5542,9 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                     attempts: attempts__.unwrap_or_default(),
                     time_limit_ms: time_limit_ms__.unwrap_or_default(),
                     on_duplicate: on_duplicate__.unwrap_or_default(),
+                    tenant: tenant__.unwrap_or_default(),
+                    part_of: part_of__.unwrap_or_default(),
+                    after: after__.unwrap_or_default(),
                 })
             }
         }

@@ -1569,6 +1569,18 @@ pub struct Job {
     /// ended, and no other suspect starts beside it.
     #[prost(bool, tag = "15")]
     pub exclusive: bool,
+    /// Tenant, or empty for none.
+    #[prost(string, tag = "16")]
+    pub tenant: ::prost::alloc::string::String,
+    /// The set that the job is a part of, or empty for none.
+    #[prost(string, tag = "17")]
+    pub part_of: ::prost::alloc::string::String,
+    /// The set that the job waits for or has waited for, or empty for none.
+    #[prost(string, tag = "18")]
+    pub after: ::prost::alloc::string::String,
+    /// Whether the job is dead, and a newer job with its `key` has been pushed. See `ReviveJobs`.
+    #[prost(bool, tag = "19")]
+    pub superseded: bool,
     /// Payload. The variant depends on the bytes, not on how the job was pushed.
     #[prost(oneof = "job::Content", tags = "2, 3")]
     pub content: ::core::option::Option<job::Content>,
@@ -1631,6 +1643,20 @@ pub struct PushJobRequest {
     /// Deduplication mode, which applies if the queue already has a job with this `key`.
     #[prost(enumeration = "OnDuplicate", tag = "13")]
     pub on_duplicate: i32,
+    /// Tenant of the job. Within a priority, tenants take turns, and the jobs without a tenant share
+    /// one turn. A follow-up's default is the tenant of the acknowledged job. This field and the
+    /// following ones need the capability `job-relations`.
+    #[prost(string, tag = "14")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Adds the job to the set with this name, in this queue. The job is an unfinished part of the set
+    /// until it is acknowledged, cancelled or discarded.
+    #[prost(string, tag = "15")]
+    pub part_of: ::prost::alloc::string::String,
+    /// Blocks the job until the set with this name has no unfinished part. Push the parts first: the
+    /// push fails with `INVALID_ARGUMENT` if the set is unknown. Cannot be combined with `part_of`,
+    /// `group`, a delay, or an `on_duplicate` other than `SKIP`.
+    #[prost(string, tag = "16")]
+    pub after: ::prost::alloc::string::String,
     /// Payload. Default: empty.
     #[prost(oneof = "push_job_request::Content", tags = "2, 4")]
     pub content: ::core::option::Option<push_job_request::Content>,
@@ -1679,6 +1705,12 @@ pub struct NewJob {
     pub start_ms: u64,
     #[prost(enumeration = "OnDuplicate", tag = "11")]
     pub on_duplicate: i32,
+    #[prost(string, tag = "12")]
+    pub tenant: ::prost::alloc::string::String,
+    #[prost(string, tag = "13")]
+    pub part_of: ::prost::alloc::string::String,
+    #[prost(string, tag = "14")]
+    pub after: ::prost::alloc::string::String,
     #[prost(oneof = "new_job::Content", tags = "1, 2")]
     pub content: ::core::option::Option<new_job::Content>,
 }
@@ -1945,7 +1977,8 @@ pub struct AcknowledgeJobRequest {
     #[prost(message, optional, tag = "5")]
     pub output: ::core::option::Option<JobOutput>,
     /// Jobs to push atomically with the acknowledgement, at most 1000. Nothing is pushed if the claim has been lost. If one is refused,
-    /// for example because its queue is full, the call has no effect. Needs the capability `job-options`.
+    /// for example because its queue is full, the job stays claimed. Needs the capability `job-options`.
+    /// After `QUEUE_FULL`, retry at least once a second: the server then extends an enforced time limit.
     #[prost(message, repeated, tag = "6")]
     pub follow_ups: ::prost::alloc::vec::Vec<FollowUp>,
 }
@@ -2061,6 +2094,9 @@ pub struct FailJobResponse {
     /// Delay before the retry, in milliseconds. 0 if `dead` is set.
     #[prost(uint64, tag = "2")]
     pub retry_ms: u64,
+    /// Whether the job was deleted, because a push with `REPLACE` has superseded it.
+    #[prost(bool, tag = "3")]
+    pub superseded: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReturnJobRequest {
@@ -2157,10 +2193,10 @@ pub struct QueueStatsResponse {
     /// Jobs that workers have claimed.
     #[prost(uint64, tag = "2")]
     pub taken: u64,
-    /// Jobs that are delayed or in retry backoff. A job that is due counts here until a worker next looks for jobs.
+    /// Jobs that are delayed or in retry backoff, and suspects that wait for isolation.
     #[prost(uint64, tag = "3")]
     pub delayed: u64,
-    /// Jobs that are blocked by an earlier job of their group.
+    /// Jobs that are blocked by an earlier job of their group, or wait for a set.
     #[prost(uint64, tag = "4")]
     pub behind: u64,
     /// Jobs in the dead-letter queue.
@@ -2212,6 +2248,10 @@ pub struct QueuePolicy {
     /// Period of `rate_limit`, in milliseconds. Default: 1 s. Maximum: 365 days.
     #[prost(uint64, optional, tag = "11")]
     pub rate_period_ms: ::core::option::Option<u64>,
+    /// Maximum number of one tenant's jobs that are claimed at the same time. Does not limit jobs
+    /// without a tenant. Default: unlimited. Needs the capability `job-relations`.
+    #[prost(uint32, optional, tag = "12")]
+    pub tenant_concurrency: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetQueuePolicyRequest {
@@ -2262,7 +2302,7 @@ pub struct GetQueueRequest {
     pub queue: ::prost::alloc::string::String,
 }
 /// A queue's settings and job counts.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueueInfo {
     /// Name of the queue.
     #[prost(string, tag = "1")]
@@ -2285,6 +2325,41 @@ pub struct QueueInfo {
     /// Number of suspects that wait to start, or are the only job of their session in this queue.
     #[prost(uint64, tag = "7")]
     pub isolated: u64,
+    /// The ten tenants with the most available and claimed jobs, largest first.
+    #[prost(message, repeated, tag = "8")]
+    pub tenants: ::prost::alloc::vec::Vec<TenantInfo>,
+    /// Up to ten sets that a job waits for: first those with the most dead parts, then the largest.
+    #[prost(message, repeated, tag = "9")]
+    pub sets: ::prost::alloc::vec::Vec<JobSetInfo>,
+}
+/// The jobs of one tenant in a queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TenantInfo {
+    /// Name of the tenant.
+    #[prost(string, tag = "1")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Number of available jobs, including those that `tenant_concurrency` holds back.
+    #[prost(uint64, tag = "2")]
+    pub available: u64,
+    /// Number of claimed jobs.
+    #[prost(uint64, tag = "3")]
+    pub claimed: u64,
+}
+/// A set of jobs that another job waits for.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobSetInfo {
+    /// Name of the set.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Number of unfinished parts, including dead ones.
+    #[prost(uint64, tag = "2")]
+    pub parts: u64,
+    /// Number of dead parts. They block the set until they are revived or discarded.
+    #[prost(uint64, tag = "3")]
+    pub dead: u64,
+    /// ID of a job that waits for the set.
+    #[prost(string, tag = "4")]
+    pub waiting_job: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PauseQueueRequest {
@@ -2382,7 +2457,8 @@ pub struct JobInfo {
     /// Priority, from 0 (first) to 65535 (last).
     #[prost(uint32, tag = "3")]
     pub priority: u32,
-    /// When a delayed job becomes available, as Unix time in milliseconds.
+    /// When a delayed job becomes available, as Unix time in milliseconds. 0 for a suspect that waits
+    /// for isolation.
     #[prost(uint64, tag = "4")]
     pub due_ms: u64,
     /// When a dead job was dead-lettered, as Unix time in milliseconds.
@@ -4180,7 +4256,9 @@ pub enum OnDuplicate {
     /// If the existing job is claimed, pushes a job that starts after it has ended. Otherwise pushes nothing.
     RunAfter = 1,
     /// Like `RUN_AFTER`, but an existing job that is not claimed gets the new payload, headers, limits and start time, and its attempts
-    /// are reset. It keeps its ID, priority and group. A claimed job is not retried: it is dead-lettered if its attempt fails.
+    /// are reset. It keeps its ID, priority, group and tenant.
+    /// A claimed job is superseded: however its attempt ends, it is deleted. So is a dead job with the
+    /// key. Below feature level 20, a superseded job that fails is dead-lettered instead.
     /// Below feature level 17, a claimed job keeps its retries, and a job gets only the payload if it was last delayed without the
     /// capability `job-options` or by a plain transaction, or if it is blocked in another group than that of the push.
     Replace = 2,
@@ -4217,9 +4295,9 @@ pub enum JobState {
     Available = 1,
     /// Claimed by a worker.
     Claimed = 2,
-    /// Delayed by its producer, or in retry backoff.
+    /// Delayed by its producer, in retry backoff, or a suspect that waits for isolation.
     Delayed = 3,
-    /// Blocked by an earlier job of its group.
+    /// Blocked by an earlier job of its group, or by the parts of a set.
     Blocked = 4,
     /// In the dead-letter queue.
     Dead = 5,
@@ -5635,6 +5713,9 @@ pub mod baton_client {
         }
         /// Requeues dead-lettered jobs with their attempt count reset, behind the other jobs of their priority or group. Skips a job
         /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
+        ///
+        /// The jobs of a group are requeued in push order. Of several jobs with one `key`, only the newest
+        /// is requeued. A `superseded` job is requeued only if it is the only job in `ids`.
         ///
         /// POST /v1/queue/revive
         pub async fn revive_jobs(
@@ -7592,6 +7673,9 @@ pub mod baton_server {
         >;
         /// Requeues dead-lettered jobs with their attempt count reset, behind the other jobs of their priority or group. Skips a job
         /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
+        ///
+        /// The jobs of a group are requeued in push order. Of several jobs with one `key`, only the newest
+        /// is requeued. A `superseded` job is requeued only if it is the only job in `ids`.
         ///
         /// POST /v1/queue/revive
         async fn revive_jobs(

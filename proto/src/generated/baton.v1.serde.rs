@@ -7570,6 +7570,9 @@ impl serde::Serialize for FailJobResponse {
         if self.retry_ms != 0 {
             len += 1;
         }
+        if self.superseded {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.FailJobResponse", len)?;
         if self.dead {
             struct_ser.serialize_field("dead", &self.dead)?;
@@ -7578,6 +7581,9 @@ impl serde::Serialize for FailJobResponse {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("retryMs", ToString::to_string(&self.retry_ms).as_str())?;
+        }
+        if self.superseded {
+            struct_ser.serialize_field("superseded", &self.superseded)?;
         }
         struct_ser.end()
     }
@@ -7592,12 +7598,14 @@ impl<'de> serde::Deserialize<'de> for FailJobResponse {
             "dead",
             "retry_ms",
             "retryMs",
+            "superseded",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             Dead,
             RetryMs,
+            Superseded,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -7621,6 +7629,7 @@ impl<'de> serde::Deserialize<'de> for FailJobResponse {
                         match value {
                             "dead" => Ok(GeneratedField::Dead),
                             "retryMs" | "retry_ms" => Ok(GeneratedField::RetryMs),
+                            "superseded" => Ok(GeneratedField::Superseded),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -7642,6 +7651,7 @@ impl<'de> serde::Deserialize<'de> for FailJobResponse {
             {
                 let mut dead__ = None;
                 let mut retry_ms__ = None;
+                let mut superseded__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Dead => {
@@ -7658,11 +7668,18 @@ impl<'de> serde::Deserialize<'de> for FailJobResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Superseded => {
+                            if superseded__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("superseded"));
+                            }
+                            superseded__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(FailJobResponse {
                     dead: dead__.unwrap_or_default(),
                     retry_ms: retry_ms__.unwrap_or_default(),
+                    superseded: superseded__.unwrap_or_default(),
                 })
             }
         }
@@ -11973,6 +11990,18 @@ impl serde::Serialize for Job {
         if self.exclusive {
             len += 1;
         }
+        if !self.tenant.is_empty() {
+            len += 1;
+        }
+        if !self.part_of.is_empty() {
+            len += 1;
+        }
+        if !self.after.is_empty() {
+            len += 1;
+        }
+        if self.superseded {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -12020,6 +12049,18 @@ impl serde::Serialize for Job {
         if self.exclusive {
             struct_ser.serialize_field("exclusive", &self.exclusive)?;
         }
+        if !self.tenant.is_empty() {
+            struct_ser.serialize_field("tenant", &self.tenant)?;
+        }
+        if !self.part_of.is_empty() {
+            struct_ser.serialize_field("partOf", &self.part_of)?;
+        }
+        if !self.after.is_empty() {
+            struct_ser.serialize_field("after", &self.after)?;
+        }
+        if self.superseded {
+            struct_ser.serialize_field("superseded", &self.superseded)?;
+        }
         if let Some(v) = self.content.as_ref() {
             match v {
                 job::Content::Text(v) => {
@@ -12061,6 +12102,11 @@ impl<'de> serde::Deserialize<'de> for Job {
             "isolation_ms",
             "isolationMs",
             "exclusive",
+            "tenant",
+            "part_of",
+            "partOf",
+            "after",
+            "superseded",
             "text",
             "data",
         ];
@@ -12080,6 +12126,10 @@ impl<'de> serde::Deserialize<'de> for Job {
             Isolated,
             IsolationMs,
             Exclusive,
+            Tenant,
+            PartOf,
+            After,
+            Superseded,
             Text,
             Data,
         }
@@ -12116,6 +12166,10 @@ impl<'de> serde::Deserialize<'de> for Job {
                             "isolated" => Ok(GeneratedField::Isolated),
                             "isolationMs" | "isolation_ms" => Ok(GeneratedField::IsolationMs),
                             "exclusive" => Ok(GeneratedField::Exclusive),
+                            "tenant" => Ok(GeneratedField::Tenant),
+                            "partOf" | "part_of" => Ok(GeneratedField::PartOf),
+                            "after" => Ok(GeneratedField::After),
+                            "superseded" => Ok(GeneratedField::Superseded),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -12150,6 +12204,10 @@ impl<'de> serde::Deserialize<'de> for Job {
                 let mut isolated__ = None;
                 let mut isolation_ms__ = None;
                 let mut exclusive__ = None;
+                let mut tenant__ = None;
+                let mut part_of__ = None;
+                let mut after__ = None;
+                let mut superseded__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -12245,6 +12303,30 @@ impl<'de> serde::Deserialize<'de> for Job {
                             }
                             exclusive__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Tenant => {
+                            if tenant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenant"));
+                            }
+                            tenant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::PartOf => {
+                            if part_of__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("partOf"));
+                            }
+                            part_of__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::After => {
+                            if after__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("after"));
+                            }
+                            after__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Superseded => {
+                            if superseded__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("superseded"));
+                            }
+                            superseded__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -12273,6 +12355,10 @@ impl<'de> serde::Deserialize<'de> for Job {
                     isolated: isolated__.unwrap_or_default(),
                     isolation_ms: isolation_ms__.unwrap_or_default(),
                     exclusive: exclusive__.unwrap_or_default(),
+                    tenant: tenant__.unwrap_or_default(),
+                    part_of: part_of__.unwrap_or_default(),
+                    after: after__.unwrap_or_default(),
+                    superseded: superseded__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -13222,6 +13308,157 @@ impl<'de> serde::Deserialize<'de> for JobResult {
             }
         }
         deserializer.deserialize_struct("baton.v1.JobResult", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for JobSetInfo {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.name.is_empty() {
+            len += 1;
+        }
+        if self.parts != 0 {
+            len += 1;
+        }
+        if self.dead != 0 {
+            len += 1;
+        }
+        if !self.waiting_job.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.JobSetInfo", len)?;
+        if !self.name.is_empty() {
+            struct_ser.serialize_field("name", &self.name)?;
+        }
+        if self.parts != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("parts", ToString::to_string(&self.parts).as_str())?;
+        }
+        if self.dead != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("dead", ToString::to_string(&self.dead).as_str())?;
+        }
+        if !self.waiting_job.is_empty() {
+            struct_ser.serialize_field("waitingJob", &self.waiting_job)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for JobSetInfo {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "name",
+            "parts",
+            "dead",
+            "waiting_job",
+            "waitingJob",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Name,
+            Parts,
+            Dead,
+            WaitingJob,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "name" => Ok(GeneratedField::Name),
+                            "parts" => Ok(GeneratedField::Parts),
+                            "dead" => Ok(GeneratedField::Dead),
+                            "waitingJob" | "waiting_job" => Ok(GeneratedField::WaitingJob),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = JobSetInfo;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.JobSetInfo")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<JobSetInfo, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut name__ = None;
+                let mut parts__ = None;
+                let mut dead__ = None;
+                let mut waiting_job__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Name => {
+                            if name__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("name"));
+                            }
+                            name__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Parts => {
+                            if parts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("parts"));
+                            }
+                            parts__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Dead => {
+                            if dead__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("dead"));
+                            }
+                            dead__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::WaitingJob => {
+                            if waiting_job__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("waitingJob"));
+                            }
+                            waiting_job__ = Some(map_.next_value()?);
+                        }
+                    }
+                }
+                Ok(JobSetInfo {
+                    name: name__.unwrap_or_default(),
+                    parts: parts__.unwrap_or_default(),
+                    dead: dead__.unwrap_or_default(),
+                    waiting_job: waiting_job__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.JobSetInfo", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for JobState {
@@ -17349,6 +17586,15 @@ impl serde::Serialize for NewJob {
         if self.on_duplicate != 0 {
             len += 1;
         }
+        if !self.tenant.is_empty() {
+            len += 1;
+        }
+        if !self.part_of.is_empty() {
+            len += 1;
+        }
+        if !self.after.is_empty() {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -17386,6 +17632,15 @@ impl serde::Serialize for NewJob {
                 .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.on_duplicate)))?;
             struct_ser.serialize_field("onDuplicate", &v)?;
         }
+        if !self.tenant.is_empty() {
+            struct_ser.serialize_field("tenant", &self.tenant)?;
+        }
+        if !self.part_of.is_empty() {
+            struct_ser.serialize_field("partOf", &self.part_of)?;
+        }
+        if !self.after.is_empty() {
+            struct_ser.serialize_field("after", &self.after)?;
+        }
         if let Some(v) = self.content.as_ref() {
             match v {
                 new_job::Content::Text(v) => {
@@ -17421,6 +17676,10 @@ impl<'de> serde::Deserialize<'de> for NewJob {
             "startMs",
             "on_duplicate",
             "onDuplicate",
+            "tenant",
+            "part_of",
+            "partOf",
+            "after",
             "text",
             "data",
         ];
@@ -17436,6 +17695,9 @@ impl<'de> serde::Deserialize<'de> for NewJob {
             TimeLimitMs,
             StartMs,
             OnDuplicate,
+            Tenant,
+            PartOf,
+            After,
             Text,
             Data,
         }
@@ -17468,6 +17730,9 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                             "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
                             "startMs" | "start_ms" => Ok(GeneratedField::StartMs),
                             "onDuplicate" | "on_duplicate" => Ok(GeneratedField::OnDuplicate),
+                            "tenant" => Ok(GeneratedField::Tenant),
+                            "partOf" | "part_of" => Ok(GeneratedField::PartOf),
+                            "after" => Ok(GeneratedField::After),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -17498,6 +17763,9 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                 let mut time_limit_ms__ = None;
                 let mut start_ms__ = None;
                 let mut on_duplicate__ = None;
+                let mut tenant__ = None;
+                let mut part_of__ = None;
+                let mut after__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -17567,6 +17835,24 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                             }
                             on_duplicate__ = Some(map_.next_value::<OnDuplicate>()? as i32);
                         }
+                        GeneratedField::Tenant => {
+                            if tenant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenant"));
+                            }
+                            tenant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::PartOf => {
+                            if part_of__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("partOf"));
+                            }
+                            part_of__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::After => {
+                            if after__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("after"));
+                            }
+                            after__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -17591,6 +17877,9 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                     time_limit_ms: time_limit_ms__.unwrap_or_default(),
                     start_ms: start_ms__.unwrap_or_default(),
                     on_duplicate: on_duplicate__.unwrap_or_default(),
+                    tenant: tenant__.unwrap_or_default(),
+                    part_of: part_of__.unwrap_or_default(),
+                    after: after__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -21015,6 +21304,15 @@ impl serde::Serialize for PushJobRequest {
         if self.on_duplicate != 0 {
             len += 1;
         }
+        if !self.tenant.is_empty() {
+            len += 1;
+        }
+        if !self.part_of.is_empty() {
+            len += 1;
+        }
+        if !self.after.is_empty() {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -21060,6 +21358,15 @@ impl serde::Serialize for PushJobRequest {
                 .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.on_duplicate)))?;
             struct_ser.serialize_field("onDuplicate", &v)?;
         }
+        if !self.tenant.is_empty() {
+            struct_ser.serialize_field("tenant", &self.tenant)?;
+        }
+        if !self.part_of.is_empty() {
+            struct_ser.serialize_field("partOf", &self.part_of)?;
+        }
+        if !self.after.is_empty() {
+            struct_ser.serialize_field("after", &self.after)?;
+        }
         if let Some(v) = self.content.as_ref() {
             match v {
                 push_job_request::Content::Text(v) => {
@@ -21097,6 +21404,10 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
             "startMs",
             "on_duplicate",
             "onDuplicate",
+            "tenant",
+            "part_of",
+            "partOf",
+            "after",
             "text",
             "data",
         ];
@@ -21114,6 +21425,9 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
             TimeLimitMs,
             StartMs,
             OnDuplicate,
+            Tenant,
+            PartOf,
+            After,
             Text,
             Data,
         }
@@ -21148,6 +21462,9 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                             "timeLimitMs" | "time_limit_ms" => Ok(GeneratedField::TimeLimitMs),
                             "startMs" | "start_ms" => Ok(GeneratedField::StartMs),
                             "onDuplicate" | "on_duplicate" => Ok(GeneratedField::OnDuplicate),
+                            "tenant" => Ok(GeneratedField::Tenant),
+                            "partOf" | "part_of" => Ok(GeneratedField::PartOf),
+                            "after" => Ok(GeneratedField::After),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -21180,6 +21497,9 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                 let mut time_limit_ms__ = None;
                 let mut start_ms__ = None;
                 let mut on_duplicate__ = None;
+                let mut tenant__ = None;
+                let mut part_of__ = None;
+                let mut after__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -21263,6 +21583,24 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                             }
                             on_duplicate__ = Some(map_.next_value::<OnDuplicate>()? as i32);
                         }
+                        GeneratedField::Tenant => {
+                            if tenant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenant"));
+                            }
+                            tenant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::PartOf => {
+                            if part_of__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("partOf"));
+                            }
+                            part_of__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::After => {
+                            if after__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("after"));
+                            }
+                            after__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -21289,6 +21627,9 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                     time_limit_ms: time_limit_ms__.unwrap_or_default(),
                     start_ms: start_ms__.unwrap_or_default(),
                     on_duplicate: on_duplicate__.unwrap_or_default(),
+                    tenant: tenant__.unwrap_or_default(),
+                    part_of: part_of__.unwrap_or_default(),
+                    after: after__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -21764,6 +22105,12 @@ impl serde::Serialize for QueueInfo {
         if self.isolated != 0 {
             len += 1;
         }
+        if !self.tenants.is_empty() {
+            len += 1;
+        }
+        if !self.sets.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.QueueInfo", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -21792,6 +22139,12 @@ impl serde::Serialize for QueueInfo {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("isolated", ToString::to_string(&self.isolated).as_str())?;
         }
+        if !self.tenants.is_empty() {
+            struct_ser.serialize_field("tenants", &self.tenants)?;
+        }
+        if !self.sets.is_empty() {
+            struct_ser.serialize_field("sets", &self.sets)?;
+        }
         struct_ser.end()
     }
 }
@@ -21810,6 +22163,8 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             "oldestAgeMs",
             "overdue",
             "isolated",
+            "tenants",
+            "sets",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -21821,6 +22176,8 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             OldestAgeMs,
             Overdue,
             Isolated,
+            Tenants,
+            Sets,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -21849,6 +22206,8 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                             "oldestAgeMs" | "oldest_age_ms" => Ok(GeneratedField::OldestAgeMs),
                             "overdue" => Ok(GeneratedField::Overdue),
                             "isolated" => Ok(GeneratedField::Isolated),
+                            "tenants" => Ok(GeneratedField::Tenants),
+                            "sets" => Ok(GeneratedField::Sets),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -21875,6 +22234,8 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                 let mut oldest_age_ms__ = None;
                 let mut overdue__ = None;
                 let mut isolated__ = None;
+                let mut tenants__ = None;
+                let mut sets__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -21925,6 +22286,18 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Tenants => {
+                            if tenants__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenants"));
+                            }
+                            tenants__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Sets => {
+                            if sets__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("sets"));
+                            }
+                            sets__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueueInfo {
@@ -21935,6 +22308,8 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                     oldest_age_ms: oldest_age_ms__,
                     overdue: overdue__.unwrap_or_default(),
                     isolated: isolated__.unwrap_or_default(),
+                    tenants: tenants__.unwrap_or_default(),
+                    sets: sets__.unwrap_or_default(),
                 })
             }
         }
@@ -21980,6 +22355,9 @@ impl serde::Serialize for QueuePolicy {
             len += 1;
         }
         if self.rate_period_ms.is_some() {
+            len += 1;
+        }
+        if self.tenant_concurrency.is_some() {
             len += 1;
         }
         let mut struct_ser = serializer.serialize_struct("baton.v1.QueuePolicy", len)?;
@@ -22028,6 +22406,9 @@ impl serde::Serialize for QueuePolicy {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("ratePeriodMs", ToString::to_string(&v).as_str())?;
         }
+        if let Some(v) = self.tenant_concurrency.as_ref() {
+            struct_ser.serialize_field("tenantConcurrency", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -22057,6 +22438,8 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
             "rateLimit",
             "rate_period_ms",
             "ratePeriodMs",
+            "tenant_concurrency",
+            "tenantConcurrency",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -22072,6 +22455,7 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
             CompletedRetentionMs,
             RateLimit,
             RatePeriodMs,
+            TenantConcurrency,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -22104,6 +22488,7 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                             "completedRetentionMs" | "completed_retention_ms" => Ok(GeneratedField::CompletedRetentionMs),
                             "rateLimit" | "rate_limit" => Ok(GeneratedField::RateLimit),
                             "ratePeriodMs" | "rate_period_ms" => Ok(GeneratedField::RatePeriodMs),
+                            "tenantConcurrency" | "tenant_concurrency" => Ok(GeneratedField::TenantConcurrency),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -22134,6 +22519,7 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                 let mut completed_retention_ms__ = None;
                 let mut rate_limit__ = None;
                 let mut rate_period_ms__ = None;
+                let mut tenant_concurrency__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Attempts => {
@@ -22224,6 +22610,14 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                                 map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
                             ;
                         }
+                        GeneratedField::TenantConcurrency => {
+                            if tenant_concurrency__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenantConcurrency"));
+                            }
+                            tenant_concurrency__ = 
+                                map_.next_value::<::std::option::Option<::pbjson::private::NumberDeserialize<_>>>()?.map(|x| x.0)
+                            ;
+                        }
                     }
                 }
                 Ok(QueuePolicy {
@@ -22238,6 +22632,7 @@ impl<'de> serde::Deserialize<'de> for QueuePolicy {
                     completed_retention_ms: completed_retention_ms__,
                     rate_limit: rate_limit__,
                     rate_period_ms: rate_period_ms__,
+                    tenant_concurrency: tenant_concurrency__,
                 })
             }
         }
@@ -30906,6 +31301,139 @@ impl<'de> serde::Deserialize<'de> for TakeJobsResponse {
             }
         }
         deserializer.deserialize_struct("baton.v1.TakeJobsResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for TenantInfo {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.tenant.is_empty() {
+            len += 1;
+        }
+        if self.available != 0 {
+            len += 1;
+        }
+        if self.claimed != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("baton.v1.TenantInfo", len)?;
+        if !self.tenant.is_empty() {
+            struct_ser.serialize_field("tenant", &self.tenant)?;
+        }
+        if self.available != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("available", ToString::to_string(&self.available).as_str())?;
+        }
+        if self.claimed != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("claimed", ToString::to_string(&self.claimed).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for TenantInfo {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "tenant",
+            "available",
+            "claimed",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Tenant,
+            Available,
+            Claimed,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "tenant" => Ok(GeneratedField::Tenant),
+                            "available" => Ok(GeneratedField::Available),
+                            "claimed" => Ok(GeneratedField::Claimed),
+                            _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = TenantInfo;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct baton.v1.TenantInfo")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<TenantInfo, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut tenant__ = None;
+                let mut available__ = None;
+                let mut claimed__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Tenant => {
+                            if tenant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenant"));
+                            }
+                            tenant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Available => {
+                            if available__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("available"));
+                            }
+                            available__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Claimed => {
+                            if claimed__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("claimed"));
+                            }
+                            claimed__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                    }
+                }
+                Ok(TenantInfo {
+                    tenant: tenant__.unwrap_or_default(),
+                    available: available__.unwrap_or_default(),
+                    claimed: claimed__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("baton.v1.TenantInfo", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for Totals {
