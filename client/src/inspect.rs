@@ -36,6 +36,8 @@ reads! {
     get_wait_graph(GetWaitGraphRequest) -> WaitGraph;
     /// Lists one page of the job queues.
     list_queues(ListQueuesRequest) -> ListQueuesResponse;
+    /// Returns a queue's job counts, policy, largest tenants and awaited sets.
+    get_queue(GetQueueRequest) -> QueueInfo;
     /// Lists one page of the sessions.
     list_sessions(ListSessionsRequest) -> ListSessionsResponse;
     /// Returns what a session holds and waits for.

@@ -29,6 +29,8 @@ pub(crate) enum JobApi {
     Present,
     /// The cluster also has the capability `job-options`.
     WithOptions,
+    /// The cluster also has the capabilities `job-options` and `job-relations`.
+    WithRelations,
     AbsentUntil(Instant),
 }
 
@@ -83,7 +85,7 @@ impl Client {
             return Ok(false);
         }
         match *self.shared.job_api.lock() {
-            JobApi::Present | JobApi::WithOptions => return Ok(true),
+            JobApi::Present | JobApi::WithOptions | JobApi::WithRelations => return Ok(true),
             JobApi::AbsentUntil(until) if Instant::now() < until => return Ok(false),
             JobApi::AbsentUntil(_) | JobApi::Unknown => {}
         }
@@ -121,12 +123,34 @@ impl Client {
         if self.is_namespaced() {
             return Ok(false);
         }
-        if matches!(*self.shared.job_api.lock(), JobApi::WithOptions) {
+        if matches!(
+            *self.shared.job_api.lock(),
+            JobApi::WithOptions | JobApi::WithRelations
+        ) {
             return Ok(true);
         }
         let is_present = self.has_capability("job-options").await?;
         if is_present {
             *self.shared.job_api.lock() = JobApi::WithOptions;
+        }
+        Ok(is_present)
+    }
+
+    /// Like [`has_job_options`](Self::has_job_options), for the capability `job-relations`:
+    /// tenants and sets of jobs.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no endpoint responds.
+    pub async fn has_job_relations(&self) -> Result<bool, Error> {
+        if self.is_namespaced() {
+            return Ok(false);
+        }
+        if matches!(*self.shared.job_api.lock(), JobApi::WithRelations) {
+            return Ok(true);
+        }
+        let is_present = self.has_capability("job-relations").await?;
+        if is_present {
+            *self.shared.job_api.lock() = JobApi::WithRelations;
         }
         Ok(is_present)
     }

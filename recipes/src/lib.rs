@@ -121,6 +121,7 @@ pub use queue::{
     QueueView, Waiting,
 };
 pub use queue::{JobFailure, JobProgress, JobReference, OnDuplicate, WaitError};
+pub use queue::{JobSetInfo, TenantInfo};
 pub use rate_limiter::RateLimiter;
 pub use run_once::RunOnce;
 pub use rw_lock::{ReadGuard, RwLock, WriteGuard};

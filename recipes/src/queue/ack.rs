@@ -210,6 +210,9 @@ impl Queue {
         if !self.reports_on_server().await? {
             return Ok(None);
         }
+        if batch.iter().any(has_relations) {
+            Box::pin(self.require_job_relations()).await?;
+        }
         let Some(acknowledge) = batch.iter().map(done_job).collect() else {
             return Ok(None);
         };
@@ -285,6 +288,11 @@ fn cannot_commit_effects(results: &[RequestOp]) -> Error {
             "the results of a job with an output or follow-ups must be puts with UTF-8 keys and no options".to_owned(),
         ),
     }
+}
+
+fn has_relations<J: Borrow<Job>>((job, _): &Ack<J>) -> bool {
+    let job: &Job = job.borrow();
+    job.claim.effects.lock().has_relations()
 }
 
 fn done_job<J: Borrow<Job>>((job, results): &Ack<J>) -> Option<v1::DoneJob> {

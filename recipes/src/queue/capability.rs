@@ -1,20 +1,28 @@
-//! The check for the capability `job-options`. A server without it would silently ignore the fields that need it.
+//! The checks for capabilities. A server without one silently ignores the fields that need it.
 
 use baton_client::{Client, Code, Refusal};
 
 use crate::Error;
 
-/// Returns the error for a `feature` that needs the capability.
+/// Returns the error for a `feature` that needs the capability `job-options`.
 pub(super) fn unsupported(feature: &str) -> Error {
+    missing("job-options", feature)
+}
+
+pub(super) fn unsupported_relations() -> Error {
+    missing("job-relations", "tenants or sets of jobs")
+}
+
+fn missing(capability: &str, feature: &str) -> Error {
     let message = format!(
-        "cannot use {feature} without the capability \"job-options\": upgrade all members, and connect to Baton directly, not \
+        "cannot use {feature} without the capability {capability:?}: upgrade all members, and connect to Baton directly, not \
          through etcd's proxy or a namespace"
     );
     let code = Code::Unimplemented;
     baton_client::Error::Refused(Refusal { code, message }).into()
 }
 
-/// Fails unless the cluster has the capability.
+/// Fails unless the cluster has the capability `job-options`.
 pub(super) async fn require(client: &Client, feature: &str) -> Result<(), Error> {
     match client.has_job_options().await? {
         true => Ok(()),

@@ -36,6 +36,9 @@ pub struct DeadJob {
     pub group: Option<String>,
     /// When the job was dead-lettered, by the worker's clock.
     pub since: SystemTime,
+    /// Whether a newer job with its key has been pushed. Such a job is revived
+    /// only by a call that names no other job.
+    pub is_superseded: bool,
 }
 
 impl Queue {
@@ -82,6 +85,7 @@ impl QueueView {
             dead.push(DeadJob {
                 id,
                 payload: body.value,
+                is_superseded: metadata.is_superseded(),
                 reason: metadata.error.unwrap_or_default(),
                 attempts: metadata.failures,
                 group: metadata.group,

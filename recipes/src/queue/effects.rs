@@ -34,6 +34,16 @@ impl Effects {
         self.follow_ups.is_empty() && output <= SHARED_OUTPUT_MAX
     }
 
+    /// Whether a follow-up needs the capability `job-relations`.
+    pub(super) fn has_relations(&self) -> bool {
+        self.follow_ups.iter().any(|(_, job)| job.has_relations())
+    }
+
+    /// Whether a follow-up goes to a queue whose name `matches` accepts.
+    pub(super) fn pushes_to(&self, matches: impl Fn(&str) -> bool) -> bool {
+        self.follow_ups.iter().any(|(queue, _)| matches(queue))
+    }
+
     /// Returns an acknowledgement with only the output and the follow-ups.
     pub(super) fn to_proto(&self) -> v1::DoneJob {
         let follow_ups = self.follow_ups.iter().map(|(queue, job)| v1::FollowUp {

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use baton_client::simulation::chance;
 use baton_client::{Error as ClientError, Get, RequestId, Txn, pb, v1};
 use baton_recipes_core::job_queue::{
-    Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, JobOptions, Policy, finish,
+    Claimed, Dir, Disposition, Finish, HeldJob, JobMetadata, JobOptions, Policy, Relations, finish,
 };
 use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
@@ -31,6 +31,9 @@ pub enum Failed {
     Again(SystemTime),
     /// The job has been [dead-lettered](Queue::dead_jobs).
     Dead,
+    /// The job has been deleted, because a push [replaced](crate::OnDuplicate::Replace) it while
+    /// it ran. A cluster without the capability `job-relations` dead-letters such a job instead.
+    Superseded,
 }
 
 impl Failed {
@@ -126,6 +129,12 @@ impl Claim {
                     headers: job.headers,
                     attempts: Some(job.max_attempts).filter(|max| *max > 0),
                     ..JobOptions::default()
+                },
+                relations: Relations {
+                    tenant: text(job.tenant),
+                    part_of: text(job.part_of),
+                    after: text(job.after),
+                    ..Relations::default()
                 },
                 ..JobMetadata::default()
             },
@@ -232,6 +241,7 @@ impl Claim {
             if let Some(response) = self.send(&call, fail).await? {
                 return Ok(match response.dead {
                     true => Failed::Dead,
+                    false if response.superseded => Failed::Superseded,
                     false => Failed::again_at(now_ms().saturating_add(response.retry_ms)),
                 });
             }

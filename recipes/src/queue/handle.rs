@@ -9,7 +9,7 @@ use baton_recipes_core::job_queue::policy::{DEFAULT_PRIORITY, Spread};
 use baton_recipes_core::job_queue::{Keys, Policy};
 use tokio::sync::{Semaphore, watch};
 
-use super::capability::unsupported;
+use super::capability::{unsupported, unsupported_relations};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::view::{self, QueueView};
@@ -202,6 +202,28 @@ impl Queue {
             true => Ok(()),
             false => Err(unsupported(feature)),
         }
+    }
+
+    /// Like [`require_job_options`](Self::require_job_options), for `job-relations`.
+    pub(super) async fn require_job_relations(&self) -> Result<(), Error> {
+        let session = self.inner.session();
+        let probe = || session.client.has_job_relations();
+        let probed = session.retry("read the capabilities", probe).await;
+        match self.or_after_deadline(probed, probe).await? {
+            true => Ok(()),
+            false => Err(unsupported_relations()),
+        }
+    }
+
+    /// Fails unless the cluster supports every field of `jobs`.
+    pub(super) async fn require_support(&self, jobs: &[NewJob]) -> Result<(), Error> {
+        if jobs.iter().any(NewJob::has_relations) {
+            Box::pin(self.require_job_relations()).await?;
+        }
+        if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
+            Box::pin(self.require_job_options(option)).await?;
+        }
+        Ok(())
     }
 
     /// Combines the stored policy with this handle's overrides.

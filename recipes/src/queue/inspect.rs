@@ -59,9 +59,9 @@ pub struct QueueCounts {
     /// Claimed by workers.
     #[doc(alias = "claimed")]
     pub taken: u64,
-    /// Pushed with a delay, or in retry backoff.
+    /// Pushed with a delay, in retry backoff, or waiting for isolation.
     pub delayed: u64,
-    /// Blocked by an earlier job of their group.
+    /// Blocked by an earlier job of their group, or by the parts of a set.
     #[doc(alias = "blocked")]
     pub behind: u64,
     /// Dead-lettered. These do not count towards the queue's length.

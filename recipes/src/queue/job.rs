@@ -182,6 +182,21 @@ impl Job {
         self.claim.metadata.key.as_deref()
     }
 
+    /// The job's [tenant](crate::NewJob::tenant), if any.
+    pub fn tenant(&self) -> Option<&str> {
+        self.claim.metadata.relations.tenant.as_deref()
+    }
+
+    /// The set that the job is a [part of](crate::NewJob::part_of), if any.
+    pub fn part_of(&self) -> Option<&str> {
+        self.claim.metadata.relations.part_of.as_deref()
+    }
+
+    /// The set that the job runs [after](crate::NewJob::after), if any.
+    pub fn after(&self) -> Option<&str> {
+        self.claim.metadata.relations.after.as_deref()
+    }
+
     /// Whether the claim is still guaranteed, judging by the local clock and past renewals. Sends no request.
     pub fn is_held(&self) -> bool {
         !self.remaining().is_zero()
@@ -275,8 +290,12 @@ impl Job {
     /// is pushed if the attempt fails or the claim is lost. Sends no request.
     ///
     /// The [push middleware](crate::Queue::on_push) of the claiming handle applies. The follow-up inherits the headers
-    /// `traceparent`, `tracestate` and `baggage` unless it has its own. If the server refuses a follow-up, for example because its
-    /// queue is full, the acknowledgement has no effect, and a [`Worker`](crate::Worker) fails the attempt with that reason.
+    /// `traceparent`, `tracestate` and `baggage` unless it has its own.
+    ///
+    /// If a follow-up is refused, the acknowledgement fails and has no effect. While the reason is
+    /// a full queue, a [`Worker`](crate::Worker) keeps the job and retries. If a follow-up goes to
+    /// one of the worker's own queues, the worker [postpones](Self::postpone) the job after 5 s.
+    /// After any other refusal, it fails the attempt.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the follow-up is invalid, or beyond 1000 follow-ups or 1 MiB in total. [`Error::Client`] if the

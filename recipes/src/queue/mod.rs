@@ -34,8 +34,8 @@ pub use id::JobId;
 pub use inspect::{ClaimInfo, QueueCounts, QueueInfo, Waiting};
 pub use job::Job;
 pub use manage::{
-    BulkChange, JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobState,
-    QueuePolicy, QueueStatus, WaitError,
+    BulkChange, JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobSetInfo,
+    JobState, QueuePolicy, QueueStatus, TenantInfo, WaitError,
 };
 pub use new_job::{NewJob, OnDuplicate};
 pub use push::Pushed;

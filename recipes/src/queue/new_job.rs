@@ -22,7 +22,8 @@ pub enum OnDuplicate {
     /// If the existing job is claimed, pushes a job that starts after it has ended. Otherwise pushes nothing.
     RunAfter,
     /// Like `RunAfter`, but an existing job that is not claimed gets the new payload, headers, limits and start time, and its
-    /// attempts are reset. It keeps its id, priority and group. A running job is not retried.
+    /// attempts are reset. It keeps its id, priority, group and tenant. A running job is
+    /// [superseded](crate::Failed::Superseded), and does not run again.
     Replace,
 }
 
@@ -30,6 +31,7 @@ pub enum OnDuplicate {
 ///
 /// Headers, attempts, a time limit and [`OnDuplicate`] need a Baton cluster with the capability `job-options`. Elsewhere the push
 /// fails with a refusal that [is unimplemented](baton_client::Refusal::is_unimplemented).
+/// Tenants and sets likewise need the capability `job-relations`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct NewJob(pub(super) job_queue::NewJob);
@@ -96,6 +98,33 @@ impl NewJob {
         self
     }
 
+    /// Sets the tenant; an empty name means none. Within a priority, tenants take turns, and the
+    /// policy can [limit](crate::QueuePolicy::tenant_concurrency) each one's running jobs.
+    /// A follow-up's default is the tenant of the acknowledged job.
+    pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
+        let tenant: String = tenant.into();
+        self.0.metadata.relations.tenant = Some(tenant).filter(|it| !it.is_empty());
+        self
+    }
+
+    /// Adds the job to a set in its queue, which another job can [wait for](Self::after). The job
+    /// is an unfinished part until it is acknowledged, cancelled or discarded.
+    pub fn part_of(mut self, set: impl Into<String>) -> Self {
+        self.0.metadata.relations.part_of = Some(set.into());
+        self
+    }
+
+    /// Blocks the job until the set has no unfinished [part](Self::part_of). Await the pushes of
+    /// the parts first, or put this job last in the same [`push_all`](crate::Queue::push_all).
+    ///
+    /// The push fails if the set is unknown, or if the job is also a part, or has a group, a delay
+    /// or a deduplication mode other than [`OnDuplicate::Skip`].
+    #[doc(alias = "fan_in")]
+    pub fn after(mut self, set: impl Into<String>) -> Self {
+        self.0.metadata.relations.after = Some(set.into());
+        self
+    }
+
     /// Sets a header, such as a W3C `traceparent`. A job has at most 64 headers, of 8 KiB in total.
     pub fn header(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         let headers = &mut self.0.metadata.options.headers;
@@ -137,19 +166,35 @@ impl NewJob {
             .find_map(|(is_used, name)| is_used.then_some(name))
     }
 
+    /// Whether the job needs the capability `job-relations`.
+    pub(super) fn has_relations(&self) -> bool {
+        let relations = &self.0.metadata.relations;
+        relations.tenant.is_some() || relations.part_of.is_some() || relations.after.is_some()
+    }
+
+    fn name_bytes(&self) -> usize {
+        let (metadata, relations) = (&self.0.metadata, &self.0.metadata.relations);
+        let names = [
+            &metadata.group,
+            &metadata.key,
+            &relations.tenant,
+            &relations.part_of,
+            &relations.after,
+        ];
+        names.into_iter().flatten().map(String::len).sum()
+    }
+
     /// Estimates the encoded size of the job in a `baton.v1` request.
     pub(super) fn message_size(&self) -> usize {
         const FRAMING: usize = 64;
-        let (metadata, options) = (&self.0.metadata, &self.0.metadata.options);
-        let names = metadata.group.iter().chain(&metadata.key);
+        let options = &self.0.metadata.options;
         let headers = options.header_bytes() + 8 * options.headers.len();
-        FRAMING + self.0.payload.len() + names.map(String::len).sum::<usize>() + headers
+        FRAMING + self.0.payload.len() + self.name_bytes() + headers
     }
 
     /// Estimates the bytes that the job adds to a transaction, which repeats its keys.
     pub(super) fn size(&self, queue: &str) -> usize {
-        let names = [&self.0.metadata.group, &self.0.metadata.key];
-        let names: usize = names.into_iter().flatten().map(String::len).sum();
+        let names = self.name_bytes();
         let keys = if names > 0 || self.0.due.is_some() {
             6
         } else {
@@ -171,10 +216,18 @@ impl NewJob {
             time_limit_ms: options.time_limit_ms.unwrap_or(0),
             start_ms: 0,
             on_duplicate: job.on_duplicate.into(),
+            tenant: job.metadata.relations.tenant.clone().unwrap_or_default(),
+            part_of: job.metadata.relations.part_of.clone().unwrap_or_default(),
+            after: job.metadata.relations.after.clone().unwrap_or_default(),
         }
     }
 
     pub(super) fn validate(&self) -> Result<(), Error> {
+        // The server would read an empty name as none, and start the waiting job too early.
+        let relations = &self.0.metadata.relations;
+        if [relations.part_of.as_deref(), relations.after.as_deref()].contains(&Some("")) {
+            return Err(Error::Invalid("set name must not be empty".to_owned()));
+        }
         let group = self.0.metadata.group.as_deref().unwrap_or_default();
         match self.0.validate() {
             Err(InvalidJob::DelayInGroup) => Err(Error::Invalid(format!(
@@ -202,5 +255,6 @@ mod tests {
         assert!(error(both).contains("Omit the group or the start time"));
         assert!(error(NewJob::new("x").group("a/b")).contains("use \"-\" or \".\""));
         assert!(error(NewJob::new("x").key("")).contains("omit it"));
+        assert!(error(NewJob::new("x").after("")).contains("must not be empty"));
     }
 }

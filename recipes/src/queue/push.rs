@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering::Relaxed;
 
 use baton_client::simulation::chance;
-use baton_client::{Code, Get, Op, Refusal, Txn, v1};
+use baton_client::{Get, Op, Txn, v1};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::job_queue::{Dir, Policy, duplicate_of, independent_len, stats};
 use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
 
-use super::capability::unsupported;
+use super::capability::{unsupported, unsupported_relations};
 use super::handle::{BYTES_MAX, Inner, Queue, malformed};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::push_coalescing::BatchedPush;
-use super::rpc::{Call, is_refusal};
+use super::rpc::{Call, is_full, is_refusal};
 use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::task::run_detached;
@@ -89,9 +89,7 @@ impl Queue {
             {
                 return result.map(|pushed| vec![pushed]);
             }
-            if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
-                Box::pin(queue.require_job_options(option)).await?;
-            }
+            queue.require_support(&jobs).await?;
             let mut pushed = Vec::with_capacity(jobs.len());
             while pushed.len() < jobs.len() {
                 match queue
@@ -139,10 +137,6 @@ impl Queue {
             jobs: jobs.iter().map(NewJob::to_proto).collect(),
             capacity: self.overrides.capacity.unwrap_or(0),
         };
-        let is_full = |it: &Refusal| {
-            it.code == Code::ResourceExhausted
-                && it.message.starts_with("baton: the queue has no room")
-        };
         let (call, client) = (Call::new(false), self.inner.session.client());
         let push = || client.push_jobs(&request, &call.id);
         let response = match call.conclude(self.send(&call, push).await) {
@@ -168,6 +162,9 @@ impl Queue {
     }
 
     async fn push_portable(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
+        if jobs.iter().any(NewJob::has_relations) {
+            return Err(unsupported_relations());
+        }
         if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
             return Err(unsupported(option));
         }

@@ -76,14 +76,16 @@ async fn send(queue: &Queue, jobs: &[NewJob]) -> Option<Result<Vec<Pushed>, Erro
     if !queue.inner.has_job_api().await.ok()? {
         return None;
     }
-    if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
-        queue.require_job_options(option).await.ok()?;
-    }
-    let is_limit =
-        |it: &Refusal| matches!(it.code, Code::InvalidArgument | Code::ResourceExhausted);
+    queue.require_support(jobs).await.ok()?;
+    let may_be_one_job = |it: &Refusal| {
+        matches!(
+            it.code,
+            Code::InvalidArgument | Code::ResourceExhausted | Code::PermissionDenied
+        )
+    };
     match queue.push_on_server(jobs).await {
         Err(Error::Full { .. }) => None,
-        Err(error) if is_refusal(&error, is_limit) => None,
+        Err(error) if is_refusal(&error, may_be_one_job) => None,
         result => result.transpose(),
     }
 }

@@ -47,6 +47,12 @@ pub(super) fn is_stale(refusal: &Refusal) -> bool {
     refusal.code == baton_client::Code::FailedPrecondition
 }
 
+/// Whether a push or a follow-up was refused because its queue is at its capacity.
+pub(super) fn is_full(refusal: &Refusal) -> bool {
+    refusal.code == baton_client::Code::ResourceExhausted
+        && refusal.message.starts_with("baton: the queue has no room")
+}
+
 fn unless_unimplemented<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
         Err(error) if is_refusal(&error, Refusal::is_unimplemented) => Ok(None),

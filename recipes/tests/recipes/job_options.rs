@@ -1,4 +1,4 @@
-//! The job features that need the capability `job-options`.
+//! The job features that need the capability `job-options` or `job-relations`.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use baton_recipes::{
 };
 use baton_test_cluster::grpc_proxy::Action;
 
-use crate::queue_support::{JOBS, ROOT, mail};
+use crate::queue_support::{JOBS, ROOT, mail, pushes};
 use crate::server_pool::run_test;
 use crate::support::{Server, baton, scans};
 
@@ -111,6 +111,17 @@ fn a_push_can_replace_a_waiting_job() {
         };
         queue.push(job("old")).await.unwrap();
         assert_eq!(claimed(&queue, job("new")).await.payload(), "new");
+    });
+}
+
+#[test]
+fn a_replaced_job_that_fails_is_superseded() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        let job = NewJob::new("a").key("k").on_duplicate(OnDuplicate::Replace);
+        let running = claimed(&queue, job.clone()).await;
+        queue.push(job).await.unwrap();
+        assert_eq!(running.fail("error").await.unwrap(), Failed::Superseded);
     });
 }
 
@@ -305,5 +316,53 @@ fn a_namespaced_client_lists_no_queue_outside_its_namespace() {
         assert_eq!(QueueView::list(&client).await.unwrap().len(), 1);
         let listed = QueueView::list(&client.namespaced("tenant/")).await;
         assert!(listed.unwrap().is_empty());
+    });
+}
+
+#[test]
+fn a_job_that_waits_for_a_set_can_be_cancelled() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        queue.push(NewJob::new("a").part_of("s")).await.unwrap();
+        let waiting = [queue.push(NewJob::new("b").after("s")).await.unwrap()];
+        assert_eq!(queue.view().cancel(&waiting).await.unwrap(), waiting);
+    });
+}
+
+#[test]
+fn tenants_and_sets_are_not_sent_to_a_cluster_that_would_ignore_them() {
+    run_test(baton(), async |server| {
+        let (proxy, session) = server.proxied_session(HOUR).await;
+        proxy.always(Action::Unimplemented, |path, _| {
+            path.ends_with("/GetCapabilities")
+        });
+        let queue = session.queue("mail").unwrap();
+        let (job, view) = (claimed(&queue, "a").await, queue.view());
+        job.then_push("next", NewJob::new("b").part_of("s"))
+            .unwrap();
+        let errors = [
+            job.ack().await.unwrap_err(),
+            queue.push(NewJob::new("c").tenant("t")).await.unwrap_err(),
+            view.update_policy(|it| it.tenant_concurrency = Some(1))
+                .await
+                .unwrap_err(),
+        ];
+        for error in errors {
+            assert!(error.to_string().contains("job-relations"), "{error}");
+        }
+    });
+}
+
+#[test]
+fn a_denied_push_does_not_fail_those_that_were_combined_with_it() {
+    run_test(baton(), async |server| {
+        let (proxy, session) = server.proxied_session(HOUR).await;
+        proxy.always(Action::Deny, |path, message| {
+            pushes(path, message) && String::from_utf8_lossy(message).contains("denied")
+        });
+        let queue = session.queue("mail").unwrap();
+        let push = |payload: &'static str| queue.push(NewJob::new(payload).group("g"));
+        let (a, denied, b) = tokio::join!(push("a"), push("denied"), push("b"));
+        assert!(a.is_ok() && denied.is_err() && b.is_ok());
     });
 }

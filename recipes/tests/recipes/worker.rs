@@ -8,10 +8,11 @@ use baton_client::{Delete, Put};
 use baton_recipes::{
     ActiveJob, Error, Failed, LossReason, NewJob, Queue, QueueView, Settled, Stop, Verdict, Worker,
 };
+use baton_test_cluster::grpc_proxy::Action;
 use tokio::sync::{Barrier, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, mail, store_policy};
+use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, acks, mail, store_policy};
 use crate::server_pool::run_test;
 use crate::support::{Server, baton, on_both};
 
@@ -369,17 +370,73 @@ fn one_worker_serves_several_queues() {
 #[test]
 fn a_refused_follow_up_fails_the_job() {
     run_test(baton(), async |server| {
-        let next = QueueView::new(&server.client, "next").unwrap();
-        next.update_policy(|it| it.capacity = Some(1))
-            .await
-            .unwrap();
         let queue = with_jobs(&server, &["job"]).await.attempts(1);
         let mut worker = Running::start(queue.worker(), |job| async move {
-            job.then_push("next", "fits").unwrap();
-            job.then_push("next", "does not fit").unwrap();
+            job.then_push("next", NewJob::new("a").after("unknown"))
+                .unwrap();
             Ok(Verdict::Ack)
         });
         assert!(matches!(worker.next().await, Settled::Failed(Failed::Dead)));
-        assert_eq!(next.counts().await.unwrap().free, 0);
+    });
+}
+
+/// Starts a worker on one job, which has two follow-ups for `target`. That queue has room for one.
+async fn overflowing(server: &Server, queue: &Queue, target: &'static str) -> (Running, QueueView) {
+    let view = QueueView::new(&server.client, target).unwrap();
+    view.update_policy(|it| it.capacity = Some(1))
+        .await
+        .unwrap();
+    queue.push("job").await.unwrap();
+    let worker = Running::start(
+        queue.worker().grace(Duration::ZERO),
+        move |job| async move {
+            job.then_push(target, "fits").unwrap();
+            job.then_push(target, "does not fit").unwrap();
+            Ok(Verdict::Ack)
+        },
+    );
+    (worker, view)
+}
+
+/// Runs `then` once a worker is retrying an acknowledgement because the queue `next` is full.
+async fn under_backpressure(server: &Server, then: impl AsyncFnOnce(Running, QueueView)) {
+    let (proxy, session) = server.proxied_session(HOUR).await;
+    let (count, mut sent) = tokio::sync::watch::channel(0_usize);
+    proxy.rule(move |path, message| {
+        count.send_modify(|it| *it += usize::from(acks(path, message)));
+        Action::Pass
+    });
+    let (worker, next) = overflowing(server, &session.queue("mail").unwrap(), "next").await;
+    sent.wait_for(|it| *it >= 3).await.unwrap();
+    then(worker, next).await;
+}
+
+#[test]
+fn a_job_is_acknowledged_once_its_follow_ups_have_room() {
+    run_test(baton(), async |server| {
+        under_backpressure(&server, async |mut worker, next| {
+            next.update_policy(|it| it.capacity = None).await.unwrap();
+            assert!(matches!(worker.next().await, Settled::Acked));
+            assert_eq!(next.counts().await.unwrap().free, 2);
+        })
+        .await;
+    });
+}
+
+#[test]
+fn a_shutdown_releases_a_job_that_waits_for_room() {
+    run_test(baton(), async |server| {
+        under_backpressure(&server, async |mut worker, _| worker.stop().await).await;
+        let job = mail(&server).await.try_pop().await.unwrap().unwrap();
+        assert_eq!(job.attempt(), 1);
+    });
+}
+
+#[test]
+#[ignore = "real time"]
+fn a_job_that_overflows_its_workers_own_queue_is_postponed() {
+    run_test(baton(), async |server| {
+        let (mut worker, _) = overflowing(&server, &mail(&server).await, "mail").await;
+        assert!(matches!(worker.next().await, Settled::Postponed));
     });
 }

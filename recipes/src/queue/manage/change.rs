@@ -54,7 +54,7 @@ impl QueueView {
     }
 
     /// Requeues all dead jobs and resets their attempt counts. A job stays dead if another job now has its
-    /// [key](crate::NewJob::key).
+    /// [key](crate::NewJob::key), or if it is [superseded](crate::DeadJob::is_superseded).
     pub fn revive_all(&self) -> BulkChange {
         self.bulk(Selection::Revive)
     }

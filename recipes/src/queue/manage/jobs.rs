@@ -24,9 +24,9 @@ pub enum JobState {
     Available,
     /// Claimed by a worker.
     Claimed,
-    /// Pushed with a delay, or in retry backoff.
+    /// Pushed with a delay, in retry backoff, or waiting for isolation.
     Delayed,
-    /// Blocked by an earlier job of its group.
+    /// Blocked by an earlier job of its group, or by the parts of a set.
     Blocked,
     /// In the dead-letter queue.
     Dead,
@@ -85,7 +85,7 @@ pub struct JobInfo {
     pub group: Option<String>,
     /// The job's [deduplication key](crate::NewJob::key).
     pub key: Option<String>,
-    /// When a delayed job becomes available.
+    /// When a delayed job becomes available; `None` if it waits for isolation.
     pub due: Option<SystemTime>,
     /// When a dead job was dead-lettered.
     pub died: Option<SystemTime>,
@@ -111,6 +111,15 @@ pub struct JobInfo {
     pub output: Option<Bytes>,
     /// The jobs that were pushed with the acknowledgement of a completed job.
     pub follow_ups: Vec<JobReference>,
+    /// The job's [tenant](crate::NewJob::tenant).
+    pub tenant: Option<String>,
+    /// The set that the job is a [part of](crate::NewJob::part_of).
+    pub part_of: Option<String>,
+    /// The set that the job runs [after](crate::NewJob::after).
+    pub after: Option<String>,
+    /// Whether the job is dead, and a newer job with its key has been pushed. Such a job is revived
+    /// only by a call that names no other job.
+    pub is_superseded: bool,
 }
 
 /// The progress of a running job.
@@ -182,6 +191,10 @@ impl JobInfo {
             last_error: text(job.last_error),
             group: text(job.group),
             key: text(job.key),
+            tenant: text(job.tenant),
+            part_of: text(job.part_of),
+            after: text(job.after),
+            is_superseded: job.superseded,
             due: time(info.due_ms),
             died: time(info.died_ms),
             claim: Token::from_revision(job.fencing_token).map(|token| ClaimInfo {
@@ -220,7 +233,8 @@ impl JobInfo {
 pub struct JobQuery(pb::ListJobsRequest);
 
 impl JobQuery {
-    /// Selects the first 100 jobs in `state`. Available jobs are listed in delivery order, and delayed jobs by due time.
+    /// Selects the first 100 jobs in `state`. Available jobs are listed in delivery order,
+    /// ignoring the turns of tenants, and delayed jobs by due time.
     pub fn new(state: JobState) -> Self {
         Self(pb::ListJobsRequest {
             state: state.to_proto().into(),

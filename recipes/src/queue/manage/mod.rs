@@ -10,5 +10,5 @@ mod wait;
 pub use change::BulkChange;
 pub use jobs::{JobFailure, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobState};
 pub use policy::QueuePolicy;
-pub use status::QueueStatus;
+pub use status::{JobSetInfo, QueueStatus, TenantInfo};
 pub use wait::WaitError;

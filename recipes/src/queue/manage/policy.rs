@@ -39,6 +39,9 @@ pub struct QueuePolicy {
     pub rate_limit: Option<u32>,
     /// Period of `rate_limit`, at most 365 days. One second by default.
     pub rate_period: Option<Duration>,
+    /// Maximum number of claimed jobs of one [tenant](crate::NewJob::tenant). Unlimited by default,
+    /// and for jobs without a tenant. Needs the capability `job-relations`.
+    pub tenant_concurrency: Option<u32>,
 }
 
 impl QueuePolicy {
@@ -57,6 +60,7 @@ impl QueuePolicy {
             completed_retention: policy.completed_retention_ms.map(Duration::from_millis),
             rate_limit: policy.rate_limit,
             rate_period: policy.rate_period_ms.map(Duration::from_millis),
+            tenant_concurrency: policy.tenant_concurrency,
         }
     }
 
@@ -80,6 +84,7 @@ impl QueuePolicy {
             completed_retention_ms: self.completed_retention.map(millis),
             rate_limit: self.rate_limit,
             rate_period_ms: self.rate_period.map(millis),
+            tenant_concurrency: self.tenant_concurrency,
         };
         policy
             .validate()
@@ -113,6 +118,9 @@ impl QueueView {
             let mut policy = QueuePolicy::from_stored(stored);
             change(&mut policy);
             let policy = policy.to_stored()?;
+            if policy.tenant_concurrency.is_some() && !self.client.has_job_relations().await? {
+                return Err(capability::unsupported_relations());
+            }
             if policy != policy.without_job_options() {
                 capability::require(
                     &self.client,

@@ -7,7 +7,7 @@ use baton_recipes_core::job_queue::manage::{self, Names};
 use super::policy::QueuePolicy;
 use super::remote::Remote;
 use crate::Error;
-use crate::queue::{QueueCounts, QueueView};
+use crate::queue::{JobId, QueueCounts, QueueView};
 
 /// A queue's job counts and settings at one revision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,17 +23,62 @@ pub struct QueueStatus {
     pub policy: QueuePolicy,
     /// Whether delivery is [paused](QueueView::pause).
     pub paused: bool,
+    /// The ten tenants with the most available and claimed jobs, largest first.
+    pub tenants: Vec<TenantInfo>,
+    /// Up to ten sets that a job waits for: first those with the most dead parts, then the largest.
+    pub sets: Vec<JobSetInfo>,
+}
+
+/// The jobs of one [tenant](crate::NewJob::tenant) in a queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TenantInfo {
+    /// The tenant's name.
+    pub tenant: String,
+    /// The number of available jobs, including those that the tenant's limit holds back.
+    pub available: u64,
+    /// The number of claimed jobs.
+    pub claimed: u64,
+}
+
+/// A set of jobs that another job [waits for](crate::NewJob::after).
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct JobSetInfo {
+    /// The set's name.
+    pub name: String,
+    /// The number of unfinished parts, including dead ones.
+    pub parts: u64,
+    /// The number of dead parts. They block the set until they are revived or discarded.
+    pub dead: u64,
+    /// A job that waits for the set.
+    pub waiting_job: JobId,
 }
 
 impl QueueStatus {
     fn from_proto(info: pb::QueueInfo) -> Self {
         let stats = info.stats.unwrap_or_default();
+        let tenants = info.tenants.into_iter().map(|it| TenantInfo {
+            tenant: it.tenant,
+            available: it.available,
+            claimed: it.claimed,
+        });
+        let sets = info.sets.into_iter().filter_map(|it| {
+            Some(JobSetInfo {
+                name: it.name,
+                parts: it.parts,
+                dead: it.dead,
+                waiting_job: JobId::from_string(it.waiting_job)?,
+            })
+        });
         Self {
             name: info.queue,
             counts: QueueCounts::from_proto(stats),
             idle_workers: stats.waiting,
             policy: QueuePolicy::from_stored(info.policy.unwrap_or_default().into()),
             paused: info.paused,
+            tenants: tenants.collect(),
+            sets: sets.collect(),
         }
     }
 }
@@ -77,12 +122,18 @@ impl QueueView {
         Ok(queues)
     }
 
-    /// Returns the queue's job counts and settings.
+    /// Returns the queue's job counts, settings, largest tenants and awaited sets.
     ///
     /// # Errors
     /// The read failed.
     pub async fn status(&self) -> Result<QueueStatus, Error> {
-        let info = manage::info(&self.reader(), &self.keys).await?;
+        // Only a member has the counts of tenants and sets.
+        let info = if self.client.has_job_relations().await? {
+            let queue = self.keys.name().to_owned();
+            self.client.get_queue(pb::GetQueueRequest { queue }).await?
+        } else {
+            manage::info(&self.reader(), &self.keys).await?
+        };
         Ok(QueueStatus::from_proto(info))
     }
 

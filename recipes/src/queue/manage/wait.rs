@@ -29,7 +29,7 @@ pub enum WaitError {
     TimedOut(JobId, Duration),
     /// The queue has no such job.
     #[error(
-        "job {0} not found: it was cancelled or never pushed, or was completed and is not retained; to keep completed jobs, set \
+        "job {0} not found: it was cancelled, superseded or never pushed, or was completed and is not retained; to keep completed jobs, set \
          completed_retention in the queue's policy"
     )]
     NotFound(JobId),

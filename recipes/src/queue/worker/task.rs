@@ -148,7 +148,8 @@ impl Tasks {
         let may_claim = job.phase() == Phase::Running
             && self.sources.has_one_queue()
             && !(job.claim.is_isolated || self.isolation.has_suspect());
-        let (settled, next) = settle(job, verdict, may_claim.then_some(&self.acks)).await;
+        let claiming = may_claim.then_some(&self.acks);
+        let (settled, next) = settle(job, verdict, &self.sources, claiming).await;
         match &settled {
             Settled::Error(error) => {
                 tracing::warn!(queue = job.queue(), job = %job.id(), "cannot report the job's outcome: {error}")
