@@ -9,7 +9,7 @@ mod push;
 mod wait;
 mod work;
 
-use baton_recipes::{DeadJob, JobId, Queue as Jobs, QueueCounts, QueueView};
+use baton_recipes::{DeadJob, JobId, Queue as Jobs, QueueCounts, QueueStatus, QueueView};
 use clap::{Args, Subcommand};
 
 use super::session::with_session;
@@ -39,7 +39,7 @@ pub enum Queue {
     Work(work::Work),
     Wait(wait::Wait),
     Progress(progress::Progress),
-    /// List all queues, or show one queue's job counts and which worker has claimed which job
+    /// List all queues, or show one queue's job counts, largest tenants, awaited sets and claims
     List {
         /// Queue name
         name: Option<String>,
@@ -61,7 +61,7 @@ pub enum Queue {
 pub struct Revive {
     /// Queue name
     name: String,
-    /// Job IDs [default: all dead-lettered jobs]
+    /// Job IDs [default: all dead-lettered jobs that are not superseded]
     jobs: Vec<JobId>,
 }
 
@@ -151,6 +151,9 @@ async fn dead(context: &Context, name: &str) -> Result<()> {
                     json.field("since").text(&since(job));
                     json.field("reason").text(&job.reason);
                     json.field("payload").base64(&job.payload);
+                    if job.is_superseded {
+                        json.field("superseded").plain(true);
+                    }
                 });
             });
         });
@@ -163,7 +166,12 @@ async fn dead(context: &Context, name: &str) -> Result<()> {
     ];
     let cells = dead.iter().map(|job| {
         let (id, attempts) = (job.id.to_string(), job.attempts.to_string());
-        vec![id, attempts, since(job), job.reason.clone()]
+        let mark = if job.is_superseded {
+            "superseded; "
+        } else {
+            ""
+        };
+        vec![id, attempts, since(job), format!("{mark}{}", job.reason)]
     });
     table_or_columns(&context.output, &columns, cells.collect())
 }
@@ -193,6 +201,21 @@ async fn list(context: &Context, name: &str) -> Result<()> {
                 if status.paused {
                     json.field("paused").plain(true);
                 }
+                json.list("tenants", &status.tenants, |json, it| {
+                    json.object(|json| {
+                        json.field("tenant").text(&it.tenant);
+                        json.field("available").plain(it.available);
+                        json.field("claimed").plain(it.claimed);
+                    });
+                });
+                json.list("sets", &status.sets, |json, set| {
+                    json.object(|json| {
+                        json.field("name").text(&set.name);
+                        json.field("parts").plain(set.parts);
+                        json.field("dead").plain(set.dead);
+                        json.field("waiting_job").text(&set.waiting_job.to_string());
+                    });
+                });
             });
         });
     }
@@ -210,8 +233,13 @@ async fn list(context: &Context, name: &str) -> Result<()> {
             ..
         } = counts;
         if delayed + behind + dead > 0 {
+            let or_set = if status.sets.is_empty() {
+                ""
+            } else {
+                " or set"
+            };
             output::print(format!(
-                "{delayed} delayed, {behind} blocked by their group; {dead} dead\n"
+                "{delayed} delayed, {behind} blocked by their group{or_set}; {dead} dead\n"
             ))?;
         }
         if counts.completed > 0 {
@@ -220,9 +248,10 @@ async fn list(context: &Context, name: &str) -> Result<()> {
         if status.paused {
             output::print("the queue is paused\n")?;
         }
-        if info.claims.is_empty() {
-            return Ok(());
-        }
+    }
+    print_tenants_and_sets(context, &status)?;
+    if context.output.is_simple() && info.claims.is_empty() {
+        return Ok(());
     }
     let columns = [
         Column::Text("JOB"),
@@ -243,4 +272,33 @@ async fn list(context: &Context, name: &str) -> Result<()> {
         })
         .collect();
     table_or_columns(&context.output, &columns, cells)
+}
+
+fn print_tenants_and_sets(context: &Context, status: &QueueStatus) -> Result<()> {
+    if !status.tenants.is_empty() {
+        let columns = [
+            Column::Text("TENANT"),
+            Column::Number("AVAILABLE"),
+            Column::Number("CLAIMED"),
+        ];
+        let rows = status.tenants.iter().map(|it| {
+            let (available, claimed) = (it.available.to_string(), it.claimed.to_string());
+            vec![it.tenant.clone(), available, claimed]
+        });
+        table_or_columns(&context.output, &columns, rows.collect())?;
+    }
+    if !status.sets.is_empty() {
+        let columns = [
+            Column::Text("SET"),
+            Column::Number("PARTS LEFT"),
+            Column::Number("DEAD"),
+            Column::Text("WAITING JOB"),
+        ];
+        let rows = status.sets.iter().map(|set| {
+            let (parts, dead) = (set.parts.to_string(), set.dead.to_string());
+            vec![set.name.clone(), parts, dead, set.waiting_job.to_string()]
+        });
+        table_or_columns(&context.output, &columns, rows.collect())?;
+    }
+    Ok(())
 }

@@ -175,3 +175,45 @@ async fn a_job_that_kills_its_supervisor_uses_an_attempt() {
     let mut worker = Background::with_script(&server.address, "queue work q --retry-in=0", script);
     assert_eq!([worker.line().await, worker.line().await], ["1", "2"]);
 }
+
+#[tokio::test]
+async fn a_command_sees_the_tenant_and_the_set_of_its_job() {
+    let server = with_jobs(&["a --tenant=t --part-of=s", "b --after=s"]).await;
+    let pop = "queue pop q -q -- printenv BATON_JOB_TENANT BATON_JOB_PART_OF BATON_JOB_AFTER";
+    assert_eq!(server.ok(pop).await.out, "t\ns\n\n");
+    assert_eq!(server.ok(pop).await.out, "\n\ns\n");
+}
+
+#[tokio::test]
+async fn a_queue_shows_its_tenants_and_the_dead_parts_of_its_sets() {
+    let server = with_jobs(&["a --part-of=s", "b --after=s"]).await;
+    server.ctl("queue pop q --attempts=1 -- false").await;
+    server.ok("queue push q c --tenant=t").await;
+    let json = server.ok("queue list q -w json").await.out;
+    let queue: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(queue["tenants"][0]["tenant"], "t", "{json}");
+    assert_eq!(queue["sets"][0]["dead"], 1, "{json}");
+}
+
+#[tokio::test]
+async fn a_policy_stores_the_tenant_concurrency() {
+    let server = Server::start().await;
+    let line = "queue policy q --tenant-concurrency=2 -w json";
+    assert_eq!(server.ok(line).await.out, "{\"tenant_concurrency\":2}\n");
+}
+
+#[tokio::test]
+async fn a_revive_explains_why_it_skips_a_superseded_job() {
+    let server = with_jobs(&["old --unique=k"]).await;
+    server.ctl("queue pop q --attempts=1 -- false").await;
+    server.ok("queue push q new --unique=k").await;
+    server.ok("queue pop q").await;
+    assert!(
+        server
+            .ctl("queue revive q")
+            .await
+            .err
+            .contains("superseded")
+    );
+    assert!(server.ok("queue dead q").await.out.contains("superseded"));
+}

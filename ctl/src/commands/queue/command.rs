@@ -143,6 +143,14 @@ fn environment(job: &Job) -> Vec<(&'static str, String)> {
         ("BATON_FENCING_TOKEN", job.token().to_string()),
     ];
     // A NUL in a variable would keep the command from starting.
+    for (variable, name) in [
+        ("BATON_JOB_TENANT", job.tenant()),
+        ("BATON_JOB_PART_OF", job.part_of()),
+        ("BATON_JOB_AFTER", job.after()),
+    ] {
+        let name = name.filter(|it| !it.contains('\0')).unwrap_or_default();
+        environment.push((variable, name.to_owned()));
+    }
     let header = |name| headers.get(name).filter(|it| !it.contains('\0')).cloned();
     if let Some(parent) = header("traceparent") {
         // An inherited state belongs to another trace.
@@ -176,6 +184,7 @@ pub const RETURNED: &str = "was returned to its position in the queue";
 pub fn describe(failed: &Failed) -> &'static str {
     match failed {
         Failed::Dead => "failed and was moved to the dead-letter queue",
+        Failed::Superseded => "failed and was deleted, because a newer job replaces it",
         _ => "failed and will be retried",
     }
 }

@@ -31,7 +31,8 @@ so the command should be idempotent.
 The command's environment has BATON_JOB_ID, BATON_JOB_QUEUE, BATON_JOB_ATTEMPT, BATON_JOB_ENQUEUED
 (for a scheduled job, its tick) and BATON_JOB_HEADERS (a JSON object). The headers traceparent,
 tracestate and baggage also become TRACEPARENT, TRACESTATE and BAGGAGE. With BATON_LOCK_KEY and
-BATON_FENCING_TOKEN, `batonctl put --fence` writes only while this worker still holds the claim."
+BATON_FENCING_TOKEN, `batonctl put --fence` writes only while this worker still holds the claim.
+BATON_JOB_TENANT, BATON_JOB_PART_OF and BATON_JOB_AFTER are empty unless the push has set them."
 )]
 pub struct Pop {
     /// Queue name

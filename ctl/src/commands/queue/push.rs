@@ -37,6 +37,15 @@ pub struct Push {
     /// Ordering group: jobs in the same group are processed one at a time, in push order
     #[arg(long)]
     group: Option<String>,
+    /// Tenant of the job: within a priority, tenants take turns
+    #[arg(long)]
+    tenant: Option<String>,
+    /// Add the job to this set, which another job can wait for with --after
+    #[arg(long, value_name = "SET")]
+    part_of: Option<String>,
+    /// Block the job until all parts of this set have completed. Push the parts first
+    #[arg(long, value_name = "SET")]
+    after: Option<String>,
     /// Deduplication key: if the queue already has a job with this key, print that job's ID instead of adding another
     #[arg(long, value_name = "KEY")]
     unique: Option<String>,
@@ -135,6 +144,15 @@ impl Push {
         }
         if let Some(group) = &self.group {
             job = job.group(group);
+        }
+        if let Some(tenant) = &self.tenant {
+            job = job.tenant(tenant);
+        }
+        if let Some(set) = &self.part_of {
+            job = job.part_of(set);
+        }
+        if let Some(set) = &self.after {
+            job = job.after(set);
         }
         if let Some(key) = &self.unique {
             job = job.key(key);

@@ -187,10 +187,16 @@ pub async fn revive(context: &Context, name: &str, jobs: &[JobId]) -> Result<u64
         None if all => count_with_progress(queue.revive_all(), "revived", dead).await?,
         None => with_queue(context, name, async |it| it.revive(jobs).await).await?,
     };
-    if all && revived < dead {
-        let skipped = job_count(dead - revived);
+    let requested = match all {
+        true => dead,
+        false => BTreeSet::from_iter(jobs).len() as u64,
+    };
+    if revived < requested {
+        let skipped = job_count(requested - revived);
         output::print_stderr(format_args!(
-            "batonctl: {skipped} not revived: a job stays dead-lettered while another job has the same deduplication key"
+            "batonctl: {skipped} not revived: a job is skipped if it is not dead-lettered, if \
+             another job has the same deduplication key, or if a newer job has superseded it. To \
+             run a superseded job anyway, pass only its ID"
         ));
     }
     Ok(revived)

@@ -78,6 +78,14 @@ fn fields(job: &JobInfo) -> impl Iterator<Item = (&'static str, String)> {
         ("Completed", job.completed.map(timestamp)),
         ("Group", job.group.clone()),
         ("Dedup key", job.key.clone()),
+        ("Tenant", job.tenant.clone()),
+        ("Part of", job.part_of.clone()),
+        ("After", job.after.clone()),
+        (
+            "Superseded",
+            job.is_superseded
+                .then(|| "a newer job with its key was pushed".to_owned()),
+        ),
         ("Worker", claim.map(|claim| claim.label.clone())),
         ("Session", claim.map(|claim| claim.session.to_string())),
         ("Token", claim.map(|claim| claim.token.to_string())),
@@ -142,6 +150,9 @@ pub(super) fn write_json(json: Value<'_>, job: &JobInfo) {
             ("last_error", &job.last_error),
             ("group", &job.group),
             ("key", &job.key),
+            ("tenant", &job.tenant),
+            ("part_of", &job.part_of),
+            ("after", &job.after),
         ] {
             json.text(name, text.as_deref().unwrap_or_default());
         }
@@ -167,6 +178,9 @@ pub(super) fn write_json(json: Value<'_>, job: &JobInfo) {
             if let Some(number) = number {
                 json.field(name).plain(number);
             }
+        }
+        if job.is_superseded {
+            json.field("superseded").plain(true);
         }
         if job.is_isolated {
             json.field("isolated").plain(true);

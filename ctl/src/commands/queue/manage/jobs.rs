@@ -16,8 +16,8 @@ const PREVIEW_CHARS: usize = 40;
 /// List a queue's jobs without claiming them
 #[derive(Args, Debug)]
 #[command(after_help = "\
-Available jobs are listed in delivery order, and delayed jobs by due time. Only JSON output has
-whole payloads, outputs and failures.
+Available jobs are listed in delivery order, ignoring the turns of tenants, and delayed jobs by due
+time. Only JSON output has whole payloads, outputs and failures.
 
 Examples:
   batonctl queue jobs mails
@@ -110,7 +110,10 @@ fn preview(text: &str) -> String {
 }
 
 fn row(job: &JobInfo) -> Vec<String> {
+    let awaits_isolation = job.state == JobState::Delayed && job.due.is_none();
     let details = [
+        job.is_superseded.then(|| "superseded".to_owned()),
+        awaits_isolation.then(|| "waits for isolation".to_owned()),
         job.due.map(|due| format!("due {}", timestamp(due))),
         job.claim.as_ref().map(|claim| match &*claim.label {
             "" => format!("session {}", claim.session),
@@ -120,6 +123,9 @@ fn row(job: &JobInfo) -> Vec<String> {
         job.completed
             .map(|at| format!("completed {}", timestamp(at))),
         job.group.as_ref().map(|group| format!("group {group}")),
+        job.tenant.as_ref().map(|name| format!("tenant {name}")),
+        job.part_of.as_ref().map(|name| format!("part of {name}")),
+        job.after.as_ref().map(|name| format!("after {name}")),
         job.last_error.as_deref().map(preview),
     ];
     let details: Vec<String> = details.into_iter().flatten().collect();

@@ -59,6 +59,9 @@ struct Changes {
     /// Maximum number of jobs claimed concurrently, across all workers
     #[arg(long, value_name = "NUMBER")]
     concurrency: Option<u32>,
+    /// Maximum number of one tenant's jobs claimed concurrently
+    #[arg(long, value_name = "NUMBER")]
+    tenant_concurrency: Option<u32>,
     /// How long an acknowledged job and its output are kept
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     completed_retention: Option<Duration>,
@@ -92,6 +95,7 @@ enum Setting {
     Capacity,
     DeadRetention,
     Concurrency,
+    TenantConcurrency,
     CompletedRetention,
     RateLimit,
     RatePeriod,
@@ -114,6 +118,10 @@ impl Policy {
 
     /// Returns whether the server has applied the changes.
     async fn set_on_server(&self, context: &Context) -> Result<bool> {
+        // An older member would ignore the setting. The library reports the error.
+        if self.changes.tenant_concurrency.is_some() && !context.client.has_job_relations().await? {
+            return Ok(false);
+        }
         let Some(request) = self.changes.request(&self.name) else {
             return Ok(false);
         };
@@ -147,6 +155,7 @@ impl Changes {
             Capacity: capacity = self.capacity,
             DeadRetention: dead_retention_ms = millis(self.dead_retention),
             Concurrency: concurrency = self.concurrency,
+            TenantConcurrency: tenant_concurrency = self.tenant_concurrency,
             CompletedRetention: completed_retention_ms = millis(self.completed_retention),
             RateLimit: rate_limit = self.rate_limit,
             RatePeriod: rate_period_ms = millis(self.rate_period)
@@ -175,6 +184,7 @@ impl Changes {
             Capacity: capacity = capacity,
             DeadRetention: dead_retention = dead_retention,
             Concurrency: concurrency = concurrency,
+            TenantConcurrency: tenant_concurrency = tenant_concurrency,
             CompletedRetention: completed_retention = completed_retention,
             RateLimit: rate_limit = rate_limit,
             RatePeriod: rate_period = rate_period
@@ -209,6 +219,11 @@ fn rows(policy: &QueuePolicy) -> Vec<Vec<String>> {
         ),
         ("rate-limit", number(policy.rate_limit), "unlimited"),
         ("rate-period", time(policy.rate_period), "1s"),
+        (
+            "tenant-concurrency",
+            number(policy.tenant_concurrency),
+            "unlimited",
+        ),
     ];
     let row = |(name, value, default): (&str, Option<String>, &str)| {
         vec![
@@ -234,6 +249,10 @@ pub(super) fn write_json(json: Value<'_>, policy: &QueuePolicy) {
         ("completed_retention_ms", millis(policy.completed_retention)),
         ("rate_limit", policy.rate_limit.map(u128::from)),
         ("rate_period_ms", millis(policy.rate_period)),
+        (
+            "tenant_concurrency",
+            policy.tenant_concurrency.map(u128::from),
+        ),
     ];
     json.object(|json| {
         for (name, value) in fields {
