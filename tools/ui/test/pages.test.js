@@ -259,6 +259,18 @@ test("a completed job shows its output and links to its follow-ups", async () =>
     await ui.shows("Payload next step")
 })
 
+test("a queue shows its tenants and the dead parts of its sets, with their names as text", async () => {
+    const queue = "fan-in"
+    await cluster.push(queue, 3, () => ({ tenant: MARKUP, part_of: MARKUP }))
+    await cluster.push(queue, 1, () => ({ after: MARKUP }))
+    await cluster.deadLetter(queue, 1, "timeout")
+    await ui.go(`queue/${queue}`)
+    await ui.hasRows("Largest tenants", ["Tenant", "Available"], [`${MARKUP} | 2`])
+    await ui.hasRows("Awaited sets", ["Set", "Parts left", "Dead parts"], [`${MARKUP} | 3 | 1`])
+    await ui.main.getByRole("table", { name: "Awaited sets" }).getByRole("link").last().click()
+    await ui.shows(`After set ${MARKUP}`)
+})
+
 test("the error filter hides other jobs, and the actions that would affect them", async () => {
     await cluster.push("errors", 2)
     for (const reason of ["timeout", "Connection refused"]) await cluster.deadLetter("errors", 1, reason)

@@ -8,7 +8,7 @@ import { query } from "../core/poll.js"
 import { showMore, table } from "../core/table.js"
 import { badge, code, empty, facts, loaded, muted, nameLink, pageHeader, pageLink } from "../core/widgets.js"
 import { relativeTime, section, sessionLink } from "../core/widgets.js"
-import { jobActions, jobLink, payloadOf, progressView, STATES, timeLeft } from "./jobs.js"
+import { dueTime, jobActions, jobLink, payloadOf, progressView, STATES, supersededBadge, timeLeft } from "./jobs.js"
 
 /** @param {string} path The queue and the ID, separated by "/". */
 export function jobPage(path) {
@@ -17,7 +17,7 @@ export function jobPage(path) {
     const state = STATES.find(({ state }) => state === result.value?.state)
     const header = pageHeader(code(id), {
         parent: [pageLink("queues", "Queues"), " / ", nameLink("queue", queue, { state: state?.title.toLowerCase() })],
-        status: state && badge(state.tone, state.title),
+        status: state && [badge(state.tone, state.title), supersededBadge(result.value?.job)],
         tools: state && jobActions(queue, state.state, [id]),
     })
     if (result.error?.reason === "NOT_FOUND") {
@@ -66,7 +66,7 @@ function jobDetails(queue, info) {
 const jobFacts = ({ job = {}, ...info }) =>
     facts({
         Enqueued: relativeTime(job.enqueued_ms),
-        Due: info.due_ms && relativeTime(info.due_ms),
+        Due: info.state === "DELAYED" && dueTime(info),
         Died: info.died_ms && relativeTime(info.died_ms),
         Completed: info.completed_ms && relativeTime(info.completed_ms),
         Attempts: [number(job.attempt), !!job.max_attempts && ` of ${number(job.max_attempts)}`],
@@ -74,6 +74,9 @@ const jobFacts = ({ job = {}, ...info }) =>
         "Time left": timeLeft(info),
         Priority: number(info.priority),
         Group: job.group && code(job.group),
+        Tenant: job.tenant && code(job.tenant),
+        "Part of set": job.part_of && code(job.part_of),
+        "After set": job.after && code(job.after),
         "Deduplication key": job.key && code(job.key),
         Worker: info.session ? sessionLink(info.session, info.worker) : escapeText(info.worker),
         "Fencing token": job.fencing_token,

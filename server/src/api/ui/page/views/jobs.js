@@ -8,7 +8,7 @@ import { count, duration, int, number, truncate } from "../core/format.js"
 import { query, redraw } from "../core/poll.js"
 import { route, url } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
-import { code, detail, empty, loaded, muted, relativeTime, searchBox, section, sessionLink } from "../core/widgets.js"
+import { badge, code, detail, empty, loaded, muted, relativeTime, searchBox, section, sessionLink } from "../core/widgets.js"
 
 /** @import { Tone } from "../core/widgets.js" */
 
@@ -23,14 +23,14 @@ export const STATES = [
         title: "Delayed",
         stat: "delayed",
         tone: "warn",
-        meaning: "Delayed jobs are not due yet, or are in retry backoff.",
+        meaning: "Delayed jobs are not due yet, are in retry backoff, or wait for isolation.",
     },
     {
         state: "BLOCKED",
         title: "Blocked",
         stat: "behind",
         tone: "neutral",
-        meaning: "Blocked jobs wait for an earlier job of their group.",
+        meaning: "Blocked jobs wait for an earlier job of their group, or for the parts of a set.",
     },
     { state: "DEAD", title: "Dead", stat: "dead", tone: "bad", meaning: "Dead jobs have exhausted their attempts." },
     {
@@ -66,6 +66,13 @@ export const progressView = ({ percent = 0, message }) => [
 /** @param {pb.JobInfo} info */
 export const timeLeft = ({ time_left_ms }) =>
     time_left_ms !== undefined && (int(time_left_ms) > 0 ? duration(time_left_ms) : h("span", { class: "bad" }, "Expired"))
+
+/** @param {pb.JobInfo} info */
+export const dueTime = ({ due_ms }) => (due_ms ? relativeTime(due_ms) : "Waits for isolation")
+
+/** @param {pb.Job | undefined} job */
+export const supersededBadge = job =>
+    job?.superseded && badge("neutral", "Superseded", "A newer job with its key was pushed. Reviving it runs the older payload.")
 
 /**
  * A form that opens the page of a job.
@@ -146,7 +153,7 @@ function bulkActions(queue, { state, title }, total) {
     const jobs = `all ${title.toLowerCase()} jobs of ${escapeText(queue)}`
     const text = `The queue has ${number(total)} at present. Deleted jobs cannot be recovered.`
     if (state === "DEAD") {
-        const revive = `The queue has ${number(total)} at present. Each job is requeued with its attempt count reset.`
+        const revive = `The queue has ${number(total)} at present. Each job is requeued with its attempt count reset, unless it is superseded or its key is in use.`
         return [
             dialogButton("Revive all", { title: `Revive ${jobs}?`, text: revive, run: () => reviveJobs(queue) }),
             dialogButton("Discard all", { title: `Discard ${jobs}?`, text, danger: true, run: () => discardJobs(queue) }),
@@ -212,6 +219,7 @@ function jobTable(label, queue, state, jobs) {
     /** @param {pb.JobInfo} info */
     const summary = ({ job = {} }) => [
         previewLine(job),
+        supersededBadge(job),
         job.last_error && h("div", { class: "detail bad clamp" }, truncate(job.last_error, PREVIEW_LENGTH)),
     ]
     return table(label, jobs, idOf, [
@@ -226,6 +234,9 @@ function jobTable(label, queue, state, jobs) {
             cell: info => [
                 jobLink(queue, idOf(info), shortId(idOf(info))),
                 info.job?.group && detail("Group ", code(info.job.group)),
+                info.job?.tenant && detail("Tenant ", code(info.job.tenant)),
+                info.job?.part_of && detail("Part of ", code(info.job.part_of)),
+                info.job?.after && detail("After ", code(info.job.after)),
             ],
         },
         { title: "Payload", class: hasOutput ? "half" : "wide", cell: summary },
@@ -238,7 +249,7 @@ function jobTable(label, queue, state, jobs) {
         },
         jobs.some(timeLeft) && { title: "Time left", class: "number", cell: timeLeft },
         { title: "Attempts", class: "number minor", cell: info => number(info.job?.attempt) },
-        state === "DELAYED" && { title: "Due", cell: info => relativeTime(info.due_ms) },
+        state === "DELAYED" && { title: "Due", cell: dueTime },
         state === "DEAD" || state === "COMPLETED"
             ? { title: state === "DEAD" ? "Died" : "Completed", cell: info => relativeTime(info.died_ms ?? info.completed_ms) }
             : { title: "Enqueued", class: "minor", cell: info => relativeTime(info.job?.enqueued_ms) },
@@ -246,8 +257,11 @@ function jobTable(label, queue, state, jobs) {
     ])
 }
 
-/** The IDs of neighbouring jobs differ at their end. */
-const shortId = (/** @type {string} */ id) => (id.length > 16 ? `…${id.slice(-15)}` : id)
+/** The IDs of neighbouring jobs differ at their end, before the hashes of a tenant or set. */
+export function shortId(/** @type {string} */ id) {
+    const name = id.replace(/\..*/, "…")
+    return name.length > 16 ? `…${name.slice(-15)}` : name
+}
 
 /** @param {pb.Job | pb.JobOutput} content */
 const previewLine = content => h("div", { class: "mono clamp" }, truncate(preview(content), PREVIEW_LENGTH) || muted("(empty)"))

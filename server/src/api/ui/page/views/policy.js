@@ -10,6 +10,7 @@ import { facts, muted, section } from "../core/widgets.js"
 const SETTINGS = [
     { name: "attempts", title: "Attempts", unset: "Unlimited" },
     { name: "concurrency", title: "Concurrency", unset: "Unlimited" },
+    { name: "tenant_concurrency", title: "Tenant concurrency", unset: "Unlimited" },
     { name: "capacity", title: "Capacity", unset: "Unlimited" },
     { name: "time_limit_ms", title: "Time limit", unit: "ms", unset: "Set by the worker" },
     { name: "backoff_ms", title: "Backoff", unit: "ms", unset: "1 s" },
@@ -48,7 +49,10 @@ export function policySection(queue, policy) {
             // Send only the changes, so that a concurrent change of another setting survives.
             const changes = SETTINGS.map(({ name }) => name).filter(name => values[name] !== String(policy[name] ?? ""))
             const set = Object.fromEntries(changes.filter(name => values[name]).map(name => [name, values[name]]))
-            await call("/v1/queue/policy", { queue, policy: set, unset: changes.filter(name => !values[name]) })
+            const saved = await call("/v1/queue/policy", { queue, policy: set, unset: changes.filter(name => !values[name]) })
+            // A load balancer can send the call to an older member than the one that served the page.
+            if (set.tenant_concurrency && !saved.policy?.tenant_concurrency)
+                throw new Error("an older member has ignored the tenant concurrency: upgrade all members")
             return "Saved the policy."
         },
     })

@@ -11,7 +11,7 @@ import { route, url, urlWith } from "../core/route.js"
 import { actionsColumn, pager, showMore, table } from "../core/table.js"
 import { badge, code, commandHint, emptyList, loaded, muted, nameLink, pageHeader, pageLink, queryList } from "../core/widgets.js"
 import { searchBox, section, tally, tiles } from "../core/widgets.js"
-import { jobList, jobLookup, STATES } from "./jobs.js"
+import { jobLink, jobList, jobLookup, shortId, STATES } from "./jobs.js"
 import { placeLink } from "./locks.js"
 import { policySection } from "./policy.js"
 import { problemCallouts, problemsAt, titleOf, toneOf } from "./problems.js"
@@ -107,6 +107,8 @@ export function queuePage(queue) {
                     { title: "Idle workers", value: tally(info.stats?.waiting) },
                 ]),
                 current && jobList(queue, current, int(info.stats?.[current.stat])),
+                info.sets && section("Awaited sets", setTable(queue, info.sets)),
+                info.tenants && section("Largest tenants", tenantTable(info.tenants)),
                 idle.length > 0 && section("Idle workers", workerList(queue, idle)),
                 schedules.length > 0 && section("Schedules", scheduleTable(schedules, false)),
                 policySection(queue, info.policy ?? {}),
@@ -114,6 +116,30 @@ export function queuePage(queue) {
         }),
     ]
 }
+
+/** @param {pb.TenantInfo[]} tenants */
+const tenantTable = tenants =>
+    table("Largest tenants", tenants, info => info.tenant, [
+        { title: "Tenant", class: "name", cell: info => code(info.tenant) },
+        { title: "Available", class: "number", cell: info => tally(info.available) },
+        { title: "Claimed", class: "number", cell: info => tally(info.claimed) },
+    ])
+
+/**
+ * @param {string} queue
+ * @param {pb.JobSetInfo[]} sets
+ */
+const setTable = (queue, sets) =>
+    table("Awaited sets", sets, set => set.name, [
+        { title: "Set", class: "name", cell: set => code(set.name) },
+        { title: "Parts left", class: "number", cell: set => tally(set.parts) },
+        {
+            title: "Dead parts",
+            class: "number",
+            cell: ({ dead }) => (dead ? h("a", { href: url("queue", queue, { state: "dead" }) }, tally(dead, "bad")) : tally(0)),
+        },
+        { title: "Waiting job", cell: ({ waiting_job = "" }) => jobLink(queue, waiting_job, shortId(waiting_job)) },
+    ])
 
 /** @param {string} queue */
 function charts(queue) {
