@@ -7,7 +7,9 @@ use baton_recipes::{Error, Failed, LossReason, NewJob};
 use baton_test_cluster::grpc_proxy::Action;
 use tokio::sync::watch;
 
-use crate::queue_support::{CLAIMS, PAUSED, ROOT, WAIT_QUEUE, claims, mail, store_policy};
+use crate::queue_support::{
+    CLAIMS, PAUSED, ROOT, WAIT_QUEUE, claims, is_server_path, mail, store_policy,
+};
 use crate::support::{Server, on_both};
 
 const HOUR: Duration = Duration::from_secs(3600);
@@ -188,7 +190,12 @@ on_both! {
             });
             server.client.txn(due.fold(Txn::new(), Txn::then)).await.unwrap();
         }
-        let _job = queue.try_pop().await.unwrap().unwrap();
-        assert!(server.count(&later).await >= 150);
+        let job = queue.try_pop().await.unwrap().unwrap();
+        let mut promoted = server.client.get(Get::prefix(format!("{ROOT}item/"))).await.unwrap().kvs;
+        if is_server_path(&server).await {
+            // The leader promotes due jobs too, at other revisions.
+            promoted.retain(|entry| entry.create_revision == job.token().revision());
+        }
+        assert!(promoted.len() <= 150);
     }
 }
