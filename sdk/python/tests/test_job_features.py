@@ -43,12 +43,9 @@ def test_output_and_follow_up_pass_through_middleware(baton_server, jobs, name, 
     assert (follow_up.headers, follow_up.priority) == ({**TRACE, "stamped-for": f"{name}-next"}, 7)
 
 
-def test_refused_follow_up_fails_the_job(client, jobs, name):
-    full = client.queue(f"{name}-full")
-    full.set_policy(baton.QueuePolicy(capacity=1))
-    full.push("x")
-    with jobs.worker(handlers.continue_in), pytest.raises(baton.JobDead, match="QueueFull"):
-        jobs.wait(jobs.push(f"{name}-full", attempts=1).id, PATIENCE)
+def test_refused_follow_up_fails_the_job(jobs):
+    with jobs.worker(handlers.continue_in), pytest.raises(baton.JobDead, match="Invalid"):
+        jobs.wait(jobs.push("bad/name", attempts=1).id, PATIENCE)
 
 
 def test_limits_are_enforced_in_the_call_that_exceeds_them(client, jobs, name):

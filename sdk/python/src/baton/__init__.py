@@ -62,6 +62,7 @@ from .records import (
     JobOutput,
     JobProgress,
     JobRef,
+    JobSetInfo,
     JobState,
     KeyEvent,
     KeyValue,
@@ -78,6 +79,7 @@ from .records import (
     Schedule,
     ScheduleRun,
     SessionState,
+    TenantInfo,
 )
 from .sharding import ShardFailure, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo, shard_of
 
@@ -117,6 +119,7 @@ __all__ = [
     "JobOutput",
     "JobProgress",
     "JobRef",
+    "JobSetInfo",
     "JobState",
     "KeyEvent",
     "KeyValue",
@@ -165,6 +168,7 @@ __all__ = [
     "ShardWorker",
     "ShardWorkerInfo",
     "Signal",
+    "TenantInfo",
     "Unavailable",
     "Unsupported",
     "View",

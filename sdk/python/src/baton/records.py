@@ -36,11 +36,12 @@ OnDuplicate = Literal["SKIP", "RUN_AFTER", "REPLACE"]
 """The effect of a push whose key is in use.
 
 `SKIP` pushes nothing. `RUN_AFTER` pushes a job only if the existing one is running, and starts it afterwards. `REPLACE`
-does the same, and also gives the new payload to a job that is still waiting. A running job is not retried.
+does the same, and also gives the new payload to a job that is still waiting.
+A running job is superseded: it is deleted however its attempt ends. A dead job is deleted at once.
 """
 
 JobState = Literal["AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED"]
-"""`DELAYED` includes retry backoff. A `BLOCKED` job is behind an earlier job of its group."""
+"""`DELAYED` includes retry backoff. A `BLOCKED` job waits for its group or for a set."""
 
 Status = Literal["READY", "DRAINING", "FAILING"]
 
@@ -121,6 +122,9 @@ class NewJob:
     time_limit: Duration | None = None
     start_at: datetime | None = None
     on_duplicate: OnDuplicate = "SKIP"
+    tenant: str = ""
+    part_of: str = ""
+    after: str = ""
 
 
 @dataclass(frozen=True)
@@ -139,6 +143,8 @@ class DeadJob:
     data: bytes
     attempts: int
     last_error: str
+    superseded: bool = False
+    """See `JobInfo.superseded`."""
 
 
 @dataclass(frozen=True)
@@ -203,7 +209,7 @@ class JobInfo:
     """The last five failed attempts, oldest first."""
     enqueued_at: datetime | None
     due_at: datetime | None
-    """When a delayed job becomes available."""
+    """When a delayed job becomes available. `None` for a suspect that waits for isolation."""
     finished_at: datetime | None
     """When the job was completed or dead-lettered."""
     worker: str
@@ -212,6 +218,11 @@ class JobInfo:
     output: JobOutput | None
     follow_ups: list[JobRef]
     """The jobs that were pushed with the acknowledgement of a completed job."""
+    tenant: str = ""
+    part_of: str = ""
+    after: str = ""
+    superseded: bool = False
+    """Whether the job is dead, and a newer job with its key has been pushed. See `Queue.revive`."""
 
 
 @dataclass(frozen=True)
@@ -244,6 +255,8 @@ class QueuePolicy:
     rate_limit: int | None = None
     """Maximum number of jobs that all workers together claim per `rate_period`, which defaults to 1 s."""
     rate_period: float | None = None
+    tenant_concurrency: int | None = None
+    """Maximum number of one tenant's jobs that run at once. Jobs without a tenant have no limit."""
 
     # Not generated, because a duration may be passed as a timedelta but is always read in seconds.
     def __init__(
@@ -259,11 +272,31 @@ class QueuePolicy:
         completed_retention: Duration | None = None,
         rate_limit: int | None = None,
         rate_period: Duration | None = None,
+        tenant_concurrency: int | None = None,
     ) -> None:
         arguments = dict(locals())
         for name in QueuePolicy.__annotations__:
             value = arguments[name]
             object.__setattr__(self, name, value.total_seconds() if isinstance(value, timedelta) else value)
+
+
+@dataclass(frozen=True)
+class TenantInfo:
+    """A tenant's job counts. `available` includes the jobs that `tenant_concurrency` holds back."""
+
+    tenant: str
+    available: int
+    claimed: int
+
+
+@dataclass(frozen=True)
+class JobSetInfo:
+    """A set that a job waits for. `parts` counts the unfinished parts, including the dead ones."""
+
+    name: str
+    parts: int
+    dead: int
+    waiting_job: str
 
 
 @dataclass(frozen=True)
@@ -274,6 +307,10 @@ class QueueInfo:
     policy: QueuePolicy
     paused: bool
     oldest_age: float | None
+    tenants: tuple[TenantInfo, ...] = ()
+    """The ten largest tenants, largest first."""
+    sets: tuple[JobSetInfo, ...] = ()
+    """Up to ten sets: first those with the most dead parts, then the largest."""
 
 
 @dataclass(frozen=True)

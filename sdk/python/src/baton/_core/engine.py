@@ -59,7 +59,7 @@ class Engine:
         self._shutdown: asyncio.Task[None] | None = None
         self._close_deferred = False
         self._reported: SessionState = "idle"
-        self._has_job_options = False
+        self._capabilities: set[str] = set()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that close() cancels."""
@@ -110,13 +110,13 @@ class Engine:
     async def write(self, path: str, body: Json) -> Json:
         return await self.send(Request(path, body, request_id(), write=True))
 
-    async def require_job_options(self, feature: str, *until: Signal, deadline: float | None = None) -> None:
+    async def require(self, capability: str, feature: str, *until: Signal, deadline: float | None = None) -> None:
         """Raises `Unsupported` if the cluster lacks the capability. Caches only a positive result."""
-        if not self._has_job_options:
+        if capability not in self._capabilities:
             found = await self.send(Request("/v1/capabilities", {}, deadline=deadline, until=until))
-            if wire.JOB_OPTIONS not in found.get("features", ()):
-                raise wire.no_job_options(feature)
-            self._has_job_options = True
+            if capability not in found.get("features", ()):
+                raise wire.unsupported(capability, feature)
+            self._capabilities.add(capability)
 
     def state(self) -> SessionState:
         """Reads the clock. May be called from any thread."""

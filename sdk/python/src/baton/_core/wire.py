@@ -15,6 +15,7 @@ Json = dict[str, Any]
 T = TypeVar("T")
 
 JOB_OPTIONS = "job-options"
+JOB_RELATIONS = "job-relations"
 
 _ERRORS: dict[str, type[errors.BatonError]] = {
     "INVALID_ARGUMENT": errors.Invalid,
@@ -47,9 +48,9 @@ def is_refusal(error: errors.BatonError) -> bool:
     return isinstance(error, errors.Lost) or error.reason in _ERRORS
 
 
-def no_job_options(feature: str) -> errors.Unsupported:
+def unsupported(capability: str, feature: str) -> errors.Unsupported:
     return errors.Unsupported(
-        f"{feature} needs the capability {JOB_OPTIONS!r}, which the cluster lacks; upgrade all members"
+        f"{feature} needs the capability {capability!r}, which the cluster lacks; upgrade all members"
     )
 
 

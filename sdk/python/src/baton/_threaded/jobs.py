@@ -152,7 +152,7 @@ class Queue:
         return self._run(self._inner.stats)
 
     def info(self) -> QueueInfo:
-        """Returns the queue's policy, pause state and job counts."""
+        """Returns the queue's policy, pause state, job counts, and largest tenants and sets."""
         return self._run(self._inner.info)
 
     def pause(self) -> None:
@@ -180,7 +180,10 @@ class Queue:
         return self._run(lambda: self._inner.dead(after=after, limit=limit))
 
     def revive(self, ids: Iterable[str] | None = None) -> int:
-        """Requeues the given dead-lettered jobs, or all of them. Returns how many were requeued."""
+        """Requeues the given dead-lettered jobs, or all of them. Returns how many were requeued.
+
+        A superseded job is requeued only if it is the only one in `ids`.
+        """
         listed = None if ids is None else wire.many("ids", ids)
         return self._run(lambda: self._inner.revive(listed))
 

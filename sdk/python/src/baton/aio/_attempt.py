@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from .._core import wire
 from .._core.log import log
-from .._core.timing import Interrupted, Signal, now, uncancellable, wait_any
+from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
-from ..errors import BatonError, Lost, Postpone
+from ..errors import BatonError, Invalid, Lost, Postpone, QueueFull, Unsupported
 from ..hooks import Operation, Outcome
 from . import _outcome
 from ._job import Job, Origin
@@ -29,6 +29,10 @@ _EXTENSION_TIMEOUT = 1.0
 _HUNG_AFTER = 2.0
 # Time for the task that waits for an abandoned thread or process to end.
 _DETACH_TIMEOUT = 0.1
+# A worker may need the job's slot to drain a full queue of its own. It therefore waits only this
+# long for room, and then postpones the job.
+_OWN_QUEUE_TIMEOUT = 5.0
+_OWN_QUEUE_DELAY_MS = 1000
 
 
 @dataclass(frozen=True)
@@ -80,7 +84,7 @@ class Attempt:
             verdict = await self._handle() if await self._admit() else Verdict("return", self._claim.error())
             self.admitted._set()
             self._claim.end()
-            result = self._classify(verdict, await self._settle(verdict))
+            result = await self._settle(verdict)
         finally:
             self.admitted._set()
             self.settled._set()
@@ -238,8 +242,8 @@ class Attempt:
                 self.job._abandoned._set()
                 await uncancellable(wait_any(now() + _DETACH_TIMEOUT, handler))
 
-    async def _settle(self, verdict: Verdict) -> BatonError | None:
-        """Reports the outcome to the application and the server. Returns the error if the server did not accept it."""
+    async def _settle(self, verdict: Verdict) -> tuple[Outcome, BaseException | None]:
+        """Reports the outcome to the application and the server. Returns the hooks' result."""
         worker, loss = self._worker, self._claim.loss()
         fields: Json = {}
         if verdict.verb == "acknowledge":
@@ -254,7 +258,10 @@ class Attempt:
         # The server can refuse effects, which would fail the other acknowledgements of the same claim.
         is_plain = verdict.verb == "acknowledge" and not loss and not self.job._effects
         try:
-            if not (is_plain and await worker._acknowledge_with_claim(self.job)):
+            if "follow_ups" in fields:
+                if fallback := await self._acknowledge_with_follow_ups({**self.job._identity(), **fields}):
+                    return await self._settle(fallback)
+            elif not (is_plain and await worker._acknowledge_with_claim(self.job)):
                 await worker._deliver(f"/v1/queue/{verdict.verb}", {**self.job._identity(), **fields}, request_id())
         except BatonError as error:
             if not isinstance(error, Lost):
@@ -265,8 +272,34 @@ class Attempt:
             is_gone = isinstance(error, Lost) and not (verdict.is_success and self.job._effects)
             if (verdict.is_success or verdict.verb == "fail") and wire.is_refusal(error) and not is_gone:
                 await self._fail_refused(error)
-            return error
-        return None
+            return self._classify(verdict, error)
+        return self._classify(verdict, None)
+
+    async def _acknowledge_with_follow_ups(self, body: Json) -> Verdict | None:
+        """Retries while a queue is full. Returns the outcome to send instead if it gives up."""
+        worker, refusals, deadline = self._worker, 0, math.inf
+        while now() < deadline:
+            try:
+                await worker._deliver("/v1/queue/acknowledge", body, request_id())
+                return None
+            except Invalid as error:
+                # `then_push` does no IO, so it cannot check the capability.
+                if "unknown field" in str(error):
+                    missing = wire.unsupported(wire.JOB_RELATIONS, "a follow-up with a tenant or a set")
+                    raise Unsupported(str(missing), "UNSUPPORTED") from None
+                raise
+            except QueueFull as error:
+                if not refusals:
+                    waiting = QueueFull(f"job {self.job.id} waits to push its follow-ups: {error}", error.reason)
+                    worker._report(waiting, queue=self._terms.queue)
+                    if any(each["queue"] in worker._queues for each in body["follow_ups"]):
+                        deadline = now() + _OWN_QUEUE_TIMEOUT
+                await worker._grace_over.wait(backoff(refusals))
+                # A lost session is about to expire, which would count the attempt.
+                if worker._grace_over.is_set() or self._claim.session.error() or worker._enclosure.loss():
+                    return Verdict("return", error)
+                refusals += 1
+        return Verdict("return", delay_ms=_OWN_QUEUE_DELAY_MS)
 
     async def _fail_refused(self, refusal: BatonError) -> None:
         body = {**self.job._identity(), **_outcome.failure(refusal, self._max_attempts, with_stack_trace=False)}

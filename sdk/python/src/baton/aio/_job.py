@@ -75,6 +75,9 @@ class BaseJob(ABC):
         self.last_error: str = message.get("last_error", "")
         self.group: str = message.get("group", "")
         self.key: str = message.get("key", "")
+        self.tenant: str = message.get("tenant", "")
+        self.part_of: str = message.get("part_of", "")
+        self.after: str = message.get("after", "")
         self.headers: dict[str, str] = message.get("headers", {})
 
     def __repr__(self) -> str:
@@ -140,10 +143,11 @@ class BaseJob(ABC):
         """Adds a follow-up: a job that is pushed atomically with the acknowledgement of this one. Does no IO.
 
         An empty `queue` means the job's own. Raises `Invalid` beyond 1000 follow-ups or 1 MiB in total. If the server
-        refuses a follow-up, for example because its queue is full, none is pushed and the attempt fails.
+        refuses a follow-up, none is pushed and the attempt fails. A full queue is the exception:
+        the worker keeps the job and waits for room.
         """
         if not self._origin.has_job_options:
-            raise wire.no_job_options("then_push")
+            raise wire.unsupported(wire.JOB_OPTIONS, "then_push")
         job, middleware = NewJob(payload, **options), self._origin.push_middleware
         follow_up, size = _push.encode_follow_up(queue or self.queue, job, middleware, self.headers)
         self._check_running("then_push")

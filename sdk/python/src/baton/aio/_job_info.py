@@ -27,6 +27,10 @@ def job_info(info: Json) -> JobInfo:
         progress=None if progress is None else JobProgress(progress.get("percent", 0), progress.get("message", "")),
         output=JobOutput(wire.content(info["output"])) if "output" in info else None,
         follow_ups=[JobRef(each["queue"], each["id"]) for each in info.get("follow_ups", ())],
+        tenant=job.get("tenant", ""),
+        part_of=job.get("part_of", ""),
+        after=job.get("after", ""),
+        superseded=bool(job.get("superseded")),
     )
 
 

@@ -47,7 +47,7 @@ def postponement(delay: float, has_job_options: bool) -> Verdict:
     delay_ms = max(wire.millis("delay", delay), 1)
     if has_job_options:
         return Verdict("return", delay_ms=delay_ms)
-    return Verdict("fail", wire.no_job_options("Postpone"), delay_ms)
+    return Verdict("fail", wire.unsupported(wire.JOB_OPTIONS, "Postpone"), delay_ms)
 
 
 def reason(raised: BaseException) -> str:

@@ -25,6 +25,8 @@ GATED_OPTIONS = {
     "start_ms": "start_at",
     "on_duplicate": "on_duplicate",
 }
+# The fields of a job that need the capability `job-relations`.
+RELATIONS = ("tenant", "part_of", "after")
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 # Covers the numeric fields and the framing of one follow-up.
 _FOLLOW_UP_OVERHEAD = 128
@@ -51,6 +53,12 @@ class PushOptions(TypedDict, total=False):
     """When the job becomes available. Needs a time zone, and cannot be combined with `delay` or `group`."""
     on_duplicate: OnDuplicate
     """The effect of the push if the queue has a job with the same `key`. Default: `SKIP`."""
+    tenant: str
+    """Within a priority, tenants take turns. A follow-up inherits the tenant by default."""
+    part_of: str
+    """Adds the job to the set with this name, in the job's queue."""
+    after: str
+    """Blocks the job until this set has no unfinished part. Finish pushing the parts first."""
 
 
 def _to_json(value: object) -> object:
@@ -100,6 +108,9 @@ def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) ->
         body["start_ms"] = _start_millis(job.start_at)
     if job.on_duplicate != "SKIP":
         body["on_duplicate"] = wire.choice("on_duplicate", job.on_duplicate, get_args(OnDuplicate))
+    for field in RELATIONS:
+        if (name := getattr(job, field)) != "":
+            body[field] = wire.text(field, name)
     if (job.headers or middleware) and (headers := _headers(queue, job.headers or {}, middleware)):
         body["headers"] = headers
     return body
@@ -139,6 +150,7 @@ def encode_follow_up(
     if job.priority is not None and not isinstance(job.priority, int):
         raise Invalid(f"invalid priority {job.priority!r}: expected an integer from 0 to 65535")
     body = encode_job(queue, job, middleware)
+    texts += [job.tenant, job.part_of, job.after]
     headers = body.setdefault("headers", {})
     # A tracestate is valid only with its traceparent.
     for name in ("baggage",) if "traceparent" in headers else ("baggage", "traceparent", "tracestate"):

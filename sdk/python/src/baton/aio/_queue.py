@@ -34,6 +34,7 @@ from ..records import (
     Duration,
     JobInfo,
     JobOutput,
+    JobSetInfo,
     JobState,
     Missed,
     NewJob,
@@ -44,6 +45,7 @@ from ..records import (
     QueueStats,
     Schedule,
     ScheduleRun,
+    TenantInfo,
 )
 from . import _push
 from ._job_info import job_info
@@ -55,7 +57,12 @@ if TYPE_CHECKING:
     from typing_extensions import Unpack
 
 _POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention", "completed_retention", "rate_period")
-_GATED_SETTINGS = ("completed_retention", "rate_limit", "rate_period")
+_GATED_SETTINGS = {
+    "completed_retention": wire.JOB_OPTIONS,
+    "rate_limit": wire.JOB_OPTIONS,
+    "rate_period": wire.JOB_OPTIONS,
+    "tenant_concurrency": wire.JOB_RELATIONS,
+}
 _PURGE_WAIT = 25
 # A batch of up to this many bytes of JSON fits the server's default request limit, and is not split.
 _BATCH_BYTES = 2 << 20
@@ -136,8 +143,11 @@ class Queue:
         return pushed
 
     async def _require_options(self, fields: Iterable[str]) -> None:
-        for field in _push.GATED_OPTIONS.keys() & fields:
-            await self._engine().require_job_options(f"a job with {_push.GATED_OPTIONS[field]}")
+        for field in fields:
+            if option := _push.GATED_OPTIONS.get(field):
+                await self._engine().require(wire.JOB_OPTIONS, f"a job with {option}")
+            elif field in _push.RELATIONS:
+                await self._engine().require(wire.JOB_RELATIONS, f"a job with {field}")
 
     async def job(self, job_id: str) -> JobInfo:
         """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
@@ -158,14 +168,14 @@ class Queue:
         await self._require_state(state)
         body = {"queue": self._name, "state": state, "after": after}
         if error:
-            await self._engine().require_job_options("filtering jobs by error")
+            await self._engine().require(wire.JOB_OPTIONS, "filtering jobs by error")
             body["error"] = error
         page = await self._engine().read("/v1/queue/jobs", body)
         return [job_info(job) for job in page.get("jobs", ())], page.get("next", "")
 
     async def _require_state(self, state: JobState) -> None:
         if wire.choice("state", state, get_args(JobState)) == "COMPLETED":
-            await self._engine().require_job_options("the state COMPLETED")
+            await self._engine().require(wire.JOB_OPTIONS, "the state COMPLETED")
 
     async def wait(self, job_id: str, timeout: Duration | None = None) -> JobOutput | None:
         """Waits through retries and outages until a job is completed, and returns its output, if any.
@@ -176,7 +186,7 @@ class Queue:
         # The last response needs time to arrive.
         deadline, name = expiry + ATTEMPT_TIMEOUT, f"job {job_id!r} of queue {self._name!r}"
         try:
-            await self._engine().require_job_options("wait", deadline=deadline)
+            await self._engine().require(wire.JOB_OPTIONS, "wait", deadline=deadline)
             while True:
                 wait = min(max(expiry - now(), 0), LONG_POLL)
                 body = {"queue": self._name, "id": job_id, "wait_ms": wire.millis("timeout", wait)}
@@ -208,10 +218,11 @@ class Queue:
         return _stats(await self._engine().read("/v1/queue/stats", {"queue": self._name}))
 
     async def info(self) -> QueueInfo:
-        """Returns the queue's policy, pause state and job counts."""
+        """Returns the queue's policy, pause state, job counts, and largest tenants and sets."""
         info = await self._engine().read("/v1/queue/get", {"queue": self._name})
         age = int(info["oldest_age_ms"]) / 1000 if "oldest_age_ms" in info else None
-        return QueueInfo(_stats(info.get("stats", {})), _policy(info), bool(info.get("paused")), age)
+        tenants, sets = tuple(map(_tenant, info.get("tenants", ()))), tuple(map(_job_set, info.get("sets", ())))
+        return QueueInfo(_stats(info.get("stats", {})), _policy(info), bool(info.get("paused")), age, tenants, sets)
 
     async def pause(self) -> None:
         """Stops the delivery of jobs until `resume`. Pushes are still accepted, and running jobs can finish."""
@@ -243,7 +254,7 @@ class Queue:
         fields = {}
         for name, value in vars(policy).items():
             if value is not None and name in _GATED_SETTINGS:
-                await self._engine().require_job_options(f"a policy with {name}")
+                await self._engine().require(_GATED_SETTINGS[name], f"a policy with {name}")
             if value is not None and name in _POLICY_DURATIONS:
                 fields[f"{name}_ms"] = wire.millis(name, value)
             elif value is not None:
@@ -257,10 +268,13 @@ class Queue:
         """Returns one page of the dead-letter queue. `after` is the last ID of the previous page."""
         body = {"queue": self._name, "after": after, "most": wire.count("limit", limit)}
         jobs = [dead["job"] for dead in (await self._engine().read("/v1/queue/dead", body)).get("jobs", ())]
-        return [DeadJob(job["id"], wire.content(job), job.get("attempt", 0), job.get("last_error", "")) for job in jobs]
+        return list(map(_dead_job, jobs))
 
     async def revive(self, ids: Iterable[str] | None = None) -> int:
-        """Requeues the given dead-lettered jobs, or all of them. Returns how many were requeued."""
+        """Requeues the given dead-lettered jobs, or all of them. Returns how many were requeued.
+
+        A superseded job is requeued only if it is the only one in `ids`.
+        """
         selection: Json = {"all": True} if ids is None else {"ids": wire.many("ids", ids)}
         response = await self._engine().write("/v1/queue/revive", {"queue": self._name, **selection})
         return int(response.get("revived", 0))
@@ -363,6 +377,20 @@ async def _split(jobs: Iterable[Json], batch_bytes: int) -> tuple[list[list[Json
 def _stats(stats: Json) -> QueueStats:
     names = ("free", "taken", "delayed", "behind", "dead", "waiting", "completed")
     return QueueStats(*(int(stats.get(name, 0)) for name in names))
+
+
+def _tenant(info: Json) -> TenantInfo:
+    return TenantInfo(info.get("tenant", ""), int(info.get("available", 0)), int(info.get("claimed", 0)))
+
+
+def _job_set(info: Json) -> JobSetInfo:
+    parts, dead = int(info.get("parts", 0)), int(info.get("dead", 0))
+    return JobSetInfo(info.get("name", ""), parts, dead, info.get("waiting_job", ""))
+
+
+def _dead_job(job: Json) -> DeadJob:
+    superseded = bool(job.get("superseded"))
+    return DeadJob(job["id"], wire.content(job), job.get("attempt", 0), job.get("last_error", ""), superseded)
 
 
 def _policy(response: Json) -> QueuePolicy:

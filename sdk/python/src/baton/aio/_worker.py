@@ -94,6 +94,7 @@ class Worker:
         attempts, time_limit = options.get("attempts"), options.get("time_limit")
         self._engine = engine
         self._queue = queue
+        self._queues = set(weights or [queue])
         # Empty for a single queue, which needs no selection.
         self._weights = (
             [{"queue": name, "weight": weight} for name, weight in weights.items()]
@@ -305,7 +306,7 @@ class Worker:
     async def _select(self) -> bool:
         """Waits until one of the queues has a job, and aims the next poll at it. Returns False if none has in time."""
         engine = self._engine()
-        await engine.require_job_options("a worker with several queues", self._stopping)
+        await engine.require(wire.JOB_OPTIONS, "a worker with several queues", self._stopping)
         body = {"queues": self._weights, "wait_ms": LONG_POLL * 1000}
         request = Request("/v1/queue/select", body, deadline=math.inf, until=(self._stopping,), wait=LONG_POLL)
         response = await engine.send(request)
