@@ -5,7 +5,8 @@ use std::time::{Duration, SystemTime};
 use baton_client::mvccpb::KeyValue;
 use baton_client::pb::TxnRequest;
 use baton_client::{Get, Txn};
-use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive};
+use baton_recipes_core::job_queue::manage::Revival;
+use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_among};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -100,14 +101,30 @@ impl Queue {
     /// Requeues dead jobs at the tail of their priority or group, resets their attempt counts, and returns how many were
     /// requeued. A job stays dead if another job now has its [key](crate::NewJob::key).
     ///
+    /// The jobs of a group are requeued in push order. A job whose key has had a newer payload is
+    /// requeued only if it is the only job of the call.
+    ///
     /// # Errors
     /// A request failed. Some of the jobs may have been requeued.
     pub async fn revive<'a>(
         &self,
         dead: impl IntoIterator<Item = &'a JobId>,
     ) -> Result<u64, Error> {
-        let ids = dead.into_iter().cloned().collect();
-        self.for_each_dead(ids, revive).await
+        let ids: Vec<String> = dead.into_iter().map(JobId::to_string).collect();
+        let (view, named) = (self.view(), ids.len());
+        let mut revival = Revival::of(&view.reader(), &self.inner.keys, &ids).await?;
+        while let Some(txn) = revival.next_supersession(&view.reader()).await? {
+            view.write(txn).await?;
+        }
+        let ids = revival
+            .order(&ids)
+            .into_iter()
+            .map(|at| ids[at].clone())
+            .collect();
+        self.for_each_dead(ids, move |keys, id, entry| {
+            revive_among(named, keys, id, entry)
+        })
+        .await
     }
 
     /// Permanently deletes dead jobs and returns how many were deleted.
@@ -118,15 +135,16 @@ impl Queue {
         &self,
         dead: impl IntoIterator<Item = &'a JobId>,
     ) -> Result<u64, Error> {
-        let ids = dead.into_iter().cloned().collect();
-        self.for_each_dead(ids, discard).await
+        let ids = dead.into_iter().map(JobId::to_string).collect();
+        self.for_each_dead(ids, |keys, id, entry| Some(discard(keys, id, entry)))
+            .await
     }
 
     /// Runs one transaction for each job that is dead, and returns how many succeeded.
     async fn for_each_dead(
         &self,
-        ids: Vec<JobId>,
-        transition: fn(&Keys, &str, &KeyValue) -> TxnRequest,
+        ids: Vec<String>,
+        transition: impl Fn(&Keys, &str, &KeyValue) -> Option<TxnRequest> + Send + 'static,
     ) -> Result<u64, Error> {
         let inner = self.inner.clone();
         run_detached(async move {
@@ -135,8 +153,9 @@ impl Queue {
                 let key = inner.keys.path(Dir::Dead, id.as_str());
                 let get = || inner.session.client().get(Get::key(&key));
                 let found = session.retry("read dead-lettered job", get).await?;
-                if let Some(entry) = found.kvs.first() {
-                    let request = transition(&inner.keys, id.as_str(), entry);
+                if let Some(entry) = found.kvs.first()
+                    && let Some(request) = transition(&inner.keys, &id, entry)
+                {
                     let outcome = inner.lanes.run(session, Txn { request }, false).await?;
                     count += u64::from(matches!(outcome, TxnOutcome::Done(_)));
                 }

@@ -133,6 +133,8 @@ pub enum ApplyError {
     QuotaExceeded(Arc<QuotaExceeded>),
     #[error("queue {0:?} has no room for the follow-ups")]
     QueueFull(Arc<str>),
+    #[error("{0}")]
+    InvalidPush(Arc<str>),
     #[error("the counter would overflow, or holds a non-integer value")]
     Counter(Arc<CounterError>),
     #[error("quota not found")]

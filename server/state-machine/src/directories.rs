@@ -9,6 +9,9 @@
 //! of a semaphore are each indexed as one *flat* directory that includes its subdirectories.
 
 mod jobs;
+mod queues;
+mod sets;
+mod tenants;
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, btree_map};
@@ -21,6 +24,9 @@ use baton_recipes_core::{RESERVED, run_once};
 use smallvec::SmallVec;
 
 use self::jobs::JobIndex;
+pub(crate) use self::queues::QueueIndex;
+use self::queues::Queues;
+pub(crate) use self::tenants::Tenants;
 use crate::key_range::KeyRange;
 use crate::memory;
 use crate::sorted::{Item, Slot, Sorted};
@@ -144,6 +150,7 @@ pub(crate) struct Directories {
     /// Estimated memory of the directories, and of the names that are not inline.
     memory: u64,
     pub jobs: JobIndex,
+    pub queues: Queues,
 }
 
 /// Splits a key into directory and name. Returns `None` if it has no `/`.
@@ -195,6 +202,7 @@ fn counterparts(directory: &[u8]) -> impl Iterator<Item = SmallVec<[u8; 128]>> {
 pub(crate) struct Listing {
     by_path: BTreeMap<Box<[u8]>, Vec<Created>>,
     jobs: JobIndex,
+    queues: Queues,
 }
 
 impl Listing {
@@ -203,6 +211,7 @@ impl Listing {
             return;
         };
         self.jobs.add(key);
+        self.queues.update(key, revision, true);
         let created = Created::new(revision, name);
         match self.by_path.get_mut(directory) {
             Some(keys) => keys.push(created),
@@ -224,13 +233,14 @@ impl Listing {
             by_path,
             memory,
             jobs: self.jobs,
+            queues: self.queues,
         }
     }
 }
 
 impl Directories {
     pub fn memory(&self) -> u64 {
-        self.memory + self.jobs.memory()
+        self.memory + self.jobs.memory() + self.queues.memory()
     }
 
     /// Adds a newly created key.
@@ -239,6 +249,7 @@ impl Directories {
             return;
         };
         self.jobs.add(key);
+        self.queues.update(key, revision, true);
         let created = Created::new(revision, name);
         match self.by_path.get_mut(directory) {
             Some(Directory { keys, weighted, .. }) => {
@@ -268,6 +279,7 @@ impl Directories {
             return;
         };
         self.jobs.remove(key);
+        self.queues.update(key, created, false);
         self.memory -= directory.keys.remove(slot).heap_memory();
         directory.weighted -= usize::from(is_weighted(path, name));
         if slot != Slot::START {

@@ -90,7 +90,7 @@ impl HeldJob {
     }
 
     /// Number of abandoned attempts since the last reported outcome.
-    fn crashes(&self) -> u32 {
+    pub(super) fn crashes(&self) -> u32 {
         self.abandoned()
             .saturating_add(self.metadata.options.crashes)
     }

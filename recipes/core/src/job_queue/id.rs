@@ -2,6 +2,8 @@
 //!
 //! The name of a new job is `<enqueue time>-<random>[-<index>]` in hexadecimal, because a plain job has no metadata that could hold
 //! the time. Names from other clients can be anything.
+//!
+//! A job with a tenant or a set always has an index, which its [`Tags`](super::Tags) follow.
 
 use std::fmt::Write;
 
@@ -75,6 +77,6 @@ pub fn to_segment(id: &str) -> String {
 }
 
 /// Reverses [`to_segment`].
-pub(super) fn from_segment(segment: &str) -> String {
+pub fn from_segment(segment: &str) -> String {
     segment.replacen('-', "/", 1)
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::options::{JobOptions, is_default};
 use super::policy::{DEFAULT_PRIORITY, ERROR_MAX, HEADER_BYTES_MAX, HEADERS_MAX};
+use super::relations::Relations;
 use crate::name::{NameError, check_segment};
 
 /// A job to push.
@@ -52,7 +53,8 @@ macro_rules! from_message {
         pub fn $function(message: pb::$message, now: u64) -> Result<Self, InvalidJob> {
             // No `..`, so that a field added to the message must be handled here.
             let pb::$message {
-                content, priority, delay_ms, group, key, headers, attempts, time_limit_ms, start_ms, on_duplicate, $($other: _,)*
+                content, priority, delay_ms, group, key, headers, attempts, time_limit_ms, start_ms, on_duplicate,
+                tenant, part_of, after, $($other: _,)*
             } = message;
             let priority = priority.unwrap_or(DEFAULT_PRIORITY.into());
             let job = Self {
@@ -67,6 +69,7 @@ macro_rules! from_message {
                     InvalidJob::Option(format!("on_duplicate is {on_duplicate}, but must be SKIP, RUN_AFTER or REPLACE"))
                 })?,
                 metadata: JobMetadata {
+                    relations: Relations::new(&tenant, &part_of, &after),
                     group: Some(group).filter(|group| !group.is_empty()),
                     key: Some(key).filter(|key| !key.is_empty()),
                     options: JobOptions {
@@ -148,9 +151,27 @@ impl NewJob {
                 "on_duplicate is {}, but the job has no deduplication key",
                 self.on_duplicate.as_str_name()
             )
+        } else if let Some(other) = self.conflict_with_after() {
+            format!(
+                "a job cannot have both after and {other}: give {other} to a follow-up of the job"
+            )
         } else {
             return Ok(());
         })
+    }
+
+    /// Names an option that a job which waits for a set must not have.
+    fn conflict_with_after(&self) -> Option<&'static str> {
+        self.metadata.relations.after.as_ref()?;
+        let options = [
+            ("part_of", self.metadata.relations.part_of.is_some()),
+            ("a group", self.metadata.group.is_some()),
+            ("a delay", self.due.is_some()),
+            ("on_duplicate", self.on_duplicate != pb::OnDuplicate::Skip),
+        ];
+        options
+            .into_iter()
+            .find_map(|(name, is_set)| is_set.then_some(name))
     }
 }
 
@@ -158,6 +179,9 @@ impl NewJob {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct JobMetadata {
+    /// Parsed separately, like `options`. It must be the first field.
+    #[serde(skip_deserializing, skip_serializing_if = "is_default")]
+    pub relations: Relations,
     /// Number of failed attempts.
     #[serde(skip_serializing_if = "is_default")]
     pub failures: u32,
@@ -186,12 +210,22 @@ impl JobMetadata {
 
     /// Parses the stored form. Invalid metadata counts as empty, so that the job is still delivered.
     pub fn decode(value: &[u8]) -> Self {
+        let mut metadata = Self::decode_without_relations(value);
+        if let Some(rest) = value.strip_prefix(br#"{"relations":"#) {
+            let mut json = serde_json::Deserializer::from_slice(rest);
+            metadata.relations = Relations::deserialize(&mut json).unwrap_or_default();
+        }
+        metadata
+    }
+
+    /// Parses the stored form as releases before feature level 20 do.
+    pub fn decode_without_relations(value: &[u8]) -> Self {
         #[derive(Deserialize)]
         struct Stored {
             options: JobOptions,
         }
         let mut metadata = Self::decode_without_options(value);
-        // The options are the last field, and the only object.
+        // The options are the last field.
         if value.ends_with(b"}}")
             && let Ok(Stored { options }) = serde_json::from_slice(value)
         {
@@ -203,6 +237,11 @@ impl JobMetadata {
     /// Parses the stored form as releases before feature level 14 do.
     pub fn decode_without_options(value: &[u8]) -> Self {
         serde_json::from_slice(value).unwrap_or_default()
+    }
+
+    /// Whether a dead job's deduplication key has had a newer payload.
+    pub fn is_superseded(&self) -> bool {
+        self.relations.is_superseded || self.options.superseded_at.is_some()
     }
 
     /// Returns the metadata after attempt number `attempt` has failed.
@@ -240,6 +279,10 @@ impl JobMetadata {
             isolated: false,
             isolation_ms: 0,
             exclusive: false,
+            tenant: self.relations.tenant.unwrap_or_default(),
+            part_of: self.relations.part_of.unwrap_or_default(),
+            after: self.relations.after.unwrap_or_default(),
+            superseded: false,
         }
     }
 }

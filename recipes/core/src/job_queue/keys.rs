@@ -28,6 +28,7 @@ pub enum Dir {
     /// `dead/<id>`: the entry of a dead-lettered job.
     Dead,
     /// `group/<group>/<priority>-<name>`: the metadata of each job of a group. Only the oldest of them also has an entry.
+    /// `group//<priority>-<name>`: the entry of a job that waits for a set.
     Group,
     /// `dedup/<key>`: the id of the newest live job with this deduplication key. The planner rewrites the key whenever it delays
     /// that job, because steps below feature level 17 find the job's entry in [`Dir::Later`] by the key's mod revision.
@@ -46,6 +47,13 @@ pub enum Dir {
     Line,
     /// `config/policy` and `config/paused`: the queue's settings. `config/rate`: the state of its rate limit.
     Config,
+    /// `config/delivery/...`: the tenants' turns and the isolation budget, while the queue has
+    /// jobs. This and the next two are in `config/`, which no release's quotas count as jobs.
+    Delivery,
+    /// `config/set/<tag>`: when a set was opened. Exists until a job waits for the set.
+    OpenSet,
+    /// `config/dead/<key>`: the ID of the dead job with the newest payload of a deduplication key.
+    DeadKey,
     /// `schedule/...`: the schedules that push to the queue.
     Schedule,
 }
@@ -82,6 +90,9 @@ impl Dir {
             Self::Done => "done",
             Self::Line => "line",
             Self::Config => "config",
+            Self::Delivery => "config/delivery",
+            Self::OpenSet => "config/set",
+            Self::DeadKey => "config/dead",
             Self::Schedule => "schedule",
         }
     }
@@ -144,6 +155,26 @@ impl Keys {
     /// The key of the [bucket](crate::rate_limiter::Bucket) of the policy's rate limit.
     pub fn rate(&self) -> Bytes {
         self.key(Dir::Config, "rate")
+    }
+
+    /// The key of the isolation budget.
+    pub fn isolation(&self) -> Bytes {
+        self.key(Dir::Delivery, "isolation")
+    }
+
+    /// Returns the key that has the tag of the last tenant that was served at a priority.
+    pub fn turn(&self, priority: u32) -> Bytes {
+        self.key(Dir::Delivery, &format!("turn-{priority:05}"))
+    }
+
+    /// Returns the key that exists while the set with this tag is open.
+    pub fn open_set(&self, set: u64) -> Bytes {
+        self.key(Dir::OpenSet, &format!("{set:016x}"))
+    }
+
+    /// Returns the entry key of a job that waits for a set. No group has an empty name.
+    pub fn waiting(&self, id: &str) -> Bytes {
+        self.member("", id)
     }
 
     /// Returns the key that marks a job as the latest of a schedule. Removing the job without an acknowledgement must delete it.

@@ -16,7 +16,8 @@
 //! | dead | deleted | [`discard`] |
 //! | any | deleted | a cancellation or purge, in [`manage`] |
 //!
-//! Time limits, isolation, postponement, follow-ups, completed jobs and deduplication modes exist only in [`step`].
+//! Time limits, isolation, postponement, follow-ups, completed jobs, deduplication modes, tenants
+//! and sets exist only in [`step`].
 
 mod claim;
 mod dead_letter;
@@ -29,13 +30,14 @@ pub mod manage;
 mod options;
 pub mod policy;
 mod push;
+mod relations;
 mod run;
 pub mod stats;
 pub mod step;
 mod stored_policy;
 
 pub use claim::{Candidate, Claimant, Claimed, promote};
-pub use dead_letter::{dead_letters, discard, revive};
+pub use dead_letter::{dead_letters, discard, revive, revive_among};
 pub use event::JobEvent;
 pub use finish::{Disposition, Finish, HeldJob, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob, independent_len};
@@ -43,6 +45,7 @@ pub use keys::split_key;
 pub use keys::{Dir, Keys, PREFIX};
 pub use options::{JobOptions, shorten_stack_trace};
 pub use push::duplicate_of;
+pub use relations::{Relations, Tags};
 pub use run::Run;
 pub use stored_policy::{InvalidPolicy, Policy};
 

@@ -21,6 +21,7 @@ pub struct JobOptions {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub attempts: Option<u32>,
     /// The last attempt of a job whose successor replaces it. It overrides `attempts` until the job is revived.
+    /// Only the rules of feature levels 17 to 19 set it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub superseded_at: Option<u32>,
     /// Time limit of each attempt, which overrides those of the worker and the policy.

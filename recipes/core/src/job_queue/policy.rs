@@ -33,6 +33,9 @@ pub const FOLLOW_UPS_MAX: usize = 1000;
 /// Time that the first worker of a suspect has to finish its other jobs and start the suspect.
 pub const START_TIMEOUT_MS: u64 = 5000;
 
+/// Due time of a *parked* suspect, which waits for its queue's isolation budget.
+pub const PARKED: u64 = 0;
+
 /// Visibility timeout of a worker that polls, unless it or the policy sets one.
 pub const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
 

@@ -29,6 +29,9 @@ impl NewJob {
         let entry = match (self.due, &metadata.group) {
             (Some(due), _) => put(&keys.later(due, id), metadata.encode(), 0),
             (None, Some(group)) if is_blocked => put(&keys.member(group, id), metadata.encode(), 0),
+            (None, None) if metadata.relations.after.is_some() => {
+                put(&keys.waiting(id), metadata.encode(), 0)
+            }
             (None, _) => enqueue(keys, id, metadata),
         };
         vec![

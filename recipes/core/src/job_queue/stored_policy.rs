@@ -83,6 +83,9 @@ policy! {
     /// Period of the rate limit, in milliseconds.
     #[serde(skip_deserializing)]
     rate_period_ms: u64,
+    /// Maximum number of claimed jobs of one tenant.
+    #[serde(skip_deserializing)]
+    tenant_concurrency: u32,
 }
 
 /// The fields that feature level 14 has added. They are parsed separately, so that they never invalidate the other fields.
@@ -92,6 +95,12 @@ struct Added {
     completed_retention_ms: Option<u64>,
     rate_limit: Option<u32>,
     rate_period_ms: Option<u64>,
+}
+
+/// The field that feature level 20 has added, which is parsed separately too.
+#[derive(Deserialize)]
+struct Tenants {
+    tenant_concurrency: Option<u32>,
 }
 
 const DEFAULT_BACKOFF_MS: u64 = 1000;
@@ -140,6 +149,7 @@ impl Policy {
             ("completed_retention_ms", self.completed_retention_ms),
             ("rate_limit", self.rate_limit.map(u64::from)),
             ("rate_period_ms", self.rate_period_ms),
+            ("tenant_concurrency", self.tenant_concurrency.map(u64::from)),
         ];
         if let Some((field, _)) = limits.into_iter().find(|(_, limit)| *limit == Some(0)) {
             return Err(InvalidPolicy::Zero(field));
@@ -168,7 +178,13 @@ impl Policy {
         let policy = serde_json::from_slice::<Self>(value).ok();
         let policy = policy.filter(is_valid).unwrap_or_default();
         let whole = policy.with(serde_json::from_slice(value).unwrap_or_default());
-        Some(whole).filter(is_valid).unwrap_or(policy)
+        let tenants = serde_json::from_slice::<Tenants>(value).ok();
+        Self {
+            tenant_concurrency: tenants
+                .and_then(|it| it.tenant_concurrency)
+                .filter(|it| *it > 0),
+            ..Some(whole).filter(is_valid).unwrap_or(policy)
+        }
     }
 
     /// Parses the result of reading the policy key. Returns the policy and its mod revision, which is 0 if there is none.

@@ -14,7 +14,7 @@ use crate::response::revision;
 /// Maximum number of concurrent lookups of jobs.
 const CONCURRENT_LOOKUPS: usize = 16;
 
-pub(super) struct Remote<'a>(pub &'a Client);
+pub(in crate::queue) struct Remote<'a>(pub &'a Client);
 
 /// Asks the server for a job, and returns the job's key if it is delayed or blocked.
 async fn waiting_key(client: &Client, keys: &Keys, id: &str) -> Result<Option<Bytes>, ClientError> {
@@ -68,11 +68,11 @@ impl Reader for Remote<'_> {
 }
 
 impl QueueView {
-    pub(super) fn reader(&self) -> Remote<'_> {
+    pub(in crate::queue) fn reader(&self) -> Remote<'_> {
         Remote(&self.client)
     }
 
-    pub(super) async fn write(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+    pub(in crate::queue) async fn write(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
         Ok(self.client.txn(Txn { request }).await?)
     }
 }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 19;
+pub const LEVEL: u32 = 20;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -60,8 +60,8 @@ pub const WITH_COUNTER_ADDITIONS: u32 = 15;
 pub const WITH_OBSERVERS: u32 = 15;
 /// First feature level at which the membership has an expected size, and learners that autopilot promotes.
 pub const WITH_AUTOPILOT: u32 = 16;
-/// First feature level at which queue steps follow the rules of this release.
-pub const WITH_QUEUE_RULES: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
+/// First feature level at which queue steps name the version of their rules.
+pub const WITH_QUEUE_RULES: u32 = 17;
 /// First feature level at which several commands can share a log entry.
 pub const WITH_BATCHES: u32 = 17;
 /// First feature level at which a hold ID can have a tombstone. Older releases would accept the ID.
@@ -70,6 +70,8 @@ pub const WITH_HOLD_TOMBSTONES: u32 = baton_state_machine::HOLD_TOMBSTONES_LEVEL
 pub const WITH_MARKER_EXPIRY: u32 = 18;
 /// First feature level with commands that open a session, and that acquire and release its holds.
 pub const WITH_SESSION_COMMANDS: u32 = 19;
+/// First feature level with tenants, sets, supersession and an isolation budget.
+pub const WITH_JOB_RELATIONS: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";

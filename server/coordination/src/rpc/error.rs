@@ -998,6 +998,7 @@ impl From<ApplyError> for RpcError {
             ApplyError::NotHeld(why) => Self::NotHeld(why),
             ApplyError::GuardLocksOut => Self::GuardLocksOut,
             ApplyError::GuardNotFound => Self::GuardNotFound,
+            ApplyError::InvalidPush(why) => Self::InvalidQueueRequest(why),
             ApplyError::QueueFull(queue) => Self::FollowUpQueueFull(queue),
             ApplyError::QuotaExceeded(why) => Self::QuotaExceeded(why),
             ApplyError::QuotaNotFound => Self::QuotaNotFound,

@@ -88,6 +88,9 @@ pub(super) fn set_limit(request: &pb::SetLimitRequest) -> Checked {
 pub(super) fn push_job(request: &pb::PushJobRequest) -> Checked {
     name("queue", &request.queue)?;
     name("group", &request.group)?;
+    name("tenant", &request.tenant)?;
+    name("part_of", &request.part_of)?;
+    name("after", &request.after)?;
     name("key", &request.key)
 }
 
@@ -99,6 +102,9 @@ pub(crate) fn follow_up(queue: &str, job: &pb::NewJob) -> Checked {
 
 fn new_job(job: &pb::NewJob) -> Checked {
     name("group", &job.group)?;
+    name("tenant", &job.tenant)?;
+    name("part_of", &job.part_of)?;
+    name("after", &job.after)?;
     name("key", &job.key)
 }
 
@@ -215,7 +221,9 @@ fn put_in(put: &PutRequest, is_move: bool) -> Checked {
     let tail = put.key.splitn(5, is_slash).nth(4).unwrap_or_default();
     match dir {
         Dir::Claim | Dir::Attempt | Dir::Run | Dir::Line => name("worker label", &put.value)?,
-        Dir::Config => name("queue setting", &put.value)?,
+        Dir::Config | Dir::Delivery | Dir::OpenSet | Dir::DeadKey => {
+            name("queue setting", &put.value)?
+        }
         _ if is_move => return Ok(()),
         Dir::Job | Dir::Body | Dir::Done | Dir::Schedule => name("queue", queue)?,
         Dir::Item | Dir::Later | Dir::Dead | Dir::Group | Dir::Dedup => {

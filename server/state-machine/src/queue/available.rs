@@ -1,4 +1,5 @@
 //! Finds a queue's available jobs in delivery order, without revisiting claimed ones.
+//! The jobs of tenants are left to [`turns`](super::turns).
 //!
 //! The directory index lists the entries of each priority by create revision, but a claimed job keeps its entry. A scan from the
 //! start would pass over every outstanding claim, so a busy queue has a [`Cursor`] from which the scan resumes.
@@ -7,7 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use baton_recipes_core::job_queue::{Candidate, Dir, Keys, id, split_key};
+use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Tags, id, split_key};
 
 use crate::index::{Index, merged};
 use crate::{Event, EventKind, KeyRange};
@@ -69,19 +70,26 @@ fn entries<'a>(
     keys: &Keys,
     from: Option<&'a Position>,
 ) -> impl Iterator<Item = Position> + use<'a> {
-    let [plain, others] = Candidate::DIRS.map(|dir| {
-        let prefix = keys.path(dir, "");
-        let prefix_len = prefix.len();
-        let start = from.map(|from| (keys.path(dir, &from.id), from.create_revision));
-        let start = start
-            .as_ref()
-            .map(|(key, revision)| (key.as_bytes(), *revision));
-        let listed = index.directories().starting_at(prefix.into_bytes(), start);
-        listed.filter_map(move |listed| {
-            let id = String::from_utf8([&listed.directory[prefix_len..], listed.name].concat());
-            Position::new(dir, id.ok()?, listed.create_revision)
-        })
+    let prefix = keys.path(Dir::Job, "");
+    let prefix_len = prefix.len();
+    let start = from.map(|from| (keys.path(Dir::Job, &from.id), from.create_revision));
+    let start = start
+        .as_ref()
+        .map(|(key, revision)| (key.as_bytes(), *revision));
+    let listed = index.directories().starting_at(prefix.into_bytes(), start);
+    let plain = listed.filter_map(move |listed| {
+        let id = String::from_utf8([&listed.directory[prefix_len..], listed.name].concat());
+        Position::new(Dir::Job, id.ok()?, listed.create_revision)
     });
+    let start = from.map(|it| (it.priority, it.create_revision, Box::from(&*it.id)));
+    let others = index
+        .directories()
+        .queues
+        .get(keys)
+        .without_tenant
+        .range(start.unwrap_or_default()..);
+    let others =
+        others.filter_map(|(_, created, id)| Position::new(Dir::Item, id.to_string(), *created));
     merged(plain, others, Position::lt)
         .skip_while(move |entry| from.is_some_and(|from| entry < from))
 }
@@ -99,7 +107,7 @@ struct Cursor {
 
 impl Cursor {
     fn note_available(&mut self, job: Position) {
-        if job >= self.from {
+        if job >= self.from || !job.is_plain && Tags::of(&job.id).tenant != 0 {
             return;
         }
         self.behind.insert(job);

@@ -10,15 +10,15 @@ use baton_recipes_core::job_queue::Keys;
 use baton_recipes_core::job_queue::step::{Plan, Planner, View, follow_ups, len};
 use baton_recipes_core::txn::when;
 
-use super::report;
 use super::staged::Staged;
+use super::{Executor, check_refusal, report};
 use crate::applied::Changes;
 use crate::txn::Branches;
 use crate::{ApplyError, Archive, State};
 
 impl State {
     /// Runs the plan that finishes the jobs of `step`, and then its completions.
-    pub(super) fn run_and_complete(
+    pub(super) fn run_and_complete<R: Executor>(
         &mut self,
         caller: Option<&Caller>,
         step: &QueueStep,
@@ -26,7 +26,7 @@ impl State {
         archive: &dyn Archive,
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
-        let pushes = self.plan_follow_ups(step, plan, archive)?;
+        let pushes = self.plan_follow_ups::<R>(step, plan, archive)?;
         let plans = std::iter::once(&*plan).chain(pushes.iter().map(|(_, push)| push));
         let ops = plans.flat_map(|plan| &plan.txn.success);
         self.check_plan(caller, &when(Vec::new(), ops.cloned().collect()), archive)?;
@@ -40,7 +40,7 @@ impl State {
     }
 
     /// Plans the follow-ups of `plan` and adds them to its completions. Fails if they exceed the capacity of a queue.
-    fn plan_follow_ups<'a>(
+    fn plan_follow_ups<'a, R: Executor>(
         &self,
         step: &'a QueueStep,
         plan: &mut Plan,
@@ -53,16 +53,25 @@ impl State {
             (Staged::default(), Vec::new(), BTreeMap::new());
         staged.add(self, &mut plan.txn.success);
         for completion in &mut plan.completions {
+            let mut added = BTreeMap::new();
             for follow_up in &step.finish[completion.index].follow_ups {
-                let planner: Planner<'_> =
-                    Planner::for_follow_ups(follow_up).expect("validated with its step");
+                let with_tenant = completion.with_tenant(follow_up);
+                let planner =
+                    Planner::<R>::for_follow_ups(&with_tenant).expect("validated with its step");
                 let view = self.queue_view(planner.keys(), archive).after(&staged);
-                if let Some(capacity) = view.policy().capacity {
+                let capacity = view.policy().capacity;
+                let mut push = R::plan(&planner, view).unwrap_or_default();
+                check_refusal(&push)?;
+                if let Some(capacity) = capacity {
                     limited.insert(&follow_up.queue, (planner.keys().clone(), capacity));
+                    let added = added.entry(&follow_up.queue).or_insert(0);
+                    *added += (follow_up.push.len() - push.result.duplicates.len()) as u64;
+                    if R::REFUSES_OVERSIZED_FAN_OUT && *added > capacity {
+                        return Err(oversized(&follow_up.queue, capacity));
+                    }
                 }
-                let mut push = planner.plan(&view).unwrap_or_default();
                 staged.add(self, &mut push.txn.success);
-                completion.add_follow_ups(follow_up, &push.result);
+                completion.add_follow_ups(&with_tenant, &push.result);
                 pushes.push((follow_up, push));
             }
         }
@@ -99,4 +108,12 @@ impl State {
         let branches = Branches::decide(self, &plan.txn, archive);
         self.write_plan(plan, &branches, archive, changes);
     }
+}
+
+fn oversized(queue: &str, capacity: u64) -> ApplyError {
+    let why = format!(
+        "queue {queue:?} has a capacity of {capacity}, which one job's follow-ups exceed: raise \
+         the capacity, or push fewer"
+    );
+    ApplyError::InvalidPush(why.into())
 }

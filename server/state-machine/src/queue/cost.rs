@@ -6,11 +6,13 @@
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{QueueFinish, QueuePush, QueueStep};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::step::{PROMOTE_MAX, is_plain};
-use baton_recipes_core::job_queue::{Dir, Keys};
+use baton_recipes_core::job_queue::step::{PROMOTE_MAX, View, is_plain};
+use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 
+use super::view::QueueView;
+use crate::State;
+use crate::archive::NoArchive;
 use crate::cost::{ROW, UNIT_BYTES, of_values};
-use crate::{KeyRange, State};
 
 /// Rows that a claim writes for each job: the claim and the attempt.
 const CLAIM_ROWS: u64 = 2;
@@ -28,9 +30,10 @@ impl State {
         let wanted = step.claims.iter().map(|claim| u64::from(claim.most));
         let mut wanted: u64 = wanted.map(|most| most.min(BATCH_MAX as u64)).sum();
         let (mut promoted, mut payloads) = (0, 0);
-        let needs_keys = wanted > 0 || !self.index.has_all_values();
+        let promotes = wanted > 0 || pushed + finished == 0;
+        let needs_keys = promotes || !self.index.has_all_values();
         if needs_keys && let Ok(keys) = Keys::new(&step.queue) {
-            if wanted > 0 {
+            if promotes {
                 promoted = self.due_jobs(&keys, step.now);
             }
             if wanted > FEW_JOBS {
@@ -45,9 +48,11 @@ impl State {
 
     /// Counts the delayed jobs that a claim at `now` makes available.
     fn due_jobs(&self, keys: &Keys, now: u64) -> u64 {
-        let delayed = KeyRange::in_queue(keys, Dir::Later);
-        let first = self.index.live(&delayed).take(PROMOTE_MAX);
-        let due = first.filter_map(|entry| keys.parse_later(entry.key()));
+        let view = QueueView::new(self, keys, Policy::default(), &NoArchive);
+        let due = view
+            .delayed()
+            .take(PROMOTE_MAX)
+            .filter_map(|key| keys.parse_later(key));
         due.take_while(|(due, _)| *due <= now).count() as u64
     }
 

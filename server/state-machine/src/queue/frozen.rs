@@ -1,30 +1,94 @@
-//! The rules of feature levels 12 to 16, as far as they differ from the current ones.
+//! The rules of feature levels 12 to 19, as far as they differ from the current ones.
 //!
 //! **Do not fix anything here.** These steps are in the WALs of earlier releases, and during an upgrade members of those releases
 //! apply them too. The golden tests pin their effect. A step without `has_job_options` has the rules of levels 12 and 13.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::empty;
 
 use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Caller, QueueStep};
 use baton_proto::mvccpb::KeyValue;
-use baton_recipes_core::job_queue::step::{Plan, Planner, Rules, View, len};
+use baton_recipes_core::job_queue::step::{Plan, Planner, Rules, View, len, outlook};
 use baton_recipes_core::job_queue::{
-    Candidate, Dir, Disposition, HeldJob, JobMetadata, JobOptions, Policy, Run, id,
+    Candidate, Dir, Disposition, HeldJob, JobMetadata, JobOptions, Policy, Run, id, promote,
 };
+use baton_recipes_core::txn::{delete, put};
 use bytes::Bytes;
 
 use super::view::QueueView;
-use super::{Executor, report};
+use super::{Executor, report, turns};
 use crate::applied::Changes;
+use crate::index::merged;
 use crate::{ApplyError, Archive, State};
 
+const PROMOTE_MAX: usize = 128;
 const DELAYED_PER_REVISION: usize = 256;
 /// Maximum number of entries that the search for a delayed job examines.
 const SEARCHED_MAX: usize = 4096;
 
+/// The rules of levels 17 to 19.
+pub(super) struct Level17;
+
+impl Rules for Level17 {
+    const HAS_RELATIONS: bool = false;
+    const LIMITS_ISOLATION: bool = false;
+
+    fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {
+        promotions(planner, view)
+    }
+
+    /// The running attempt of a replaced job is its last, after which the job is dead-lettered.
+    fn supersede(planner: &Planner<'_, Self>, view: &impl View, id: &str) -> Vec<RequestOp> {
+        let Some((entry, metadata)) = planner.entry(view, id, &JobMetadata::default()) else {
+            return Vec::new();
+        };
+        let keys = planner.keys();
+        let [claim, attempt] = [Dir::Claim, Dir::Attempt].map(|dir| view.find(&keys.key(dir, id)));
+        let token = claim.as_ref().map_or(i64::MAX, |it| it.create_revision);
+        let mut job = HeldJob::new(id.to_owned(), token, None, metadata, attempt.as_ref());
+        let used = job.attempt - u32::from(claim.is_none());
+        job.metadata.options.superseded_at = Some(used.max(1));
+        let value = job.metadata.encode();
+        match used > 0 && keys.tail(Dir::Later, &entry).is_some() {
+            true => vec![delete(&entry), put(&keys.key(Dir::Item, id), value, 0)],
+            false => vec![put(&entry, value, 0)],
+        }
+    }
+}
+
+impl Executor for Level17 {
+    const REFUSES_OVERSIZED_FAN_OUT: bool = false;
+
+    fn plan(planner: &Planner<'_, Self>, view: QueueView<'_>) -> Option<Plan> {
+        planner.plan(&FrozenView {
+            view,
+            has_job_options: true,
+            is_level_17: true,
+        })
+    }
+}
+
+/// Only a claim promotes jobs, by due time, and only if the queue has a free slot.
+fn promotions<R: Rules>(planner: &Planner<'_, R>, view: &impl View) -> Vec<RequestOp> {
+    let (step, keys) = (planner.step(), planner.keys());
+    let first = view.keys(Dir::Later).take(PROMOTE_MAX);
+    let delayed = first.filter_map(|key| Some((keys.parse_later(key)?, key)));
+    let mut due = delayed
+        .take_while(|((due, _), _)| *due <= step.now)
+        .peekable();
+    if step.claims.is_empty() || due.peek().is_none() || outlook(view, keys, step.now, 0).slots == 0
+    {
+        return Vec::new();
+    }
+    let entry = |key| view.pair(Bytes::copy_from_slice(key));
+    due.filter_map(|((_, id), key)| Some(promote(keys, &id, &entry(key)?)))
+        .collect()
+}
+
+/// The rules of levels 12 to 16.
 pub(super) struct Frozen;
 
 /// Returns a step without the fields that its level ignores.
@@ -47,6 +111,12 @@ pub(super) fn effective(step: &QueueStep) -> Cow<'_, QueueStep> {
 
 impl Rules for Frozen {
     const PROTECTS_LAST_RETRY: bool = false;
+    const HAS_RELATIONS: bool = false;
+    const LIMITS_ISOLATION: bool = false;
+
+    fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {
+        promotions(planner, view)
+    }
 
     fn delayed_per_revision(step: &QueueStep) -> usize {
         match step.has_job_options {
@@ -98,6 +168,7 @@ impl Executor for Frozen {
         planner.plan(&FrozenView {
             view,
             has_job_options: planner.step().has_job_options,
+            is_level_17: false,
         })
     }
 
@@ -168,6 +239,7 @@ fn with_follow_ups(
 struct FrozenView<'a> {
     view: QueueView<'a>,
     has_job_options: bool,
+    is_level_17: bool,
 }
 
 impl View for FrozenView<'_> {
@@ -175,8 +247,11 @@ impl View for FrozenView<'_> {
         self.has_job_options && self.view.has_runs()
     }
 
-    fn runs_of_lease(&self, _: i64) -> Vec<Run> {
-        Vec::new()
+    fn runs_of_lease(&self, lease: i64) -> Vec<Run> {
+        match self.is_level_17 {
+            true => self.view.runs_of_lease(lease),
+            false => Vec::new(),
+        }
     }
 
     fn policy(&self) -> Policy {
@@ -188,7 +263,7 @@ impl View for FrozenView<'_> {
 
     fn metadata(&self, key: &[u8]) -> Option<JobMetadata> {
         match self.has_job_options {
-            true => self.view.metadata(key),
+            true => Some(JobMetadata::decode_without_relations(&self.value(key)?)),
             false => Some(JobMetadata::decode_without_options(&self.value(key)?)),
         }
     }
@@ -207,8 +282,11 @@ impl View for FrozenView<'_> {
     }
 
     /// Finds a delayed job only if it was delayed when its deduplication key was last written, and a blocked job only in the group
-    /// of `hint`.
+    /// of `hint`. Level 17 finds both by ID.
     fn waiting_entry(&self, id: &str, hint: &JobMetadata) -> Option<Bytes> {
+        if self.is_level_17 {
+            return self.view.waiting_entry(id, hint);
+        }
         let (keys, directories) = (self.view.keys, self.view.state.index.directories());
         let revision = self
             .find(&keys.key(Dir::Dedup, hint.key.as_ref()?))?
@@ -254,7 +332,60 @@ impl View for FrozenView<'_> {
         self.view.oldest(name, limit)
     }
 
+    /// The tags of an ID have no meaning.
     fn available(&self) -> impl Iterator<Item = Candidate> {
-        self.view.available()
+        let QueueView {
+            state, keys, index, ..
+        } = self.view;
+        let tagged = index
+            .tenants
+            .all()
+            .flat_map(|(tag, _)| turns::of_tenant(keys, &index.tenants, tag));
+        let mut tagged: Vec<_> = tagged.collect();
+        tagged.sort_by(|a, b| a.order().cmp(&b.order()));
+        let others = state.queue_cursors.available(&state.index, keys);
+        merged(others, tagged.into_iter(), |a, b| {
+            (a.order(), a.is_plain) < (b.order(), b.is_plain)
+        })
+    }
+
+    fn delayed(&self) -> impl Iterator<Item = &[u8]> {
+        self.keys(Dir::Later)
+    }
+
+    fn due_by_priority(&self, _: u64) -> impl Iterator<Item = Bytes> {
+        empty()
+    }
+
+    fn parked(&self) -> impl Iterator<Item = &str> {
+        empty()
+    }
+
+    fn workers(&self) -> BTreeSet<i64> {
+        BTreeSet::new()
+    }
+
+    fn has_delivery_keys(&self) -> bool {
+        false
+    }
+
+    fn has_tenants(&self) -> bool {
+        false
+    }
+
+    fn claims_of_tenant(&self, _: u64) -> u64 {
+        0
+    }
+
+    fn has_parts(&self, _: u64) -> bool {
+        false
+    }
+
+    fn is_awaited(&self, _: u64) -> bool {
+        false
+    }
+
+    fn unblocked(&self) -> impl Iterator<Item = &str> {
+        empty()
     }
 }

@@ -7,6 +7,8 @@ mod completion;
 mod cost;
 mod frozen;
 mod staged;
+mod summary;
+mod turns;
 mod view;
 
 use baton_proto::etcdserverpb::request_op::Request;
@@ -14,12 +16,12 @@ use baton_proto::etcdserverpb::{RequestOp, TxnRequest};
 use baton_proto::log::{Caller, QueueDelivery, QueueStep, QueueStepResult};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::step::{
-    self, Current, Outlook, Plan, Planner, RULES_LEVEL, Rules,
+    self, Current, Outlook, Plan, Planner, RULES_LEVEL, Rules, View,
 };
 use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run};
 
 pub(crate) use self::available::Cursors;
-use self::frozen::Frozen;
+use self::frozen::{Frozen, Level17};
 use self::view::QueueView;
 use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
@@ -50,6 +52,9 @@ impl From<QueueStepResult> for Response {
 
 /// The state machine's part of a version of the [`Rules`]. The provided methods are the current rules.
 trait Executor: Rules {
+    /// Whether follow-ups that can never fit are invalid, so that no worker waits for room.
+    const REFUSES_OVERSIZED_FAN_OUT: bool = true;
+
     fn plan(planner: &Planner<'_, Self>, view: QueueView<'_>) -> Option<Plan> {
         planner.plan(&view)
     }
@@ -62,7 +67,7 @@ trait Executor: Rules {
         archive: &dyn Archive,
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
-        state.run_and_complete(caller, step, plan, archive, changes)
+        state.run_and_complete::<Self>(caller, step, plan, archive, changes)
     }
 }
 
@@ -78,6 +83,7 @@ impl State {
     ) -> Result<Response, ApplyError> {
         match step.rules {
             RULES_LEVEL => self.run_step::<Current>(caller, step, context, changes),
+            17 => self.run_step::<Level17>(caller, step, context, changes),
             0 => self.run_step::<Frozen>(caller, &frozen::effective(step), context, changes),
             _ => Err(ApplyError::Malformed),
         }
@@ -189,6 +195,7 @@ impl State {
         archive: &dyn Archive,
         changes: &mut Changes,
     ) -> Result<(), ApplyError> {
+        check_refusal(plan)?;
         if !plan.txn.success.is_empty() {
             let branches = self.check_plan(caller, &plan.txn, archive)?;
             self.write_plan(plan, &branches, archive, changes);
@@ -250,9 +257,53 @@ impl State {
         step::outlook(&self.queue_view(keys, archive), keys, now, limit)
     }
 
-    /// Returns a queue's unclaimed jobs in delivery order.
+    /// Returns the time at which an empty step will change a queue, or 0 if it does at `now`.
+    pub fn next_queue_upkeep(&self, keys: &Keys, now: u64, archive: &dyn Archive) -> Option<u64> {
+        let step = QueueStep {
+            queue: keys.name().to_owned(),
+            now,
+            ..QueueStep::default()
+        };
+        let view = self.queue_view(keys, archive);
+        match Planner::new(&step).ok()?.promotions(&view).is_empty() {
+            true => Some(keys.parse_later(view.delayed().next()?)?.0),
+            false => Some(0),
+        }
+    }
+
+    /// Returns the first jobs that can be claimed together, up to `limit`.
+    pub fn next_jobs(&self, keys: &Keys, limit: usize, archive: &dyn Archive) -> Vec<Candidate> {
+        self.queue_view(keys, archive)
+            .available()
+            .take(limit)
+            .collect()
+    }
+
+    /// Returns a queue's unclaimed jobs in delivery order, whatever the tenants' turn and limit.
     pub fn available_jobs<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = Candidate> {
-        self.queue_cursors.available(&self.index, keys)
+        self.jobs_in_turns(keys, None, |_| None)
+    }
+
+    /// See [`turns::in_turns`], whose allocations a queue without tenants avoids.
+    fn jobs_in_turns<'a>(
+        &'a self,
+        keys: &'a Keys,
+        limit: Option<u32>,
+        last: impl Fn(u32) -> Option<u64> + Copy + 'a,
+    ) -> impl Iterator<Item = Candidate> {
+        let tenants = &self.index.directories().queues.get(keys).tenants;
+        let jobs = self.queue_cursors.available(&self.index, keys);
+        let mut jobs = match tenants.is_empty() {
+            true => (Some(jobs), None),
+            false => (
+                None,
+                Some(Box::new(turns::in_turns(keys, tenants, jobs, limit, last))),
+            ),
+        };
+        std::iter::from_fn(move || match &mut jobs {
+            (Some(jobs), _) => jobs.next(),
+            (None, in_turns) => in_turns.as_mut()?.next(),
+        })
     }
 
     /// Returns the jobs of a delivery that are still claimed with its fencing token.
@@ -278,6 +329,12 @@ impl State {
     fn queue_view<'a>(&'a self, keys: &'a Keys, archive: &'a dyn Archive) -> QueueView<'a> {
         QueueView::new(self, keys, self.queue_policy(keys, archive), archive)
     }
+}
+
+fn check_refusal(plan: &Plan) -> Result<(), ApplyError> {
+    plan.refusal
+        .as_deref()
+        .map_or(Ok(()), |why| Err(ApplyError::InvalidPush(why.into())))
 }
 
 /// Reports the events of a plan of `step` that has been written.

@@ -1,8 +1,10 @@
 //! The planner's view of one queue in the state.
 
 use std::cell::OnceCell;
+use std::collections::BTreeSet;
 
 use baton_proto::mvccpb::KeyValue;
+use baton_recipes_core::job_queue::policy::PARKED;
 use baton_recipes_core::job_queue::step::View;
 use baton_recipes_core::job_queue::{
     Candidate, Dir, JobMetadata, Keys, PREFIX, Policy, Run, split_key,
@@ -10,16 +12,20 @@ use baton_recipes_core::job_queue::{
 use bytes::Bytes;
 
 use super::staged::Staged;
-use crate::directories::Listed;
+use crate::directories::{Listed, QueueIndex};
 use crate::entry::{KeyEntry, with_value};
 use crate::{Archive, KeyRange, State, quotas};
 
 /// Maximum number of a lease's keys among which a claim looks for runs. It keeps the step light.
 const LEASE_KEYS_MAX: usize = 2048;
 
+/// Maximum number of claims, and of idle workers, among which a claim counts the workers.
+const WORKER_KEYS_MAX: usize = 2048;
+
 pub(super) struct QueueView<'a> {
     pub state: &'a State,
     pub keys: &'a Keys,
+    pub index: &'a QueueIndex,
     policy: Policy,
     archive: &'a dyn Archive,
     staged: Option<&'a Staged>,
@@ -31,6 +37,7 @@ impl<'a> QueueView<'a> {
         Self {
             state,
             keys,
+            index: state.index.directories().queues.get(keys),
             policy,
             archive,
             staged: None,
@@ -151,6 +158,66 @@ impl View for QueueView<'_> {
     }
 
     fn available(&self) -> impl Iterator<Item = Candidate> {
-        self.state.available_jobs(self.keys)
+        let last = |priority| {
+            let tag = self.value(&self.keys.turn(priority))?;
+            u64::from_str_radix(str::from_utf8(&tag).ok()?, 16).ok()
+        };
+        self.state
+            .jobs_in_turns(self.keys, self.policy.tenant_concurrency, last)
+    }
+
+    fn delayed(&self) -> impl Iterator<Item = &[u8]> {
+        let start = self
+            .index
+            .has_delayed()
+            .then(|| self.keys.later(PARKED + 1, ""));
+        let entries = start.map(|start| self.state.index.live_from(&start));
+        let keys = entries.into_iter().flatten().map(KeyEntry::key);
+        keys.take_while(|key| self.keys.tail(Dir::Later, key).is_some())
+    }
+
+    fn due_by_priority(&self, now: u64) -> impl Iterator<Item = Bytes> {
+        self.index
+            .due(now)
+            .map(|tail| self.keys.key(Dir::Later, tail))
+    }
+
+    fn parked(&self) -> impl Iterator<Item = &str> {
+        self.index.parked.iter().map(String::as_str)
+    }
+
+    fn workers(&self) -> BTreeSet<i64> {
+        let ranges = [Dir::Claim, Dir::Line].map(|dir| KeyRange::in_queue(self.keys, dir));
+        let keys = ranges
+            .iter()
+            .flat_map(|it| self.state.index.live(it).take(WORKER_KEYS_MAX));
+        keys.map(|key| key.newest().lease).collect()
+    }
+
+    fn has_delivery_keys(&self) -> bool {
+        self.index.delivery_keys > 0
+    }
+
+    fn has_tenants(&self) -> bool {
+        !self.index.tenants.is_empty()
+    }
+
+    fn claims_of_tenant(&self, tenant: u64) -> u64 {
+        self.index.tenants.counts(tenant).claimed
+    }
+
+    fn has_parts(&self, set: u64) -> bool {
+        self.index.sets.get(set).is_some_and(|set| set.parts > 0)
+    }
+
+    fn is_awaited(&self, set: u64) -> bool {
+        self.index
+            .sets
+            .get(set)
+            .is_some_and(|set| !set.waiting.is_empty())
+    }
+
+    fn unblocked(&self) -> impl Iterator<Item = &str> {
+        self.index.sets.unblocked()
     }
 }

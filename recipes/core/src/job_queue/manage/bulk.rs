@@ -2,15 +2,16 @@
 
 use std::collections::VecDeque;
 
-use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
+use baton_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
 use baton_proto::v1::JobState;
 
 use super::entry::{Entry, sort_for_removal};
-use super::reader::{Reader, key_only, read_each};
+use super::reader::{Reader, key_only, read_each, read_one};
 use super::remove::{removals, take_batch};
+use super::revival::{Revival, Selection};
 use super::walk::{DeliveryOrder, Walk};
-use crate::job_queue::{Dir, Keys, independent_len, revive};
-use crate::txn::{nested, response, when};
+use crate::job_queue::{Dir, Keys};
+use crate::txn::{delete, nested, response, when};
 
 /// Jobs per read.
 const PAGE_JOBS: usize = 480;
@@ -23,9 +24,24 @@ const BATCH_JOBS: usize = 50;
 ///
 /// Only jobs that entered their state by a given revision are changed, so the operation ends however fast new jobs arrive.
 #[derive(Debug)]
-pub struct Bulk {
+pub struct Bulk(Phase);
+
+#[derive(Debug)]
+enum Phase {
+    Purging(Box<Purge>),
+    /// A revival that has yet to read the jobs that died by this revision.
+    Selecting(Keys, i64),
+    Reviving {
+        revival: Revival,
+        is_superseding: bool,
+    },
+}
+
+#[derive(Debug)]
+struct Purge {
     keys: Keys,
-    revives: bool,
+    /// Reads the open sets that the purge forgets, if any.
+    open_sets: Option<RangeRequest>,
     walks: VecDeque<Walk>,
     page: Vec<Entry>,
     /// The first walk as it was before `page`.
@@ -51,7 +67,7 @@ impl Bulk {
             _ => states.contains(&state),
         };
         let (available, claimed) = (selects(JobState::Available), selects(JobState::Claimed));
-        // Blocked jobs go first, or else removing their predecessors would make them available.
+        // Blocked jobs go first, or else removing their predecessors or parts would make them available.
         let dirs = [
             (Dir::Group, selects(JobState::Blocked)),
             (Dir::Later, selects(JobState::Delayed)),
@@ -67,24 +83,24 @@ impl Bulk {
             Walk::by_key(&keys, dir, "", until).skip_claimed(skips_claimed)
         });
         let walks = walks.collect();
-        Self::new(keys, false, walks)
-    }
-
-    /// Requeues the dead jobs of each priority in the order in which they died. Skips those whose deduplication key is in use.
-    pub fn revive(keys: Keys, until: i64) -> Self {
-        let walk = Walk::by_delivery(DeliveryOrder::new(&[Dir::Dead], until));
-        Self::new(keys, true, [walk].into())
-    }
-
-    fn new(keys: Keys, revives: bool, walks: VecDeque<Walk>) -> Self {
-        Self {
+        let open_sets = (available && selects(JobState::Blocked)).then(|| RangeRequest {
+            max_create_revision: until,
+            ..keys.first(Dir::OpenSet, BATCH_JOBS)
+        });
+        Self(Phase::Purging(Box::new(Purge {
             keys,
-            revives,
+            open_sets,
             walks,
             page: Vec::new(),
             page_start: None,
             has_conflict: false,
-        }
+        })))
+    }
+
+    /// Requeues the dead jobs of each priority in the order in which they died, as a [`Revival`].
+    /// Skips those whose deduplication key is in use.
+    pub fn revive(keys: Keys, until: i64) -> Self {
+        Self(Phase::Selecting(keys, until))
     }
 
     /// Returns the next transaction, or `None` at the end. Each job has its own conditions, so the transaction is idempotent.
@@ -92,9 +108,58 @@ impl Bulk {
     /// # Errors
     /// A read failed.
     pub async fn next<R: Reader>(&mut self, reader: &R) -> Result<Option<TxnRequest>, R::Error> {
+        loop {
+            match &mut self.0 {
+                Phase::Purging(purge) => return purge.next(reader).await,
+                Phase::Selecting(keys, until) => {
+                    let mut walk = Walk::by_delivery(DeliveryOrder::new(&[Dir::Dead], *until));
+                    let mut selection = Selection::default();
+                    while let Some(page) = walk.next(reader, keys, PAGE_JOBS).await? {
+                        selection.add(reader, keys, page).await?;
+                    }
+                    let revival = selection.into_revival(keys.clone());
+                    self.0 = Phase::Reviving {
+                        revival,
+                        is_superseding: true,
+                    };
+                }
+                Phase::Reviving {
+                    revival,
+                    is_superseding,
+                } => {
+                    if let Some(txn) = revival.next_supersession(reader).await? {
+                        return Ok(Some(txn));
+                    }
+                    *is_superseding = false;
+                    return revival.next(reader).await;
+                }
+            }
+        }
+    }
+
+    /// Records the response to the last transaction, and returns the number of jobs that it changed.
+    pub fn record(&mut self, response: &TxnResponse) -> u64 {
+        let jobs = response.responses.len();
+        let is_changed =
+            |at: &usize| response::nested(response, *at).is_some_and(|job| job.succeeded);
+        let changed = (0..jobs).filter(is_changed).count();
+        match &mut self.0 {
+            Phase::Purging(purge) => purge.has_conflict |= changed < jobs,
+            Phase::Reviving {
+                is_superseding: false,
+                ..
+            } => {}
+            _ => return 0,
+        }
+        changed as u64
+    }
+}
+
+impl Purge {
+    async fn next<R: Reader>(&mut self, reader: &R) -> Result<Option<TxnRequest>, R::Error> {
         while self.page.is_empty() {
             let Some(walk) = self.walks.front_mut() else {
-                return Ok(None);
+                return self.forget_sets(reader).await;
             };
             match self.page_start.clone() {
                 Some(start) if std::mem::take(&mut self.has_conflict) => *walk = start,
@@ -106,35 +171,17 @@ impl Bulk {
             }
             sort_for_removal(&mut self.page);
         }
-        let txns = match self.revives {
-            true => self.revivals(),
-            false => {
-                let batch = take_batch(&mut self.page, BATCH_JOBS);
-                removals(reader, &self.keys, &batch).await?
-            }
+        let batch = take_batch(&mut self.page, BATCH_JOBS);
+        let txns = removals(reader, &self.keys, &batch).await?.into_iter();
+        Ok(Some(when(Vec::new(), txns.map(nested).collect())))
+    }
+
+    async fn forget_sets<R: Reader>(&self, reader: &R) -> Result<Option<TxnRequest>, R::Error> {
+        let Some(request) = self.open_sets.clone() else {
+            return Ok(None);
         };
-        Ok(Some(when(
-            Vec::new(),
-            txns.into_iter().map(nested).collect(),
-        )))
-    }
-
-    /// Records the response to the last transaction, and returns the number of jobs that it changed.
-    pub fn record(&mut self, response: &TxnResponse) -> u64 {
-        let jobs = response.responses.len();
-        let is_changed =
-            |at: &usize| response::nested(response, *at).is_some_and(|job| job.succeeded);
-        let changed = (0..jobs).filter(is_changed).count();
-        self.has_conflict |= changed < jobs && !self.revives;
-        changed as u64
-    }
-
-    fn revivals(&mut self) -> Vec<TxnRequest> {
-        let first = self.page.iter().take(BATCH_JOBS);
-        let independent = independent_len(first.map(|job| &job.metadata));
-        let batch = take_batch(&mut self.page, independent).into_iter();
-        batch
-            .map(|job| revive(&self.keys, &job.id, &job.pair))
-            .collect()
+        let sets = read_one(reader, request).await?.kvs;
+        let ops = sets.iter().map(|set| delete(&set.key));
+        Ok((!sets.is_empty()).then(|| when(Vec::new(), ops.collect())))
     }
 }

@@ -38,7 +38,8 @@ impl Entry {
         let (dir, id) = dirs.into_iter().find_map(found)?;
         let mut metadata = JobMetadata::decode(&pair.value);
         if dir == Dir::Group {
-            metadata.group = Some(split_member(keys, &pair.key)?.0.to_owned());
+            let (group, _) = split_member(keys, &pair.key)?;
+            metadata.group = (!group.is_empty()).then(|| group.to_owned());
         }
         Some(Self {
             id,
@@ -152,7 +153,7 @@ pub(super) async fn unclaimed<R: Reader>(
     Ok(entries)
 }
 
-/// Keeps the members of groups that are blocked, in the same order.
+/// Keeps the members of groups that are blocked, and the jobs that wait for a set, in the same order.
 ///
 /// A member is blocked while an older member exists, which becomes its guard. The guard is the closest predecessor that is
 /// known, because the head of a busy group would be gone before a transaction commits.
@@ -162,6 +163,7 @@ pub(super) async fn blocked<R: Reader>(
     mut members: Vec<Entry>,
 ) -> Result<Vec<Entry>, R::Error> {
     let mut order: Vec<usize> = (0..members.len()).collect();
+    order.retain(|at| members[*at].metadata.group.is_some());
     order.sort_by_key(|at| (&members[*at].metadata.group, age(&members[*at])));
     let same_group =
         |a: &usize, b: &usize| members[*a].metadata.group == members[*b].metadata.group;
@@ -190,7 +192,7 @@ pub(super) async fn blocked<R: Reader>(
             member.guard = guard.replace(exists(&member.pair));
         }
     }
-    members.retain(|member| member.guard.is_some());
+    members.retain(|member| member.guard.is_some() || member.metadata.group.is_none());
     Ok(members)
 }
 

@@ -215,6 +215,7 @@ fn job_info(keys: &Keys, entry: &Entry, reads: [Read; 5], now: u64) -> Option<pb
         return completed(&payload);
     }
     let mut job = metadata.clone().into_proto(id.clone(), payload);
+    job.superseded = entry.dir == Dir::Dead && metadata.is_superseded();
     let state = match entry.dir {
         Dir::Later => JobState::Delayed,
         Dir::Group if claim.is_none() => JobState::Blocked,

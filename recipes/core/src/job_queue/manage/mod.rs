@@ -13,6 +13,7 @@ mod queues;
 mod reader;
 mod remove;
 mod retention;
+mod revival;
 mod walk;
 
 pub use bulk::Bulk;
@@ -22,6 +23,7 @@ pub use list::{job, jobs};
 pub use queues::{Names, info, next_queue, pause, resume, set_policy, stored_policy};
 pub use reader::Reader;
 pub use retention::Expiry;
+pub use revival::Revival;
 
 use super::id;
 

@@ -11,12 +11,13 @@ use super::reader::{Reader, read_each, read_one, with_value};
 use super::remove::take_batch;
 use super::walk::next_priority;
 use crate::job_queue::policy::BATCH_MAX;
-use crate::job_queue::{Dir, Keys, discard, id};
+use crate::job_queue::{Dir, Keys, Tags, discard, id};
 use crate::txn::{delete, if_modified, nested, when};
 
 /// A pass over the expired dead or completed jobs of one queue. The executor runs each [`next`](Self::next) transaction.
 ///
 /// The pass reads only the oldest jobs of each priority, so its cost does not depend on the number of jobs that it keeps.
+/// The exception is the dead parts of sets, which never expire: a set would finish without them.
 #[derive(Debug)]
 pub struct Expiry {
     keys: Keys,
@@ -85,13 +86,24 @@ impl Expiry {
         {
             return Ok(Vec::new());
         }
-        let keys = RangeRequest {
+        let mut request = RangeRequest {
             keys_only: true,
             ..oldest(self.batch)
         };
+        let candidates = loop {
+            let mut found = read_one(reader, request.clone()).await?;
+            let last = found.kvs.last().map_or(0, |pair| pair.create_revision);
+            found
+                .kvs
+                .retain(|pair| self.dir == Dir::Done || Tags::of(&pair.key).part_of == 0);
+            if !found.kvs.is_empty() || !found.more {
+                break found.kvs;
+            }
+            request.min_create_revision = last.max(request.min_create_revision + 1);
+        };
         let mut ops = Vec::new();
         // Reading by pages bounds the memory for the values.
-        for page in read_one(reader, keys).await?.kvs.chunks(BATCH_MAX) {
+        for page in candidates.chunks(BATCH_MAX) {
             let reads = page.iter().map(|pair| [with_value(pair.key.clone())]);
             let pairs = read_each(reader, reads.collect()).await?.into_iter();
             let pairs = pairs.flat_map(|[read]| read.range.kvs).collect();

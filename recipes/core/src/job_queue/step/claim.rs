@@ -1,24 +1,24 @@
-//! Plans claims: promotion of due jobs, the choice of jobs, and handoff to waiters.
+//! Plans claims: the choice of jobs, and handoff to waiters.
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 
+use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueClaim, QueueDelivery};
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use bytes::Bytes;
 
 use super::finish::held;
+use super::isolation::{Budget, next_parked};
+use super::promotion::delayed;
 use super::rate::RateLimit;
 use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
-use crate::job_queue::policy::BATCH_MAX;
+use crate::job_queue::policy::{BATCH_MAX, PARKED};
 use crate::job_queue::{
-    Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, promote,
+    Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Policy, Run, Tags, id,
 };
 use crate::txn::{delete, put};
 use crate::wait_queue;
-
-/// Maximum number of due jobs that one step makes available.
-pub const PROMOTE_MAX: usize = 128;
 
 /// Maximum payload bytes that one claim delivers or moves, unless its first job is larger. The response then stays below gRPC's
 /// default limit of 4 MiB.
@@ -31,10 +31,23 @@ const OVERDUE_MAX: usize = 64;
 /// waiting for the other.
 const DEFERRALS_MAX: u32 = 6;
 
+/// The reason why a claim does not deliver an available job.
+enum Obstacle {
+    Superseded,
+    /// Workers have abandoned the job too often.
+    Overdue(Box<Disposition>),
+    /// The job's predecessor has not ended. Contains the time of the next check.
+    Predecessor(u64),
+    /// The job is a suspect, and the isolation budget is used up.
+    Budget,
+    /// The job must not run beside another job of the worker.
+    Neighbour,
+}
+
 /// The work that a claim would find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outlook {
-    /// Number of jobs that are available or due, up to the requested limit.
+    /// Number of jobs that are available or that a claim would promote, up to the requested limit.
     pub available: usize,
     /// Number of further claims that the queue allows: 0 while it is paused, and `usize::MAX` without a concurrency or rate limit.
     pub slots: usize,
@@ -48,9 +61,13 @@ pub struct Outlook {
 pub fn outlook(view: &impl View, keys: &Keys, now: u64, limit: usize) -> Outlook {
     let available = view.available().take(limit).count();
     let due = delayed(view, keys).take_while(|(due, ..)| *due <= now);
+    let promoted = due
+        .map(drop)
+        .chain(view.unblocked().map(drop))
+        .chain(next_parked(view, keys).map(drop));
     let rate = RateLimit::of(view, keys, now);
     Outlook {
-        available: available + due.take(limit - available).count(),
+        available: available + promoted.take(limit - available).count(),
         slots: slots(view, rate.as_ref()),
         next_slot: rate.and_then(|rate| Some(now.saturating_add(rate.wait_ms()?))),
         next_due: delayed(view, keys).next().map(|(due, ..)| due),
@@ -97,34 +114,7 @@ fn slots(view: &impl View, rate: Option<&RateLimit>) -> usize {
     rate.map_or(slots, |rate| slots.min(rate.permits()))
 }
 
-/// Returns the due time, id and key of the first delayed jobs.
-fn delayed<'a>(
-    view: &'a impl View,
-    keys: &'a Keys,
-) -> impl Iterator<Item = (u64, String, &'a [u8])> {
-    let first = view.keys(Dir::Later).take(PROMOTE_MAX);
-    first.filter_map(|key| keys.parse_later(key).map(|(due, id)| (due, id, key)))
-}
-
 impl<R: Rules> Planner<'_, R> {
-    pub(super) fn plan_promotion(&self, view: &impl View) -> Plan {
-        let due = delayed(view, &self.keys).take_while(|(due, ..)| *due <= self.step.now);
-        // Polling a paused or saturated queue must not write.
-        let mut due = due.peekable();
-        let mut plan = Plan {
-            next: Phase::Claim(0),
-            ..Plan::default()
-        };
-        let rate = || RateLimit::of(view, &self.keys, self.step.now);
-        if due.peek().is_some() && slots(view, rate().as_ref()) > 0 {
-            plan.txn.success.extend(due.filter_map(|(_, id, key)| {
-                let entry = view.pair(Bytes::copy_from_slice(key))?;
-                Some(promote(&self.keys, &id, &entry))
-            }));
-        }
-        plan
-    }
-
     pub(super) fn plan_claim(&self, view: &impl View, claim: &QueueClaim, index: usize) -> Plan {
         let mut plan = Plan {
             next: Phase::Claim(index + 1),
@@ -163,6 +153,7 @@ impl<R: Rules> Planner<'_, R> {
 
     /// Claims the first available jobs and returns their ids. Overdue jobs among them are backed off or dead-lettered instead,
     /// and jobs that must wait for a predecessor or for another job of the worker are delayed.
+    /// A suspect that exceeds the isolation budget is parked, and a superseded job is deleted.
     fn choose(&self, view: &impl View, claim: &QueueClaim, plan: &mut Plan) -> Vec<String> {
         let keys = &self.keys;
         // Each job stores the label and the queue's name twice, which would multiply a long one.
@@ -177,26 +168,54 @@ impl<R: Rules> Planner<'_, R> {
         let policy = with_attempts(view, claim.attempts);
         let (mut bytes, mut overdue) = (0, 0);
         let neighbours = LazyCell::new(|| view.runs_of_lease(claim.lease));
-        for candidate in view.available() {
+        let (mut budget, mut suspect) = (OnceCell::new(), None);
+        let may_isolate = LazyCell::new(|| {
+            let read = || Budget::of(view, keys, claim.lease, self.step.now);
+            !(R::LIMITS_ISOLATION && claim.isolate)
+                || budget.get_or_init(read).has_seat()
+                || !self.has_other_work(view, &policy)
+        });
+        let mut available = view.available().peekable();
+        let parked = next_parked(view, keys).filter(|parked| {
+            available
+                .peek()
+                .is_none_or(|first| parked.order() < first.order())
+                && *may_isolate
+        });
+        let is_parked = parked.is_some();
+        plan.txn
+            .success
+            .extend(parked.iter().map(|it| delete(&it.key)));
+        for candidate in parked.into_iter().chain(available) {
             let attempt = keys.key(Dir::Attempt, &candidate.id);
             let earlier = view.find(&attempt);
             let job = (earlier.is_some() || !candidate.is_plain)
                 .then(|| as_held(view, &candidate, earlier.as_ref()));
             let last_worker = || view.value(&attempt).unwrap_or_default();
-            let disposition = job.as_ref().and_then(|job| {
-                job.overdue(&policy, last_worker, self.step.now, self.random(overdue))
-            });
-            let blocked_until = job
-                .as_ref()
-                .and_then(|it| self.blocked_until(view, &it.metadata));
             let run = self.new_run(&policy, claim, job.as_ref());
-            let is_deferred = job.as_ref().zip(run.as_ref()).is_some_and(|(job, run)| {
+            let is_suspect = run.as_ref().is_some_and(|run| run.is_isolated);
+            let conflicts = |run: &Run| {
                 (run.is_isolated || run.is_last_retry)
-                    && job.metadata.options.deferrals < DEFERRALS_MAX
                     && neighbours.iter().any(|other| run.conflicts_with(other))
+            };
+            let obstacle = job.as_ref().and_then(|job| {
+                let random = self.random(overdue);
+                if self.is_superseded(view, job) {
+                    Some(Obstacle::Superseded)
+                } else if let Some(to) = job.overdue(&policy, last_worker, self.step.now, random) {
+                    Some(Obstacle::Overdue(Box::new(to)))
+                } else if let Some(due) = self.blocked_until(view, &job.metadata) {
+                    Some(Obstacle::Predecessor(due))
+                } else if is_suspect && !*may_isolate {
+                    Some(Obstacle::Budget)
+                } else {
+                    let may_defer = job.metadata.options.deferrals < DEFERRALS_MAX;
+                    (may_defer && run.as_ref().is_some_and(conflicts))
+                        .then_some(Obstacle::Neighbour)
+                }
             });
-            let is_delivered = disposition.is_none() && blocked_until.is_none() && !is_deferred;
-            let is_isolated = is_delivered && run.as_ref().is_some_and(|run| run.is_isolated);
+            let is_delivered = obstacle.is_none();
+            let is_isolated = is_delivered && is_suspect;
             if is_isolated && !ids.is_empty() {
                 break;
             }
@@ -212,14 +231,14 @@ impl<R: Rules> Planner<'_, R> {
                 }
             }
             let claim_key = keys.key(Dir::Claim, &candidate.id);
-            match (job, disposition, blocked_until) {
-                (Some(job), Some(disposition), _) => {
-                    self.dispose_overdue(view, job, disposition, plan)
-                }
-                (Some(job), None, Some(due)) => R::delay(self, view, job, due, plan),
-                (Some(job), None, None) if is_deferred => self.defer(view, job, plan),
-                _ => {
+            match (job, obstacle) {
+                (Some(job), Some(obstacle)) => self.set_aside(view, job, obstacle, plan),
+                (job, _) => {
                     let ops = &mut plan.txn.success;
+                    if let Some(job) = job.as_ref().filter(|_| is_parked) {
+                        ops.push(put(&keys.key(Dir::Item, &job.id), job.metadata.encode(), 0));
+                    }
+                    suspect = job.filter(|_| is_isolated);
                     ops.push(put(&claim_key, claim.label.clone(), claim.lease));
                     // The attempt of a suspect counts only once it starts, because another job may crash the worker first.
                     if !is_isolated {
@@ -233,9 +252,18 @@ impl<R: Rules> Planner<'_, R> {
                 }
             }
             overdue += usize::from(!is_delivered);
-            if ids.len() == wanted || overdue == OVERDUE_MAX || is_isolated {
+            if ids.len() == wanted || overdue == OVERDUE_MAX || is_isolated || is_parked {
                 break;
             }
+        }
+        if let Some(mut budget) = budget.take() {
+            if let Some(suspect) = &suspect {
+                budget.take(suspect, policy.attempts);
+            }
+            plan.txn.success.extend(budget.into_op(keys));
+        }
+        if view.has_tenants() && !is_parked {
+            plan.txn.success.extend(self.pass_turns(view, &ids));
         }
         let rate = rate.filter(|_| !ids.is_empty());
         plan.txn
@@ -244,6 +272,36 @@ impl<R: Rules> Planner<'_, R> {
         // A dead job may have unblocked its successor, and a backoff may be zero.
         plan.result.is_incomplete = overdue > 0 && ids.is_empty();
         ids
+    }
+
+    /// Whether a job other than a suspect may be available.
+    fn has_other_work(&self, view: &impl View, policy: &Policy) -> bool {
+        view.available().enumerate().any(|(index, job)| {
+            let attempt = view.find(&self.keys.key(Dir::Attempt, &job.id));
+            index == OVERDUE_MAX
+                || !as_held(view, &job, attempt.as_ref()).is_suspect(policy.attempts)
+        })
+    }
+
+    /// Returns the operations that record the last tenant that a claim serves at each priority.
+    fn pass_turns(&self, view: &impl View, ids: &[String]) -> impl Iterator<Item = RequestOp> {
+        ids.chunk_by(|a, b| id::priority(a) == id::priority(b))
+            .filter_map(|ids| {
+                let last = ids.last()?;
+                let key = self.keys.turn(id::priority(last)?);
+                let tenant = Bytes::from(format!("{:016x}", Tags::of(last).tenant));
+                (view.value(&key).as_ref() != Some(&tenant)).then(|| put(&key, tenant, 0))
+            })
+    }
+
+    fn set_aside(&self, view: &impl View, job: HeldJob, obstacle: Obstacle, plan: &mut Plan) {
+        match obstacle {
+            Obstacle::Superseded => self.delete_superseded(view, job, plan),
+            Obstacle::Overdue(to) => self.dispose_overdue(view, job, *to, plan),
+            Obstacle::Predecessor(due) => R::delay(self, view, job, due, plan),
+            Obstacle::Budget => self.delay_suspect(view, job, PARKED, plan),
+            Obstacle::Neighbour => self.defer(view, job, plan),
+        }
     }
 
     fn dispose_overdue(

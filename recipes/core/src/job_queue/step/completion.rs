@@ -1,5 +1,7 @@
 //! The completion of an acknowledged job: its follow-ups, and the record that the policy retains.
 
+use std::borrow::Cow;
+
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueFinish, QueueStep, QueueStepResult};
 use baton_proto::v1::job_output::Content;
@@ -8,7 +10,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::claim::payload_key;
-use super::push::{priority, pushed};
+use super::push::{priority, pushed, tags};
 use super::{Plan, Planner, Rules, View};
 use crate::job_queue::policy::OUTPUT_BYTES_MAX;
 use crate::job_queue::{Dir, HeldJob, Keys, id};
@@ -23,17 +25,32 @@ const SMALL_PAYLOAD_BYTES: usize = 1 << 10;
 pub struct Completion {
     /// Index of the acknowledgement in its step.
     pub index: usize,
+    tenant: Option<String>,
     record: Option<Box<pb::JobInfo>>,
 }
 
 impl Completion {
+    /// Returns a follow-up step in which the jobs without a tenant have the acknowledged job's.
+    pub fn with_tenant<'a>(&self, follow_up: &'a QueueStep) -> Cow<'a, QueueStep> {
+        let mut step = Cow::Borrowed(follow_up);
+        if let Some(tenant) = &self.tenant {
+            let jobs = step
+                .to_mut()
+                .push
+                .iter_mut()
+                .filter(|job| job.tenant.is_empty());
+            jobs.for_each(|job| job.tenant.clone_from(tenant));
+        }
+        step
+    }
+
     /// Adds the jobs that one of the acknowledgement's follow-up steps has pushed to the record.
     pub fn add_follow_ups(&mut self, step: &QueueStep, result: &QueueStepResult) {
         let Some(record) = &mut self.record else {
             return;
         };
-        let priorities: Vec<_> = step.push.iter().map(|it| priority(it.priority)).collect();
-        let jobs = pushed(&priorities, result).into_iter();
+        let jobs = step.push.iter().map(|it| (priority(it.priority), tags(it)));
+        let jobs = pushed(jobs, result).into_iter();
         record.follow_ups.extend(jobs.map(|job| pb::JobReference {
             queue: step.queue.clone(),
             id: job.id,
@@ -61,7 +78,12 @@ impl<R: Rules> Planner<'_, R> {
             false => SMALL_PAYLOAD_BYTES,
         };
         let record = is_retained.then(|| Box::new(self.record(view, finish, job, payload_max)));
-        plan.completions.push(Completion { index, record });
+        let tenant = job.metadata.relations.tenant.clone();
+        plan.completions.push(Completion {
+            index,
+            tenant,
+            record,
+        });
     }
 
     fn record(

@@ -2,7 +2,7 @@
 //!
 //! A successor takes over the deduplication key and waits as a delayed job. The step that ends its predecessor makes it available.
 //! A predecessor can also be cancelled, or finished by a plain transaction, so the successor is due after [`RECHECK_MS`] in any case.
-//! A claim that then finds the predecessor alive delays the successor again.
+//! A step that then finds the predecessor alive delays the successor again.
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::v1::OnDuplicate;
@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::{Planner, Rules, View};
 use crate::job_queue::options::Predecessor;
-use crate::job_queue::{Dir, HeldJob, JobMetadata, NewJob};
+use crate::job_queue::{Dir, HeldJob, JobMetadata, NewJob, Relations};
 use crate::txn::{delete, put};
 
 /// Delay of a successor whose predecessor has not ended.
@@ -102,6 +102,11 @@ impl<R: Rules> Planner<'_, R> {
         }
         let mut metadata = JobMetadata {
             group: old.group,
+            relations: Relations {
+                replaces: R::HAS_RELATIONS && old.options.after.is_some(),
+                is_superseded: false,
+                ..old.relations
+            },
             ..job.metadata
         };
         if keys.tail(Dir::Group, &entry).is_some() {
@@ -115,26 +120,6 @@ impl<R: Rules> Planner<'_, R> {
         ops.extend(self.move_entry(id, &entry, &metadata, due));
         ops.push(delete(&keys.key(Dir::Attempt, id)));
         ops
-    }
-
-    /// Returns the operations that cancel the retries of a job whose successor replaces it, by lowering its limit on attempts. The
-    /// job is then dead-lettered if its running attempt fails, or by a claim if it has already failed.
-    pub fn supersede(&self, view: &impl View, id: &str) -> Vec<RequestOp> {
-        let Some((entry, metadata)) = self.entry(view, id, &JobMetadata::default()) else {
-            return Vec::new();
-        };
-        let [claim, attempt] =
-            [Dir::Claim, Dir::Attempt].map(|dir| view.find(&self.keys.key(dir, id)));
-        let token = claim.as_ref().map_or(i64::MAX, |it| it.create_revision);
-        let mut job = HeldJob::new(id.to_owned(), token, None, metadata, attempt.as_ref());
-        let used = job.attempt - u32::from(claim.is_none());
-        job.metadata.options.superseded_at = Some(used.max(1));
-        let value = job.metadata.encode();
-        match used > 0 && self.keys.tail(Dir::Later, &entry).is_some() {
-            // The successor must not wait for the backoff.
-            true => vec![delete(&entry), put(&self.keys.key(Dir::Item, id), value, 0)],
-            false => vec![put(&entry, value, 0)],
-        }
     }
 
     /// Returns the operations that rewrite the entry of an unclaimed job that has its deduplication key, for the start time `due`.
@@ -154,7 +139,7 @@ impl<R: Rules> Planner<'_, R> {
     }
 
     /// Returns the key and the metadata of the entry of a job that is neither plain nor dead.
-    fn entry(
+    pub fn entry(
         &self,
         view: &impl View,
         id: &str,

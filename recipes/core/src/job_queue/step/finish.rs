@@ -93,6 +93,13 @@ impl<R: Rules> Planner<'_, R> {
         if run.is_some() {
             plan.txn.success.push(delete(&keys.key(Dir::Run, &job.id)));
         }
+        if action != Action::Acknowledge && self.is_superseded(view, &job) {
+            plan.events
+                .extend((action != Action::Return).then_some(JobEvent::Failed));
+            self.delete_superseded(view, job, plan);
+            outcome.is_superseded = true;
+            return outcome;
+        }
         let disposition = match (action, run) {
             (Action::Acknowledge, _) => {
                 self.complete(view, index, &job, plan);
@@ -202,10 +209,21 @@ impl<R: Rules> Planner<'_, R> {
 
     /// Delays a job that cannot start beside a worker's other jobs. The delay lets that worker claim other jobs again.
     pub(super) fn defer(&self, view: &impl View, mut job: HeldJob, plan: &mut Plan) {
-        let (abandoned, options) = (job.abandoned(), &mut job.metadata.options);
+        let options = &mut job.metadata.options;
         let due = self.step.now.saturating_add(options.start_timeout_ms());
-        options.crashes = options.crashes.saturating_add(abandoned);
         options.deferrals = options.deferrals.saturating_add(1);
+        self.delay_suspect(view, job, due, plan);
+    }
+
+    /// Delays a job and keeps its count of crashes, which the attempt key would take with it.
+    pub(super) fn delay_suspect(
+        &self,
+        view: &impl View,
+        mut job: HeldJob,
+        due: u64,
+        plan: &mut Plan,
+    ) {
+        job.metadata.options.crashes = job.crashes();
         R::delay(self, view, job, due, plan);
     }
 
@@ -230,11 +248,14 @@ impl<R: Rules> Planner<'_, R> {
         &self,
         view: &impl View,
         mut job: HeldJob,
-        disposition: Disposition,
+        mut disposition: Disposition,
         results: Vec<RequestOp>,
         plan: &mut Plan,
     ) {
-        let handover = self.dedup_ops(view, &mut job, &disposition);
+        let mut handover = self.dedup_ops(view, &mut job, &disposition);
+        if let Disposition::Dead(metadata) = &mut disposition {
+            handover.extend(self.note_death(view, &job.id, metadata));
+        }
         self.dispose_without_handover(view, job, disposition, results, plan);
         plan.txn.success.extend(handover);
     }

@@ -11,10 +11,14 @@ mod claim;
 mod completion;
 mod dedup;
 mod finish;
+mod isolation;
+mod promotion;
 mod push;
 mod rate;
 mod rules;
 mod run;
+mod sets;
+mod supersession;
 mod view;
 
 use std::marker::PhantomData;
@@ -25,15 +29,17 @@ use baton_proto::log::{
     QueueClaim, QueueDelivery, QueueFinish, QueuePush, QueueStep, QueueStepResult,
 };
 
-pub use claim::{Outlook, PROMOTE_MAX, delivered, outlook};
+pub use claim::{Outlook, delivered, outlook};
 pub use completion::Completion;
+pub use promotion::PROMOTE_MAX;
 pub use push::{push_op, pushed};
 pub use rules::{Current, RULES_LEVEL, Rules};
 pub use run::run_of;
 pub use view::{View, len};
 
 use super::keys::Keys;
-use super::{JobEvent, Policy, id};
+use super::{JobEvent, Policy, Tags, id};
+use crate::txn::when;
 
 /// A step that no correct proposer builds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,6 +71,8 @@ pub struct Plan {
     pub events: Vec<JobEvent>,
     /// This plan's part of the result, without fencing tokens.
     pub result: QueueStepResult,
+    /// Why the step is refused, for the user. The executor then runs nothing.
+    pub refusal: Option<String>,
     next: Phase,
 }
 
@@ -158,10 +166,16 @@ impl<'a, R: Rules> Planner<'a, R> {
     /// Plans the next transaction, or returns `None` if the step is complete.
     pub fn plan(&self, view: &impl View) -> Option<Plan> {
         match self.phase {
-            Phase::Push => Some(self.plan_push(view)),
+            Phase::Push => Some(self.plan_push(view).unwrap_or_else(|why| Plan {
+                refusal: Some(why),
+                ..Plan::default()
+            })),
             Phase::Finish => Some(self.plan_finish(view)),
-            Phase::Promote if self.step.claims.is_empty() => None,
-            Phase::Promote => Some(self.plan_promotion(view)),
+            Phase::Promote => Some(Plan {
+                txn: when(Vec::new(), R::promotions(self, view)),
+                next: Phase::Claim(0),
+                ..Plan::default()
+            }),
             Phase::Claim(index) => Some(self.plan_claim(view, self.step.claims.get(index)?, index)),
             Phase::Done => None,
         }
@@ -234,6 +248,14 @@ pub fn needs_job_options(step: &QueueStep) -> bool {
     step.push.iter().any(push::has_options) || step.finish.iter().any(is_new)
 }
 
+/// Whether a step has a job with a tenant or a set, which earlier rules would ignore.
+pub fn needs_relations(step: &QueueStep) -> bool {
+    step.push
+        .iter()
+        .any(|job| push::tags(job) != Tags::default())
+        || follow_ups(step).any(needs_relations)
+}
+
 fn merge(result: &mut QueueStepResult, part: QueueStepResult) {
     // No `..`, so that a field added to the message must be handled here.
     let QueueStepResult {
@@ -285,7 +307,8 @@ pub fn stored_bytes(step: &QueueStep, pair_overhead: u64) -> u64 {
     let pair = |bytes: usize| pair_overhead + (KEY_BYTES + step.queue.len() + bytes) as u64;
     let pushes = step.push.iter().map(|job| {
         let headers = job.headers.iter().map(|it| it.0.len() + it.1.len());
-        let metadata = job.group.len() + job.key.len() + headers.sum::<usize>();
+        let names = [&job.group, &job.key, &job.tenant, &job.part_of, &job.after].map(String::len);
+        let metadata: usize = headers.chain(names).sum();
         pair(job.payload.len()) + if is_plain(job) { 0 } else { 2 * pair(metadata) }
     });
     let results = step.finish.iter().flat_map(|finish| &finish.results);

@@ -7,8 +7,10 @@ use baton_proto::log::{QueueDuplicate, QueuePush, QueueStep, QueueStepResult};
 use baton_proto::v1::{self as pb, OnDuplicate};
 
 use super::view::len;
-use super::{Phase, Plan, Planner, Rules, View};
-use crate::job_queue::{Dir, JobEvent, JobMetadata, JobOptions, Keys, NewJob, Policy, id};
+use super::{Phase, Plan, Planner, Rules, View, sets};
+use crate::job_queue::{
+    Dir, JobEvent, JobMetadata, JobOptions, Keys, NewJob, Policy, Relations, Tags, id,
+};
 
 impl From<NewJob> for QueuePush {
     fn from(job: NewJob) -> Self {
@@ -22,6 +24,9 @@ impl From<NewJob> for QueuePush {
             attempts: job.metadata.options.attempts.unwrap_or_default(),
             time_limit_ms: job.metadata.options.time_limit_ms.unwrap_or_default(),
             on_duplicate: job.on_duplicate.into(),
+            tenant: job.metadata.relations.tenant.unwrap_or_default(),
+            part_of: job.metadata.relations.part_of.unwrap_or_default(),
+            after: job.metadata.relations.after.unwrap_or_default(),
         }
     }
 }
@@ -33,6 +38,7 @@ fn new_job(job: &QueuePush) -> NewJob {
         priority: priority(job.priority),
         due: (job.due > 0).then_some(job.due),
         metadata: JobMetadata {
+            relations: Relations::new(&job.tenant, &job.part_of, &job.after),
             group: text(&job.group),
             key: text(&job.key),
             options: JobOptions {
@@ -47,12 +53,18 @@ fn new_job(job: &QueuePush) -> NewJob {
     }
 }
 
-fn on_duplicate(job: &QueuePush) -> OnDuplicate {
+pub(super) fn tags(job: &QueuePush) -> Tags {
+    Tags::of_names([&job.tenant, &job.part_of, &job.after])
+}
+
+pub(super) fn on_duplicate(job: &QueuePush) -> OnDuplicate {
     job.on_duplicate.try_into().unwrap_or_default()
 }
 
 pub(super) fn has_options(job: &QueuePush) -> bool {
-    !job.headers.is_empty() || (job.attempts, job.time_limit_ms, job.on_duplicate) != (0, 0, 0)
+    !job.headers.is_empty()
+        || (job.attempts, job.time_limit_ms, job.on_duplicate) != (0, 0, 0)
+        || tags(job) != Tags::default()
 }
 
 /// Returns the job that stands for all jobs of a step with the same key, unless they all skip duplicates: the last one that
@@ -69,11 +81,13 @@ fn overriding(step: &QueueStep) -> BTreeMap<&str, &QueuePush> {
     jobs
 }
 
-/// Returns the job with the content of `other`, and the priority and group of `first`.
+/// Returns the job with the content of `other`, and the priority, group, tenant and set of `first`.
 fn with_content(first: &QueuePush, other: &QueuePush) -> NewJob {
     new_job(&QueuePush {
         priority: first.priority,
         group: first.group.clone(),
+        tenant: first.tenant.clone(),
+        part_of: first.part_of.clone(),
         due: if first.group.is_empty() { other.due } else { 0 },
         ..other.clone()
     })
@@ -89,13 +103,22 @@ pub(super) fn is_valid(job: &QueuePush) -> bool {
 }
 
 /// Returns the id of the job at `index` of a push of `len` jobs.
-fn job_id(priority: u16, now: u64, seed: u64, index: usize, len: usize) -> String {
-    id::timed(priority, now, seed, (len > 1).then_some(index))
+fn job_id((priority, tags): (u16, Tags), now: u64, seed: u64, index: usize, len: usize) -> String {
+    match tags == Tags::default() {
+        true => id::timed(priority, now, seed, (len > 1).then_some(index)),
+        false => format!("{}{tags}", id::timed(priority, now, seed, Some(index))),
+    }
 }
 
 fn id_in(step: &QueueStep, index: usize) -> String {
-    let priority = priority(step.push[index].priority);
-    job_id(priority, step.now, step.seed, index, step.push.len())
+    let job = &step.push[index];
+    job_id(
+        (priority(job.priority), tags(job)),
+        step.now,
+        step.seed,
+        index,
+        step.push.len(),
+    )
 }
 
 /// Returns the operation that pushes the job at `index` of a valid step, if no earlier job of the step affects it.
@@ -103,15 +126,18 @@ pub fn push_op(keys: &Keys, step: &QueueStep, index: usize) -> RequestOp {
     new_job(&step.push[index]).push(keys, &id_in(step, index), false)
 }
 
-/// Returns the response for each job of a push that was not refused, given the priorities of all its jobs.
-pub fn pushed(priorities: &[u16], result: &QueueStepResult) -> Vec<pb::PushJobResponse> {
-    let mut duplicates = result.duplicates.iter().peekable();
-    let responses = priorities.iter().enumerate().map(|(index, priority)| {
+/// Returns the response for each job of a push that was not refused, given its priority and tags.
+pub fn pushed(
+    jobs: impl ExactSizeIterator<Item = (u16, Tags)>,
+    result: &QueueStepResult,
+) -> Vec<pb::PushJobResponse> {
+    let (mut duplicates, len) = (result.duplicates.iter().peekable(), jobs.len());
+    let responses = jobs.enumerate().map(|(index, job)| {
         let duplicate = duplicates.next_if(|duplicate| duplicate.index as usize == index);
         pb::PushJobResponse {
             id: match duplicate {
                 Some(duplicate) => duplicate.id.clone(),
-                None => job_id(*priority, result.now, result.seed, index, priorities.len()),
+                None => job_id(job, result.now, result.seed, index, len),
             },
             existed: duplicate.is_some(),
         }
@@ -120,7 +146,8 @@ pub fn pushed(priorities: &[u16], result: &QueueStepResult) -> Vec<pb::PushJobRe
 }
 
 impl<R: Rules> Planner<'_, R> {
-    pub(super) fn plan_push(&self, view: &impl View) -> Plan {
+    /// Returns the plan, or the reason for refusing the push.
+    pub(super) fn plan_push(&self, view: &impl View) -> Result<Plan, String> {
         let step = self.step;
         let mut plan = Plan {
             next: Phase::Promote,
@@ -130,12 +157,12 @@ impl<R: Rules> Planner<'_, R> {
         if self.checks_capacity && !self.has_room(view) {
             plan.result.is_full = true;
             plan.next = Phase::Done;
-            return plan;
+            return Ok(plan);
         }
         let mut ids_by_key: BTreeMap<&str, String> = BTreeMap::new();
         // The number of breaks before each group's latest job, and that job's priority.
         let mut groups: BTreeMap<&str, (usize, u32)> = BTreeMap::new();
-        let (overriding, mut delayed) = (overriding(step), 0);
+        let (overriding, mut delayed, mut named) = (overriding(step), 0, sets::Named::new());
         for (index, job) in step.push.iter().enumerate() {
             let id = id_in(step, index);
             let other = overriding.get(job.key.as_str());
@@ -159,12 +186,24 @@ impl<R: Rules> Planner<'_, R> {
                 if existing.is_none() {
                     ids_by_key.insert(&job.key, id.clone());
                 }
+                if R::HAS_RELATIONS
+                    && let Some(id) = ids_by_key.get(job.key.as_str())
+                {
+                    let ops = self.supersede_dead(view, &job.key, id, mode == OnDuplicate::Replace);
+                    plan.txn.success.extend(ops);
+                }
+            }
+            if R::HAS_RELATIONS
+                && let Some(holder) = existing.as_ref().or(predecessor.as_ref())
+            {
+                sets::check_duplicate(job, holder)?;
             }
             if let Some(id) = existing {
                 let index = index as u32;
                 plan.result.duplicates.push(QueueDuplicate { index, id });
                 continue;
             }
+            self.name_set(view, job, &mut named)?;
             let previous = groups.get(job.group.as_str()).copied();
             // A group's keys of one revision sort by priority, so a more urgent job would overtake its predecessor.
             if previous
@@ -182,6 +221,7 @@ impl<R: Rules> Planner<'_, R> {
             match predecessor {
                 Some(holder) => {
                     if mode == OnDuplicate::Replace {
+                        new.metadata.relations.replaces = R::HAS_RELATIONS;
                         ops.extend(R::supersede(self, view, &holder));
                     }
                     self.succeed(view, &mut new, holder);
@@ -191,7 +231,8 @@ impl<R: Rules> Planner<'_, R> {
                 None => ops.push(new.push(&self.keys, &id, is_blocked)),
             }
         }
-        plan
+        plan.txn.success.extend(self.open_sets(view, named));
+        Ok(plan)
     }
 
     /// Begins a new revision if the current one may be full of delayed jobs with a deduplication key.

@@ -11,7 +11,7 @@ use super::{Plan, Planner, View};
 use crate::job_queue::{Disposition, HeldJob};
 
 /// The feature level that introduced the [`Current`] rules, and the value of `QueueStep::rules` that selects them.
-pub const RULES_LEVEL: u32 = 17;
+pub const RULES_LEVEL: u32 = 20;
 
 /// The rules of this release.
 #[derive(Debug)]
@@ -23,6 +23,17 @@ impl Rules for Current {}
 pub trait Rules: Sized {
     /// Whether a job's last retry is kept apart from suspects.
     const PROTECTS_LAST_RETRY: bool = true;
+
+    /// Whether jobs have tenants and sets, and a superseded job is deleted or marked.
+    const HAS_RELATIONS: bool = true;
+
+    /// Whether isolation has a budget.
+    const LIMITS_ISOLATION: bool = true;
+
+    /// See [`Planner::promotions`].
+    fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {
+        planner.promotions(view)
+    }
 
     /// Maximum number of delayed jobs with a deduplication key that a push creates in one revision.
     fn delayed_per_revision(_step: &QueueStep) -> usize {

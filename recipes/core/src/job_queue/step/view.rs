@@ -1,5 +1,7 @@
 //! [`View`], through which the planner reads a queue.
 
+use std::collections::BTreeSet;
+
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
 
@@ -44,8 +46,39 @@ pub trait View {
     /// deduplication key and the group of `hint`.
     fn waiting_entry(&self, id: &str, hint: &JobMetadata) -> Option<Bytes>;
 
-    /// Returns the unclaimed jobs in delivery order.
+    /// Returns the jobs that can be claimed together, in delivery order: tenants take turns within
+    /// a priority, and none exceeds its limit.
     fn available(&self) -> impl Iterator<Item = Candidate>;
+
+    /// Returns the keys of the delayed jobs by due time, without parked suspects.
+    fn delayed(&self) -> impl Iterator<Item = &[u8]>;
+
+    /// Returns the keys of the jobs that are due, by priority and then by due time.
+    fn due_by_priority(&self, now: u64) -> impl Iterator<Item = Bytes>;
+
+    /// Returns the IDs of the parked suspects, in order.
+    fn parked(&self) -> impl Iterator<Item = &str>;
+
+    /// Returns the leases of busy and idle workers. Some are missing in a large fleet.
+    fn workers(&self) -> BTreeSet<i64>;
+
+    /// Whether [`Dir::Delivery`] has a key. It saves most queues a lookup per step.
+    fn has_delivery_keys(&self) -> bool;
+
+    /// Whether a job with a tenant is available or claimed.
+    fn has_tenants(&self) -> bool;
+
+    /// Counts the claims of the tenant with this tag. Returns 0 for no tenant.
+    fn claims_of_tenant(&self, tenant: u64) -> u64;
+
+    /// Whether the set with this tag has an unfinished part.
+    fn has_parts(&self, set: u64) -> bool;
+
+    /// Whether a job waits for the set with this tag.
+    fn is_awaited(&self, set: u64) -> bool;
+
+    /// Returns the IDs of the jobs that wait for a set without parts.
+    fn unblocked(&self) -> impl Iterator<Item = &str>;
 
     /// Returns a whole pair.
     fn pair(&self, key: Bytes) -> Option<KeyValue> {

@@ -250,6 +250,12 @@ fn backlog(info: &pb::QueueInfo, thresholds: Thresholds) -> Option<pb::Problem> 
         .is_some_and(|it| stats.taken >= u64::from(it))
     {
         Some("Raise the concurrency in the queue's policy, which the workers have reached.")
+    } else if let Some((limit, largest)) = policy.tenant_concurrency.zip(info.tenants.first())
+        && largest.claimed >= u64::from(limit)
+    {
+        Some(
+            "The largest tenant has reached the tenant concurrency in the queue's policy. Raise it, unless that tenant should wait.",
+        )
     } else if policy.rate_limit.is_some() && kind == Kind::Backlog {
         Some("Raise the rate limit in the queue's policy, or add workers if they do not reach it.")
     } else {
@@ -280,7 +286,14 @@ fn full_queue(info: &pb::QueueInfo) -> Option<pb::Problem> {
 fn dead_jobs(info: &pb::QueueInfo) -> Option<pb::Problem> {
     let dead = Some(info.stats?.dead).filter(|dead| *dead > 0)?;
     let queue = resource::new(ResourceKind::Queue, &info.queue);
-    let rest = format!("has {}", count(dead, "dead job"));
+    let mut rest = format!("has {}", count(dead, "dead job"));
+    if let Some(set) = info.sets.first().filter(|set| set.dead > 0) {
+        rest += &format!(
+            "; set {:?} is blocked by {}",
+            set.name,
+            count(set.dead, "dead part")
+        );
+    }
     Some(of(&queue, Kind::DeadJobs, Severity::Warning, &rest))
 }
 

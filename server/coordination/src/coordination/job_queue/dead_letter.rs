@@ -5,7 +5,7 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::manage::Bulk;
-use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive};
+use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_among};
 
 use super::manage;
 use super::queue::Queue;
@@ -46,7 +46,10 @@ impl Queue {
             let metadata = JobMetadata::decode(&entry.value);
             dead.push(pb::DeadJob {
                 since_ms: metadata.died.unwrap_or_default(),
-                job: Some(metadata.into_proto(id.to_owned(), body.value)),
+                job: Some(pb::Job {
+                    superseded: metadata.is_superseded(),
+                    ..metadata.into_proto(id.to_owned(), body.value)
+                }),
             });
         }
         Ok(dead)
@@ -63,7 +66,12 @@ impl Queue {
         if selects_all(ids, all)? {
             return self.change_all(coordinator, caller, Bulk::revive).await;
         }
-        self.change_dead(coordinator, caller, ids, revive).await
+        self.authorize(coordinator, caller)?;
+        coordinator.core().read_barrier().await?;
+        let order = manage::prepare_revival(coordinator, caller, self, ids).await?;
+        let revive = |id: &str, entry: &KeyValue| revive_among(ids.len(), &self.keys, id, entry);
+        self.change_dead(coordinator, caller, ids, order, revive)
+            .await
     }
 
     /// Deletes the dead jobs with these ids, or all, and returns how many.
@@ -78,7 +86,11 @@ impl Queue {
             let purge = |keys, until| Bulk::purge(keys, &[pb::JobState::Dead], until);
             return self.change_all(coordinator, caller, purge).await;
         }
-        self.change_dead(coordinator, caller, ids, discard).await
+        self.authorize(coordinator, caller)?;
+        coordinator.core().read_barrier().await?;
+        let discard = |id: &str, entry: &KeyValue| Some(discard(&self.keys, id, entry));
+        self.change_dead(coordinator, caller, ids, 0..ids.len(), discard)
+            .await
     }
 
     /// Runs `bulk` and returns how many jobs changed.
@@ -98,19 +110,18 @@ impl Queue {
         coordinator: &Coordinator,
         caller: &Caller,
         ids: &[String],
-        transition: fn(&Keys, &str, &KeyValue) -> TxnRequest,
+        order: impl IntoIterator<Item = usize>,
+        transition: impl Fn(&str, &KeyValue) -> Option<TxnRequest>,
     ) -> Result<u32, RpcError> {
-        self.authorize(coordinator, caller)?;
-        coordinator.core().read_barrier().await?;
         let mut count = 0;
-        for (number, id) in ids.iter().enumerate() {
-            let caller = part(caller, number);
+        for number in order {
+            let (caller, id) = (part(caller, number), &ids[number]);
             let one = async {
                 let key = self.keys.key(Dir::Dead, id);
-                let Some(entry) = read(coordinator, &caller, &key).await? else {
+                let entry = read(coordinator, &caller, &key).await?;
+                let Some(txn) = entry.and_then(|entry| transition(id, &entry)) else {
                     return Ok(0);
                 };
-                let txn = transition(&self.keys, id, &entry);
                 let response = coordinator
                     .rpc
                     .write(&with_note(&caller, &1_u32), txn)

@@ -146,6 +146,7 @@ impl Queue {
         Ok(pb::FailJobResponse {
             dead: finished.is_dead,
             retry_ms: finished.retry_ms,
+            superseded: finished.is_superseded,
         })
     }
 

@@ -206,8 +206,10 @@ impl Queue {
 }
 
 fn responses(jobs: &[NewJob], result: &QueueStepResult) -> Pushed {
-    let priorities: Vec<_> = jobs.iter().map(|job| job.priority).collect();
-    (!result.is_full).then(|| step::pushed(&priorities, result))
+    let jobs = jobs
+        .iter()
+        .map(|job| (job.priority, job.metadata.relations.tags()));
+    (!result.is_full).then(|| step::pushed(jobs, result))
 }
 
 /// Rebuilds the outcome of the part that starts with `jobs`.

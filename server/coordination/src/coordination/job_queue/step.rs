@@ -1,16 +1,19 @@
 //! Proposing a queue step: the Raft log entry that pushes or finishes jobs, and then claims jobs.
 
-use baton_proto::log::{Caller, QueueStep};
-use baton_recipes_core::job_queue::step::{needs_job_options, stored_bytes};
+use baton_proto::log::queue_finish::Action;
+use baton_proto::log::{Caller, QueueFinish, QueueStep};
+use baton_recipes_core::job_queue::step::{needs_job_options, needs_relations, stored_bytes};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
 use prost::Message;
 
-use super::queue::{Queue, now, random};
-use crate::base::{core_thread, feature_level};
+use super::queue::{Queue, now, random, read_state};
+use crate::base::core_thread;
+use crate::base::feature_level::{self, WITH_JOB_RELATIONS, WITH_QUEUE_RULES};
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
 use crate::core::admission::pair_cost;
+use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of jobs and results in one step, which keeps applying it short.
@@ -21,6 +24,8 @@ const NAME_BYTES_MAX: usize = 4 << 20;
 const ENTRY_OVERHEAD_BYTES: usize = 96;
 /// Upper bound on the size of an item's tag and length.
 const ITEM_OVERHEAD_BYTES: usize = 5;
+/// Time limit of a claim whose acknowledgement was refused by a full queue. It covers a failover.
+const BLOCKED_MS: u64 = 20_000;
 
 /// Whether all members apply the options of jobs and policies.
 pub(crate) fn has_job_options(coordinator: &Coordinator) -> bool {
@@ -31,10 +36,8 @@ pub(crate) fn has_job_options(coordinator: &Coordinator) -> bool {
 pub(crate) fn select_rules(coordinator: &Coordinator, step: &mut QueueStep) {
     let level = feature_level::of_cluster(&coordinator.core().state().read());
     step.has_job_options = level >= feature_level::WITH_JOB_OPTIONS;
-    step.rules = match level >= feature_level::WITH_QUEUE_RULES {
-        true => feature_level::WITH_QUEUE_RULES,
-        false => 0,
-    };
+    let mut versions = [WITH_JOB_RELATIONS, WITH_QUEUE_RULES].into_iter();
+    step.rules = versions.find(|it| *it <= level).unwrap_or(0);
 }
 
 /// The room that is left in a step.
@@ -87,22 +90,59 @@ impl Queue {
         note: &impl Message,
     ) -> Result<QueueStepOutcome, RpcError> {
         select_rules(coordinator, &mut step);
-        if !step.has_job_options {
+        let lacks_relations =
+            |step: &QueueStep| step.rules < WITH_JOB_RELATIONS && needs_relations(step);
+        if !step.has_job_options || lacks_relations(&step) {
             // A member that has not applied the latest versions would refuse the step, or drop the options of its jobs.
             Box::pin(coordinator.core().read_barrier()).await?;
             select_rules(coordinator, &mut step);
         }
-        if !step.has_job_options && needs_job_options(&step) {
+        if !step.has_job_options && needs_job_options(&step) || lacks_relations(&step) {
             return Err(RpcError::MembersTooOld);
         }
         let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
         let caller = with_note(caller, note);
+        let producers = step.finish.iter().filter(|it| !it.follow_ups.is_empty());
+        let producers: Vec<_> = producers
+            .map(|it| (it.id.clone(), it.fencing_token))
+            .collect();
         let committed = coordinator.rpc.write_planned(&caller, step, priority, cost);
-        let outcome = committed.await?.response;
+        let outcome = match committed.await {
+            Err(error @ RpcError::FollowUpQueueFull(_)) => {
+                Box::pin(self.extend_blocked(coordinator, producers)).await;
+                return Err(error);
+            }
+            committed => committed?.response,
+        };
         let bytes: usize = outcome.jobs.iter().map(Message::encoded_len).sum();
         if bytes as u64 > core_thread::BRIEF_BYTES {
             core_thread::leave().await;
         }
         Ok(outcome)
+    }
+
+    /// Extends the time limits of claims whose follow-ups wait for room, as their handlers have
+    /// succeeded. After an error, the worker's next retry tries again.
+    async fn extend_blocked(&self, coordinator: &Coordinator, claims: Vec<(String, i64)>) {
+        let mut step = self.empty_step(coordinator);
+        for (id, fencing_token) in claims {
+            let run = read_state(coordinator, |state, values| {
+                state.job_run(&self.keys, &id, fencing_token, values)
+            });
+            let deadline = run.ok().flatten().and_then(|run| run.deadline);
+            if deadline.is_some_and(|it| it < step.now + BLOCKED_MS / 2) {
+                step.finish.push(QueueFinish {
+                    id,
+                    fencing_token,
+                    action: Action::Extend.into(),
+                    retry_ms: Some(BLOCKED_MS),
+                    ..QueueFinish::default()
+                });
+            }
+        }
+        if !step.finish.is_empty() {
+            select_rules(coordinator, &mut step);
+            let _ = coordinator.core().propose(INTERNAL_CALLER, step).await;
+        }
     }
 }

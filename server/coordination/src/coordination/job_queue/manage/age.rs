@@ -1,5 +1,6 @@
 //! The age of a queue's oldest available job.
 
+use baton_recipes_core::job_queue::policy::PARKED;
 use baton_recipes_core::job_queue::{Dir, Keys, id};
 use baton_state_machine::KeyRange;
 
@@ -7,8 +8,9 @@ use crate::base::clock::millis;
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::queue::now;
 
-/// Returns how many milliseconds the oldest available job has waited. A delayed job that is due counts too, because only a worker
-/// makes it available. Visits at most the claimed jobs, which keep their entries, and one other job of each priority.
+/// Returns how many milliseconds the oldest available job has waited. A delayed job that is due counts too, because below feature
+/// level 20 only a worker makes it available.
+/// Visits at most the claimed jobs, which keep their entries, and one other job of each priority.
 pub(super) fn oldest_available(coordinator: &Coordinator, keys: &Keys) -> Option<u64> {
     let (state, now) = (coordinator.core().state().read(), now(coordinator));
     let range = |dir| KeyRange::in_queue(keys, dir);
@@ -25,7 +27,8 @@ pub(super) fn oldest_available(coordinator: &Coordinator, keys: &Keys) -> Option
             None => millis(coordinator.wait_queues.since(created)),
         })
     };
-    let delayed = state.first_key(&range(Dir::Later));
+    let delayed = KeyRange::new(keys.later(PARKED + 1, ""), keys.all(Dir::Later).range_end);
+    let delayed = state.first_key(&delayed);
     let overdue = delayed.and_then(|key| now.checked_sub(keys.parse_later(key)?.0));
     age(Dir::Job).max(age(Dir::Item)).max(overdue)
 }

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1::{self as pb, JobState};
 use baton_recipes_core::job_queue::Keys;
-use baton_recipes_core::job_queue::manage::{Action, Bulk, ById, ManageError, Reader};
+use baton_recipes_core::job_queue::manage::{Action, Bulk, ById, ManageError, Reader, Revival};
 use prost::Message;
 
 use super::local::Local;
@@ -139,6 +139,22 @@ pub async fn bulk(
         Err(error) if count > 0 => Err(after_partial_effect(error)),
         result => result,
     }
+}
+
+/// Marks the outdated jobs among `ids`, and returns the positions in `ids` in order of revival.
+pub async fn prepare_revival(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    queue: &Queue,
+    ids: &[String],
+) -> Result<Vec<usize>, RpcError> {
+    let anonymous = without_id(caller);
+    let local = Local::new(coordinator, &anonymous);
+    let mut revival = Revival::of(&local, &queue.keys, ids).await?;
+    while let Some(txn) = revival.next_supersession(&local).await? {
+        coordinator.rpc.write(&anonymous, txn).await?;
+    }
+    Ok(revival.order(ids))
 }
 
 /// Stores `note` under the caller's request ID, if it has one.

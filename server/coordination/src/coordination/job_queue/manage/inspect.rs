@@ -13,7 +13,7 @@ use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::page::Filter;
 use crate::coordination::job_queue::Queue;
-use crate::coordination::job_queue::queue::now;
+use crate::coordination::job_queue::queue::{now, read_state};
 use crate::rpc::error::RpcError;
 
 async fn info(
@@ -31,6 +31,15 @@ async fn info(
     if stats.taken > 0 {
         claims::count(coordinator, keys, &mut info).await?;
     }
+    // Each job may have a tenant or a set of its own.
+    core_thread::leave_to_visit((stats.taken + stats.delayed + stats.behind + stats.dead) as usize)
+        .await;
+    (info.tenants, info.sets) = read_state(coordinator, |state, values| {
+        (
+            state.largest_tenants(keys, values),
+            state.awaited_sets(keys, values),
+        )
+    })?;
     Ok(info)
 }
 

@@ -9,9 +9,10 @@ mod local;
 mod names;
 mod retention;
 mod settings;
+mod upkeep;
 mod wait;
 
-pub use change::{bulk, cancel, purge, run_now};
+pub use change::{bulk, cancel, prepare_revival, purge, run_now};
 pub use inspect::{all_queues, get_job, get_queue, list_jobs, list_queues};
 pub(crate) use names::queues;
 pub use settings::{pause, resume, set_policy};
@@ -21,12 +22,13 @@ use crate::base::background::join_loops;
 use crate::coordination::Coordinator;
 use crate::coordination::common::leader_task::while_leader;
 
-/// Enforces the retentions and time limits of all queues whenever this member is the leader.
+/// Enforces the retentions, time limits and due times of all queues whenever this member is the leader.
 pub(crate) async fn sweep(coordinator: Coordinator) {
     let sweeps = || async {
         join_loops!(
             retention::sweep(&coordinator),
-            deadlines::sweep(&coordinator)
+            deadlines::sweep(&coordinator),
+            upkeep::sweep(&coordinator)
         );
     };
     while_leader(coordinator.core(), sweeps).await;

@@ -6,6 +6,7 @@ use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::manage::Expiry;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_state_machine::cost;
+use prost::Message;
 use tokio::time::sleep;
 
 use super::local::Local;
@@ -22,10 +23,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 const PAUSE_PER_QUEUE: Duration = Duration::from_millis(1);
 /// Maximum number of jobs in one transaction. The index finds no more of the oldest keys without a scan.
 const BATCH_JOBS_MAX: usize = 4096;
-/// Upper bound on the size of the operations that delete one job, without the name of its queue.
-const JOB_BYTES: usize = 512;
-/// Number of times that those operations repeat the name.
-const NAMES_PER_JOB: usize = 4;
 
 /// Maximum transactions per queue and round, so that one backlog does not hold up the other queues.
 const ROUND_TXNS: usize = 16;
@@ -64,11 +61,15 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
         return Ok(false);
     }
     let local = Local::internal(coordinator);
-    let mut expiry = Expiry::new(keys.clone(), dir, batch_len(coordinator, queue));
+    let mut expiry = Expiry::new(keys.clone(), dir, batch_len(coordinator));
     for _ in 0..ROUND_TXNS {
-        let Some(txn) = expiry.next(&local, now(coordinator)).await? else {
+        let Some(mut txn) = expiry.next(&local, now(coordinator)).await? else {
             return Ok(false);
         };
+        // The operations repeat the queue's name and the jobs' deduplication keys.
+        while txn.success.len() > 1 && txn.encoded_len() > core.identity().request_bytes_max / 2 {
+            txn.success.truncate(txn.success.len() / 2);
+        }
         core.propose(INTERNAL_CALLER, txn).await?;
     }
     Ok(true)
@@ -76,12 +77,10 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
 
 /// Returns the number of jobs to delete with one commit: more than all members can finish with one, so that the sweep cannot fall
 /// behind the workers.
-fn batch_len(coordinator: &Coordinator, queue: &Queue) -> usize {
+fn batch_len(coordinator: &Coordinator) -> usize {
     let core = coordinator.core();
     let admitted = core.load().window * core.voters().len() as u64;
     // Finishing a job writes at least twice as many rows as deleting its record.
     let jobs = (admitted / (2 * cost::ROW)) as usize;
-    let job_bytes = JOB_BYTES + NAMES_PER_JOB * queue.keys.name().len();
-    let fitting = core.identity().request_bytes_max / job_bytes;
-    jobs.clamp(4 * BATCH_MAX, BATCH_JOBS_MAX).min(fitting)
+    jobs.clamp(4 * BATCH_MAX, BATCH_JOBS_MAX)
 }

@@ -6,6 +6,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Policy, manage};
 
 use super::local::Local;
+use crate::base::feature_level::WITH_JOB_RELATIONS;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
 use crate::coordination::job_queue::Queue;
@@ -26,6 +27,9 @@ pub async fn set_policy(
         return Err(RpcError::InvalidQueueRequest(why.into()));
     }
     if changes != changes.without_job_options() && !has_job_options(coordinator) {
+        return Err(RpcError::MembersTooOld);
+    }
+    if changes.tenant_concurrency.is_some() && !coordinator.has_level(WITH_JOB_RELATIONS) {
         return Err(RpcError::MembersTooOld);
     }
     if let Some(limit) = changes.time_limit_ms {
