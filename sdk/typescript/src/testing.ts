@@ -2,6 +2,7 @@
 
 import { spawn, type ChildProcess } from "node:child_process";
 import { request, type IncomingMessage } from "node:http";
+import { createRequire } from "node:module";
 import { Socket } from "node:net";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
@@ -21,7 +22,7 @@ const CONTROL_TIMEOUT = 300_000;
 const LOG_TAIL = 4000;
 
 export interface ServerOptions {
-  /** Path of `batond`. Default: `BATON_BATOND`, then `batond` on the `PATH`. */
+  /** Path of `batond`. Default: `BATON_BATOND`, then the platform package, then the `PATH`. */
   binary?: string | undefined;
   /** Additional flags for `batond`. */
   args?: readonly string[] | undefined;
@@ -42,9 +43,20 @@ interface Launched {
   exited: Promise<unknown>;
 }
 
+function findServer(): string {
+  if (process.env.BATON_BATOND) return process.env.BATON_BATOND;
+  try {
+    // The platform package is a dependency of the project under test, not of this package.
+    const project = createRequire(`${process.cwd()}/`);
+    return project.resolve(`batond-${process.platform}-${process.arch}/batond`);
+  } catch {
+    return "batond";
+  }
+}
+
 /** Starts `batond --dev`, and waits until it has printed `lineCount` lines of URLs. */
 async function launch(options: ServerOptions, lineCount: number): Promise<Launched> {
-  const binary = options.binary ?? (process.env.BATON_BATOND || "batond");
+  const binary = options.binary ?? findServer();
   const child = spawn(binary, ["--dev", ...(options.args ?? [])], { stdio: ["ignore", "pipe", "pipe"] });
   let log = "";
   child.stderr.setEncoding("utf8").on("data", (chunk: string) => (log = (log + chunk).slice(-LOG_TAIL)));
@@ -55,7 +67,9 @@ async function launch(options: ServerOptions, lineCount: number): Promise<Launch
       if (lines.push(line.trim()) === lineCount) resolve(lines);
     });
     child.on("error", (cause) => {
-      const remedy = "build it with `cargo build`, and set BATON_BATOND to its path or add it to PATH";
+      const remedy =
+        `run \`npm install --save-dev ./batond-linux-${process.arch}-*.tgz\` with that file of a release ` +
+        "(see Baton's docs/install.md), put batond on the PATH, or set BATON_BATOND to its path";
       reject(new BatonError(`cannot run ${validate.show(binary)}: ${messageOf(cause)}; ${remedy}`, { cause }));
     });
     void exited.then(() => reject(new BatonError(`${binary} --dev exited before it was ready:\n${log}`)));
