@@ -131,6 +131,7 @@ func (a *attempt) run(stopping context.Context, job wireJob) {
 		Payload: job.content(), Queue: a.id.Queue, ID: job.ID, Token: job.Token, Attempt: job.Attempt, LastError: job.LastError,
 		MaxAttempts: cmp.Or(job.MaxAttempts, w.attemptLimit(a.source), a.source.policy.Load().Attempts),
 		Group:       job.Group, Key: job.Key, EnqueuedAt: optionalTime(job.Enqueued), headers: &job.Headers, claim: a.claim,
+		Tenant: job.Tenant, PartOf: job.PartOf, After: job.After,
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -17,8 +16,8 @@ type Client struct {
 	hooks                         []Hook
 	pushMiddleware                []PushMiddleware
 	states                        stateTracker
-	// hasJobOptions caches only a positive result, because the cluster can be upgraded.
-	hasJobOptions atomic.Bool
+	// supported has the capabilities that were found. A missing one can appear in an upgrade.
+	supported sync.Map
 
 	// stopping ends when Close begins.
 	stopping   context.Context
@@ -236,24 +235,27 @@ func (c *Client) Capabilities(ctx context.Context) (Capabilities, error) {
 	return Capabilities{r.Version, r.Features, r.Paths, fromMillis(r.MinTTL), r.MaxRequestBytes}, nil
 }
 
-const capabilityJobOptions = "job-options"
+const (
+	capabilityJobOptions   = "job-options"
+	capabilityJobRelations = "job-relations"
+)
 
-// requireJobOptions fails unless the cluster has the capability job-options, which feature needs.
-func (c *Client) requireJobOptions(ctx context.Context, feature string) error {
-	if c.hasJobOptions.Load() {
+// require fails unless the cluster has the capability, which feature needs.
+func (c *Client) require(ctx context.Context, capability, feature string) error {
+	if _, found := c.supported.Load(capability); found {
 		return nil
 	}
 	capabilities, err := c.Capabilities(ctx)
 	if err != nil {
 		return err
 	}
-	if !capabilities.Supports(capabilityJobOptions) {
-		return noJobOptionsError(feature)
+	if !capabilities.Supports(capability) {
+		return unsupportedError(capability, feature)
 	}
-	c.hasJobOptions.Store(true)
+	c.supported.Store(capability, nil)
 	return nil
 }
 
-func noJobOptionsError(feature string) *Error {
-	return newError(ErrUnsupported, "%s needs the capability %q, which the cluster lacks; upgrade all members", feature, capabilityJobOptions)
+func unsupportedError(capability, feature string) *Error {
+	return newError(ErrUnsupported, "%s needs the capability %q, which the cluster lacks; upgrade all members", feature, capability)
 }

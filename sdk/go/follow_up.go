@@ -35,7 +35,7 @@ func (j *Job[T]) ThenPush(ctx context.Context, queue string, payload any, option
 		return nil
 	}
 	if !c.hasJobOptions {
-		return noJobOptionsError("ThenPush")
+		return unsupportedError(capabilityJobOptions, "ThenPush")
 	}
 	queue = cmp.Or(queue, c.id.Queue)
 	job, err := c.source.c.encodeJob(ctx, queue, NewJob{payload, options})

@@ -26,6 +26,8 @@ type Job[T any] struct {
 	LastError string
 	// Group and Key are the values of [JobGroup] and [JobKey].
 	Group, Key string
+	// Tenant, PartOf and After are the values of [Tenant], [PartOf] and [After].
+	Tenant, PartOf, After string
 	// EnqueuedAt is when the job was pushed. For the job of a [Schedule] it is the tick, however late the job runs. It is zero
 	// if the producer did not record the time.
 	EnqueuedAt time.Time
@@ -110,6 +112,9 @@ type wireJob struct {
 	Isolated       bool
 	Isolation      int64 `json:"isolation_ms"`
 	Exclusive      bool
+	Tenant, After  string
+	PartOf         string `json:"part_of"`
+	Superseded     bool
 }
 
 // wireContent is a payload, which the server returns as text if it is valid UTF-8.

@@ -23,7 +23,8 @@ type JobInfo struct {
 	// Failures has the last five failed attempts, oldest first.
 	Failures   []JobFailure
 	EnqueuedAt time.Time
-	// DueAt is when a delayed job becomes available, and is otherwise zero.
+	// DueAt is when a delayed job becomes available. It is zero in other states, and for a suspect
+	// that waits for isolation.
 	DueAt time.Time
 	// FinishedAt is when the job was completed or dead-lettered, and is otherwise zero.
 	FinishedAt time.Time
@@ -35,6 +36,11 @@ type JobInfo struct {
 	Output []byte
 	// FollowUps lists the jobs that were pushed with the acknowledgement of a completed job.
 	FollowUps []JobRef
+
+	Tenant, PartOf, After string
+	// Superseded reports that the job is dead, and that a newer job with its key has been pushed.
+	// See [Queue.Revive].
+	Superseded bool
 }
 
 // JobFailure is a failed or abandoned attempt.
@@ -76,6 +82,7 @@ func (w wireJobInfo) toInfo() JobInfo {
 		ID: job.ID, State: w.State, Payload: job.content(), Headers: job.Headers, Group: job.Group, Key: job.Key, Priority: w.Priority,
 		Attempt: job.Attempt, LastError: job.LastError, Worker: w.Worker, Progress: w.Progress, FollowUps: w.FollowUps,
 		EnqueuedAt: optionalTime(job.Enqueued), DueAt: optionalTime(w.Due), FinishedAt: optionalTime(cmp.Or(w.Completed, w.Died)),
+		Tenant: job.Tenant, PartOf: job.PartOf, After: job.After, Superseded: job.Superseded,
 	}
 	if w.Output != nil {
 		info.Output = w.Output.content()
@@ -119,7 +126,7 @@ func (q *Queue) Jobs(ctx context.Context, filter JobFilter) iter.Seq2[JobInfo, e
 		state := cmp.Or(filter.State, JobAvailable)
 		body, err := object{"queue": q.name, "state": state}, q.checkState(ctx, state)
 		if err == nil && filter.Error != "" {
-			body["error"], err = filter.Error, q.c.requireJobOptions(ctx, "JobFilter.Error")
+			body["error"], err = filter.Error, q.c.require(ctx, capabilityJobOptions, "JobFilter.Error")
 		}
 		for err == nil && body["after"] != "" {
 			var page struct {
@@ -150,9 +157,9 @@ func (q *Queue) Jobs(ctx context.Context, filter JobFilter) iter.Seq2[JobInfo, e
 func (q *Queue) Wait(ctx context.Context, id string, output any) error {
 	body := object{"queue": q.name, "id": id, "wait_ms": millis(longPoll)}
 	req := request{path: "/v1/queue/wait", body: body, lane: laneLong, wait: longPoll, persistent: true}
-	err := q.c.requireJobOptions(ctx, "Wait")
+	err := q.c.require(ctx, capabilityJobOptions, "Wait")
 	for isOutage(err) && sleep(ctx, backoff(0)) {
-		err = q.c.requireJobOptions(ctx, "Wait")
+		err = q.c.require(ctx, capabilityJobOptions, "Wait")
 	}
 	if isOutage(err) {
 		err = contextError(ctx)

@@ -17,6 +17,7 @@ func NewHandler[T any](handler func(context.Context, *Job[T]) error) Handler {
 		job := &Job[T]{
 			Queue: raw.Queue, ID: raw.ID, Token: raw.Token, Attempt: raw.Attempt, MaxAttempts: raw.MaxAttempts, LastError: raw.LastError,
 			Group: raw.Group, Key: raw.Key, EnqueuedAt: raw.EnqueuedAt, headers: &headers, claim: raw.claim,
+			Tenant: raw.Tenant, PartOf: raw.PartOf, After: raw.After,
 		}
 		if err := decodeContent("payload", raw.Payload, &job.Payload); err != nil {
 			if json.Valid(raw.Payload) {

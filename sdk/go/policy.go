@@ -29,6 +29,9 @@ type QueuePolicy struct {
 	RateLimit int
 	// RatePeriod is the period of RateLimit. Default: 1 s.
 	RatePeriod time.Duration
+	// TenantConcurrency is the maximum number of one [Tenant]'s jobs that run at a time. Jobs
+	// without a tenant have no limit. Default: unlimited.
+	TenantConcurrency int
 }
 
 type wirePolicy struct {
@@ -43,13 +46,14 @@ type wirePolicy struct {
 	CompletedRetention int64 `json:"completed_retention_ms,omitempty,string"`
 	RateLimit          int   `json:"rate_limit,omitempty"`
 	RatePeriod         int64 `json:"rate_period_ms,omitempty,string"`
+	TenantConcurrency  int   `json:"tenant_concurrency,omitempty"`
 }
 
 func (p QueuePolicy) toWire() wirePolicy {
 	return wirePolicy{
 		p.Attempts, millis(p.Backoff), millis(p.BackoffMax), p.JitterPercent,
 		millis(p.TimeLimit), p.Capacity, millis(p.DeadRetention), p.Concurrency,
-		millis(p.CompletedRetention), p.RateLimit, millis(p.RatePeriod),
+		millis(p.CompletedRetention), p.RateLimit, millis(p.RatePeriod), p.TenantConcurrency,
 	}
 }
 
@@ -57,7 +61,7 @@ func (w wirePolicy) toPolicy() QueuePolicy {
 	return QueuePolicy{
 		w.Attempts, fromMillis(w.Backoff), fromMillis(w.BackoffMax), w.JitterPercent,
 		fromMillis(w.TimeLimit), w.Capacity, fromMillis(w.DeadRetention), w.Concurrency,
-		fromMillis(w.CompletedRetention), w.RateLimit, fromMillis(w.RatePeriod),
+		fromMillis(w.CompletedRetention), w.RateLimit, fromMillis(w.RatePeriod), w.TenantConcurrency,
 	}
 }
 
@@ -74,7 +78,12 @@ func (q *Queue) ReplacePolicy(ctx context.Context, policy QueuePolicy) (QueuePol
 
 func (q *Queue) storePolicy(ctx context.Context, policy QueuePolicy, reset bool) (QueuePolicy, error) {
 	if policy.CompletedRetention != 0 || policy.RateLimit != 0 || policy.RatePeriod != 0 {
-		if err := q.c.requireJobOptions(ctx, "a policy with CompletedRetention, RateLimit or RatePeriod"); err != nil {
+		if err := q.c.require(ctx, capabilityJobOptions, "a policy with CompletedRetention, RateLimit or RatePeriod"); err != nil {
+			return QueuePolicy{}, err
+		}
+	}
+	if policy.TenantConcurrency != 0 {
+		if err := q.c.require(ctx, capabilityJobRelations, "a policy with TenantConcurrency"); err != nil {
 			return QueuePolicy{}, err
 		}
 	}

@@ -24,6 +24,16 @@ func JobGroup(group string) PushOption { return func(job object) { job["group"] 
 // JobKey sets the deduplication key. Nothing is pushed while the queue has a job with the same key; see also [OnDuplicate].
 func JobKey(key string) PushOption { return func(job object) { job["key"] = key } }
 
+// Tenant sets the job's tenant. Within a priority, tenants take turns. A follow-up inherits the
+// tenant by default.
+func Tenant(tenant string) PushOption { return optionalField("tenant", tenant) }
+
+// PartOf adds the job to the set with this name, in the job's queue.
+func PartOf(set string) PushOption { return optionalField("part_of", set) }
+
+// After blocks the job until the set has no unfinished part. Finish pushing the parts first.
+func After(set string) PushOption { return optionalField("after", set) }
+
 // DuplicateMode selects the effect of a push whose [JobKey] is in use.
 type DuplicateMode string
 
@@ -34,7 +44,8 @@ const (
 	// DuplicateRunAfter pushes nothing unless the existing job is running. The new job then starts after that job has ended.
 	DuplicateRunAfter DuplicateMode = "RUN_AFTER"
 	// DuplicateReplace is like DuplicateRunAfter, but a job that is still waiting gets the new payload, headers, limits and
-	// start time, and its attempts are reset. A running job is not retried.
+	// start time, and its attempts are reset. A running job is superseded: it is deleted however
+	// its attempt ends. A dead job is deleted at once.
 	DuplicateReplace DuplicateMode = "REPLACE"
 )
 
@@ -65,7 +76,7 @@ func JobAttempts(n int) PushOption { return optionalField("attempts", int64(n)) 
 // queue's policy.
 func JobTimeLimit(d time.Duration) PushOption { return optionalField("time_limit_ms", millis(d)) }
 
-// optionalField omits a zero value, so that the push does not need the capability job-options for it.
+// optionalField omits a zero value, so that the push does not need a capability for it.
 func optionalField[T comparable](name string, value T) PushOption {
 	return func(job object) {
 		if job[name] = value; value == *new(T) {
@@ -150,32 +161,38 @@ func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (p
 	return pushed, err
 }
 
-// gatedOptions lists the fields of a job that need the capability job-options.
-var gatedOptions = []struct{ field, option string }{
-	{"attempts", "JobAttempts"},
-	{"time_limit_ms", "JobTimeLimit"},
-	{"start_ms", "StartAt"},
-	{"on_duplicate", "OnDuplicate"},
-	{"headers", "a job with headers"},
+// gate is a field of a job that needs a capability.
+type gate struct{ field, option, capability string }
+
+// gates lists the newer capability first, because it implies the older one.
+var gates = []gate{
+	{"tenant", "Tenant", capabilityJobRelations},
+	{"part_of", "PartOf", capabilityJobRelations},
+	{"after", "After", capabilityJobRelations},
+	{"attempts", "JobAttempts", capabilityJobOptions},
+	{"time_limit_ms", "JobTimeLimit", capabilityJobOptions},
+	{"start_ms", "StartAt", capabilityJobOptions},
+	{"on_duplicate", "OnDuplicate", capabilityJobOptions},
+	{"headers", "a job with headers", capabilityJobOptions},
 }
 
-// gatedOption returns the first of the gatedOptions that one of the jobs has, or "".
-func gatedOption(jobs ...object) string {
-	for _, job := range jobs {
-		for _, gated := range gatedOptions {
-			if job[gated.field] != nil {
-				return gated.option
+// gatedOption returns the first of the gates that one of the jobs has, or nil.
+func gatedOption(jobs ...object) *gate {
+	for i := range gates {
+		for _, job := range jobs {
+			if job[gates[i].field] != nil {
+				return &gates[i]
 			}
 		}
 	}
-	return ""
+	return nil
 }
 
-func (q *Queue) requireOption(ctx context.Context, option string) error {
-	if option == "" {
+func (q *Queue) requireOption(ctx context.Context, g *gate) error {
+	if g == nil {
 		return nil
 	}
-	return q.c.requireJobOptions(ctx, option)
+	return q.c.require(ctx, g.capability, g.option)
 }
 
 // orderName returns the name of a job's group or key in the callOrder, or "" if it has none.

@@ -18,7 +18,7 @@ type groupPush struct {
 	// job is a copy, because a batch can outlive the call, whose caller may then reuse the payload.
 	job json.RawMessage
 	// option is the result of gatedOption.
-	option string
+	option *gate
 	out    *Pushed
 
 	// batch and index are set by the first push of the batch, under the mutex of the callOrder.

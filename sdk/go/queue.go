@@ -27,7 +27,7 @@ type QueueStats struct {
 	Available   int64 // ready to be claimed
 	Claimed     int64 // claimed by a worker
 	Delayed     int64 // delayed, or in retry backoff
-	Blocked     int64 // behind an earlier job of their group
+	Blocked     int64 // waiting for their group or for a set
 	Dead        int64 // in the dead-letter queue
 	IdleWorkers int64 // workers that are waiting for a job
 	Completed   int64 // acknowledged, and kept by [QueuePolicy.CompletedRetention]
@@ -70,6 +70,53 @@ func (q *Queue) Info(ctx context.Context) (QueueInfo, error) {
 	return QueueInfo{r.Stats.toStats(), r.Policy.toPolicy(), r.Paused, fromMillis(r.OldestAge)}, err
 }
 
+// TenantInfo has a tenant's job counts.
+type TenantInfo struct {
+	Tenant string
+	// Available includes the jobs that [QueuePolicy.TenantConcurrency] holds back.
+	Available, Claimed int64
+}
+
+// Tenants returns the ten tenants with the most available and claimed jobs, largest first.
+func (q *Queue) Tenants(ctx context.Context) (tenants []TenantInfo, err error) {
+	var response struct {
+		Tenants []struct {
+			Tenant             string
+			Available, Claimed int64 `json:",string"`
+		}
+	}
+	err = q.c.t.read(ctx, "/v1/queue/get", object{"queue": q.name}, &response)
+	for _, each := range response.Tenants {
+		tenants = append(tenants, TenantInfo(each))
+	}
+	return tenants, err
+}
+
+// JobSetInfo is a set that a job waits for.
+type JobSetInfo struct {
+	Name string
+	// Parts counts the unfinished parts, including the dead ones.
+	Parts, Dead int64
+	// WaitingJob is the ID of a job that waits for the set.
+	WaitingJob string
+}
+
+// Sets returns up to ten awaited sets: first those with the most dead parts, then the largest.
+func (q *Queue) Sets(ctx context.Context) (sets []JobSetInfo, err error) {
+	var response struct {
+		Sets []struct {
+			Name        string
+			Parts, Dead int64  `json:",string"`
+			WaitingJob  string `json:"waiting_job"`
+		}
+	}
+	err = q.c.t.read(ctx, "/v1/queue/get", object{"queue": q.name}, &response)
+	for _, each := range response.Sets {
+		sets = append(sets, JobSetInfo(each))
+	}
+	return sets, err
+}
+
 // Pause stops the delivery of jobs until [Queue.Resume]. Pushes are still accepted, and running jobs can finish.
 func (q *Queue) Pause(ctx context.Context) error {
 	return q.c.t.write(ctx, "/v1/queue/pause", object{"queue": q.name}, nil)
@@ -88,7 +135,7 @@ const (
 	JobAvailable JobState = "AVAILABLE" // Ready to be claimed.
 	JobClaimed   JobState = "CLAIMED"   // Claimed by a worker.
 	JobDelayed   JobState = "DELAYED"   // Delayed, postponed, or in retry backoff.
-	JobBlocked   JobState = "BLOCKED"   // Behind an earlier job of its group.
+	JobBlocked   JobState = "BLOCKED"   // Waiting for its group or for a set.
 	JobDead      JobState = "DEAD"      // In the dead-letter queue.
 	JobCompleted JobState = "COMPLETED" // Acknowledged, and kept by [QueuePolicy.CompletedRetention].
 )
@@ -99,7 +146,7 @@ func (q *Queue) checkState(ctx context.Context, state JobState) error {
 	case JobAvailable, JobClaimed, JobDelayed, JobBlocked, JobDead:
 		return nil
 	case JobCompleted:
-		return q.c.requireJobOptions(ctx, "JobCompleted")
+		return q.c.require(ctx, capabilityJobOptions, "JobCompleted")
 	}
 	return newError(ErrInvalid, "%q is not a valid JobState; use a constant such as JobDead", state)
 }
@@ -155,6 +202,7 @@ func (q *Queue) Dead(ctx context.Context) iter.Seq2[DeadJob, error] {
 }
 
 // Revive requeues dead-lettered jobs with their attempt count reset, and returns how many it found.
+// A superseded job is requeued only if it is the only one in ids.
 func (q *Queue) Revive(ctx context.Context, ids ...string) (int, error) {
 	if len(ids) == 0 {
 		return 0, nil

@@ -79,7 +79,7 @@ func (a *attempt) acknowledge(signal error) error {
 }
 
 func (a *attempt) postpone(delay time.Duration) error {
-	var err error = noJobOptionsError("Postpone")
+	var err error = unsupportedError(capabilityJobOptions, "Postpone")
 	if a.hasJobOptions {
 		err = a.send("return", object{"delay_ms": millis(delay)})
 	}

@@ -120,7 +120,7 @@ func (w *worker) pollOnly(ctx context.Context, src *source) (err error) {
 
 // selectSource waits until one of the queues has a job. It returns nil if none has one in time.
 func (w *worker) selectSource(ctx context.Context) (*source, error) {
-	if err := w.c.requireJobOptions(ctx, "a worker with several queues"); err != nil {
+	if err := w.c.require(ctx, capabilityJobOptions, "a worker with several queues"); err != nil {
 		return nil, err
 	}
 	var response struct {

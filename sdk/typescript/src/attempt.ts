@@ -1,7 +1,7 @@
 // One attempt at a job: from its claim to the delivery of its outcome.
 
 import { Deferred, isAborted, onAbort, race, TIMED_OUT } from "./async.js";
-import { noJobOptions } from "./capability.js";
+import { unsupported } from "./capability.js";
 import { Claim, type Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
@@ -286,7 +286,7 @@ export class Attempt {
 
   async #postpone(delay: number): Promise<[Outcome]> {
     if (!this.#terms.hasJobOptions) {
-      const error = noJobOptions("Postpone");
+      const error = unsupported("job-options", "Postpone");
       await this.#failRefused(new JobFailed(describeError(error), { retryIn: delay }));
       throw error;
     }

@@ -33,7 +33,7 @@ export class Effects {
 
   addFollowUp(queue: string, job: EncodedJob, parentHeaders: Readonly<Record<string, string>>): void {
     const headers = inheritTrace(job.headers, parentHeaders);
-    const names = [queue, job.group, job.key, ...Object.entries(headers).flat()].join("");
+    const names = [queue, job.group, job.key, job.tenant, job.part_of, job.after, ...Object.entries(headers).flat()].join("");
     const total = this.#followUpBytes + FOLLOW_UP_OVERHEAD + contentSize(job) + Buffer.byteLength(names);
     const remedy = "push one follow-up whose handler pushes the rest";
     if (this.#followUps.length === FOLLOW_UPS_MAX)

@@ -52,7 +52,16 @@ export type { Encoding } from "./payload.js";
 export type { Barrier, Counter, Latch, LatchOptions, RateLimiter, RateLimiterOptions, RateOptions } from "./primitives.js";
 export type { JobProgress } from "./progress.js";
 export type { NewJob, OnDuplicate, Pushed, PushMiddleware, PushOptions } from "./push.js";
-export type { Queue, QueueInfo, QueueOptions, QueuePolicy, QueuePolicyChanges, QueueStats } from "./queue.js";
+export type {
+  JobSetInfo,
+  Queue,
+  QueueInfo,
+  QueueOptions,
+  QueuePolicy,
+  QueuePolicyChanges,
+  QueueStats,
+  TenantInfo,
+} from "./queue.js";
 export type { Missed, Overlap, Schedule, ScheduleOptions, ScheduleRun } from "./schedule.js";
 export type { PermitOptions, Semaphore, SemaphoreOptions } from "./semaphore.js";
 export type { ClientOptions, EndpointOrder, Logger } from "./settings.js";

@@ -1,6 +1,6 @@
 // Looking up a job, and waiting for its result.
 
-import { requireJobOptions } from "./capability.js";
+import { requireCapability } from "./capability.js";
 import { now } from "./clock.js";
 import type { Core, WaitOptions } from "./core.js";
 import { BatonError, Busy, NotFound, Unavailable } from "./errors.js";
@@ -34,7 +34,7 @@ export interface JobFailure {
 export class JobStatus<T> extends JobInfo<T> {
   readonly state: JobState;
   readonly priority: number;
-  /** When a delayed job becomes available. */
+  /** When a delayed job becomes available. Undefined for a suspect that waits for isolation. */
   readonly dueAt: Date | undefined;
   /** When the job was completed or dead-lettered. */
   readonly finishedAt: Date | undefined;
@@ -113,7 +113,7 @@ export async function waitForEnd(core: Core, job: { queue: string; id: string },
   const limits = (): CallOptions => ({ timeout: remaining() + 2 * ATTEMPT_TIMEOUT, signals: [options.signal] });
   const late = `job ${job.id} of queue ${show(job.queue)} has not finished within ${options.timeout ?? Infinity} ms`;
   try {
-    await requireJobOptions(core, "wait", limits());
+    await requireCapability(core, "job-options", "wait", limits());
     do {
       const wait = Math.min(remaining(), POLL_WAIT);
       const info = await lookUp(core, "wait", { ...job, wait_ms: wait }, { ...limits(), wait, retryBody: job });

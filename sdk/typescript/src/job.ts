@@ -1,6 +1,6 @@
 // Jobs as handlers and operators see them.
 
-import { noJobOptions } from "./capability.js";
+import { unsupported } from "./capability.js";
 import type { Claim, Terms } from "./claim.js";
 import type { Core } from "./core.js";
 import { runEffect } from "./effect.js";
@@ -23,6 +23,14 @@ export class JobInfo<T> {
   readonly group: string;
   /** Deduplication key, or empty. */
   readonly key: string;
+  /** Tenant, or empty. */
+  readonly tenant: string;
+  /** The set that the job is a part of, or empty. */
+  readonly partOf: string;
+  /** The set that the job waits for or has waited for, or empty. */
+  readonly after: string;
+  /** Whether the job is dead, and a newer job with its key has been pushed. See `Queue.revive`. */
+  readonly superseded: boolean;
   /** When the job was pushed, if its producer recorded that. For the job of a schedule, the time of its tick. */
   readonly enqueuedAt: Date | undefined;
   readonly headers: Readonly<Record<string, string>>;
@@ -38,6 +46,10 @@ export class JobInfo<T> {
     this.lastError = job.last_error ?? "";
     this.group = job.group ?? "";
     this.key = job.key ?? "";
+    this.tenant = job.tenant ?? "";
+    this.partOf = job.part_of ?? "";
+    this.after = job.after ?? "";
+    this.superseded = job.superseded ?? false;
     this.enqueuedAt = wire.toDate(job.enqueued_ms);
     this.headers = job.headers ?? {};
     this.bytes = wire.fromContent(job);
@@ -138,7 +150,7 @@ export class Job<T> extends JobInfo<T> {
     validate.rule("a Queue or its name", () => validate.isObject(target) && "encoding" in target)(queue, "queue");
     validate.nonEmpty(target.name, "queue name");
     validate.options(options, PUSH_RULES);
-    if (!this.#hasJobOptions) throw noJobOptions("thenPush");
+    if (!this.#hasJobOptions) throw unsupported("job-options", "thenPush");
     const job = encodeJob(target, { ...options, payload }, this.#core.settings.pushMiddleware);
     this.#claim.amend().addFollowUp(target.name, job, this.headers);
   }

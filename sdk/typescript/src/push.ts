@@ -1,5 +1,6 @@
 // The options of a new job, and its encoding for a push or a follow-up.
 
+import type { Capability } from "./capability.js";
 import { Invalid } from "./errors.js";
 import { encodePayload, type Encoding } from "./payload.js";
 import * as validate from "./validate.js";
@@ -8,7 +9,8 @@ import type * as wire from "./wire.js";
 /**
  * The effect of a push whose key is in use. `SKIP` pushes nothing. `RUN_AFTER` pushes only if the existing job is running, and the new
  * job starts after it. `REPLACE` does the same, and gives a job that is still waiting the new payload, headers, limits and start time.
- * It also resets that job's attempts. A running job is not retried.
+ * It also resets that job's attempts. A running job is superseded: it is deleted however its
+ * attempt ends. A dead job is deleted at once.
  */
 export type OnDuplicate = "SKIP" | "RUN_AFTER" | "REPLACE";
 
@@ -31,6 +33,12 @@ export interface PushOptions {
   timeLimit?: number | undefined;
   /** Metadata, such as a W3C `traceparent`. At most 64 headers and 8 KiB. */
   headers?: Readonly<Record<string, string>> | undefined;
+  /** Within a priority, tenants take turns. A follow-up inherits the tenant by default. */
+  tenant?: string | undefined;
+  /** Adds the job to the set with this name, in the job's queue. */
+  partOf?: string | undefined;
+  /** Blocks the job until this set has no unfinished part. Finish pushing the parts first. */
+  after?: string | undefined;
 }
 
 export interface NewJob<T> extends PushOptions {
@@ -58,6 +66,9 @@ export interface EncodedJob extends wire.Content {
   attempts: number | undefined;
   time_limit_ms: number | undefined;
   headers: Record<string, string> | undefined;
+  tenant: string | undefined;
+  part_of: string | undefined;
+  after: string | undefined;
 }
 
 /** @internal */
@@ -71,15 +82,21 @@ export const PUSH_RULES = {
   attempts: validate.integer(0),
   timeLimit: validate.millis(0),
   headers: validate.attributes,
+  tenant: validate.text,
+  partOf: validate.text,
+  after: validate.text,
 };
 
-/** The fields that need the capability `job-options`, with their options. */
+/** The fields that need a capability. The newer one comes first, because it implies the older. */
 const GATED = [
-  ["start_ms", "startAt"],
-  ["on_duplicate", "onDuplicate"],
-  ["attempts", "attempts"],
-  ["time_limit_ms", "timeLimit"],
-  ["headers", "headers"],
+  { field: "tenant", option: "tenant", capability: "job-relations" },
+  { field: "part_of", option: "partOf", capability: "job-relations" },
+  { field: "after", option: "after", capability: "job-relations" },
+  { field: "start_ms", option: "startAt", capability: "job-options" },
+  { field: "on_duplicate", option: "onDuplicate", capability: "job-options" },
+  { field: "attempts", option: "attempts", capability: "job-options" },
+  { field: "time_limit_ms", option: "timeLimit", capability: "job-options" },
+  { field: "headers", option: "headers", capability: "job-options" },
 ] as const;
 
 /** @internal Applies the middleware, and omits default values, so that they need no capability. */
@@ -103,14 +120,17 @@ export function encodeJob(
     attempts: job.attempts || undefined,
     time_limit_ms: job.timeLimit || undefined,
     headers: Object.keys(headers).length > 0 ? headers : undefined,
+    tenant: job.tenant || undefined,
+    part_of: job.partOf || undefined,
+    after: job.after || undefined,
     // V8 builds an object many times slower if fields follow a leading spread.
     ...encodePayload(job.payload, queue.encoding),
   };
 }
 
-/** @internal Returns the name of an option of `jobs` that needs the capability `job-options`, if there is one. */
-export function gatedOption(jobs: readonly EncodedJob[]): string | undefined {
-  return GATED.find(([field]) => jobs.some((job) => job[field] !== undefined))?.[1];
+/** @internal Returns the option of `jobs` that needs the newest capability, if any needs one. */
+export function gatedOption(jobs: readonly EncodedJob[]): { option: string; capability: Capability } | undefined {
+  return GATED.find(({ field }) => jobs.some((job) => job[field] !== undefined));
 }
 
 /** @internal Returns the names under which a push is ordered among others. A queue's name contains no slash. */

@@ -3,7 +3,7 @@
 import { BATCHED_LENGTH_MAX } from "./batch.js";
 import { pushInParts } from "./bulk.js";
 import type { Batchable } from "./call-order.js";
-import { requireJobOptions } from "./capability.js";
+import { requireCapability, type Capability } from "./capability.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { OutcomeUnknown, precedesDeduplication, QueueFull } from "./errors.js";
 import { JobInfo } from "./job.js";
@@ -37,7 +37,7 @@ export interface QueueStats {
   available: number;
   claimed: number;
   delayed: number;
-  /** Jobs behind an earlier job of their group. */
+  /** Jobs that wait for their group or for a set. */
   blocked: number;
   dead: number;
   /** Acknowledged jobs that the policy's `completedRetention` keeps. */
@@ -66,6 +66,8 @@ export interface QueuePolicy {
   rateLimit?: number;
   /** Default: 1 s. */
   ratePeriod?: number;
+  /** Maximum number of one tenant's jobs that run at once. Jobs without a tenant have no limit. */
+  tenantConcurrency?: number;
 }
 
 /** A queue's settings and job counts. */
@@ -77,13 +79,31 @@ export interface QueueInfo {
   oldestAge: number | undefined;
 }
 
+/** A tenant's job counts. */
+export interface TenantInfo {
+  tenant: string;
+  /** Includes the jobs that `tenantConcurrency` holds back. */
+  available: number;
+  claimed: number;
+}
+
+/** A set that a job waits for. */
+export interface JobSetInfo {
+  name: string;
+  /** Number of unfinished parts, including the dead ones. */
+  parts: number;
+  dead: number;
+  /** ID of a job that waits for the set. */
+  waitingJob: string;
+}
+
 /** Changes to a policy. Null restores a setting's default. */
 export type QueuePolicyChanges = { [Setting in keyof QueuePolicy]?: number | null | undefined };
 
 /** Time for a purge, to which the server responds only after it has deleted every batch. */
 const PURGE_WAIT = 20_000;
 const STATE = validate.oneOf("AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED");
-const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; needsJobOptions?: true }> = {
+const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; needs?: Capability }> = {
   attempts: { field: "attempts", rule: validate.integer(1) },
   backoff: { field: "backoff_ms", rule: validate.duration },
   backoffMax: { field: "backoff_max_ms", rule: validate.duration },
@@ -92,9 +112,10 @@ const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; ne
   capacity: { field: "capacity", rule: validate.integer(0, Number.MAX_SAFE_INTEGER) },
   deadRetention: { field: "dead_retention_ms", rule: validate.duration },
   concurrency: { field: "concurrency", rule: validate.integer(1) },
-  completedRetention: { field: "completed_retention_ms", rule: validate.duration, needsJobOptions: true },
-  rateLimit: { field: "rate_limit", rule: validate.integer(1), needsJobOptions: true },
-  ratePeriod: { field: "rate_period_ms", rule: validate.duration, needsJobOptions: true },
+  completedRetention: { field: "completed_retention_ms", rule: validate.duration, needs: "job-options" },
+  rateLimit: { field: "rate_limit", rule: validate.integer(1), needs: "job-options" },
+  ratePeriod: { field: "rate_period_ms", rule: validate.duration, needs: "job-options" },
+  tenantConcurrency: { field: "tenant_concurrency", rule: validate.integer(1), needs: "job-relations" },
 };
 const SETTINGS = Object.keys(POLICY) as (keyof QueuePolicy)[];
 
@@ -154,7 +175,7 @@ export class Queue<T> {
     validate.options(filter, { state: STATE, error: validate.text });
     const { state = "AVAILABLE", error } = filter;
     await this.#checkStates([state]);
-    if (error) await requireJobOptions(this.#core, "the filter error");
+    if (error) await requireCapability(this.#core, "job-options", "the filter error");
     type Page = { jobs?: wire.JobInfo[]; next?: string };
     let page: Page = {};
     do {
@@ -189,6 +210,29 @@ export class Queue<T> {
     return { stats: toStats(stats), policy: toPolicy(policy), paused, oldestAge: age === undefined ? undefined : Number(age) };
   }
 
+  /** Returns the ten tenants with the most available and claimed jobs, largest first. */
+  async tenants(): Promise<TenantInfo[]> {
+    type Response = { tenants?: Partial<Record<string, string>>[] };
+    const { tenants = [] } = await this.#core.transport.call<Response>("/v1/queue/get", { queue: this.name });
+    return tenants.map(({ tenant = "", available = 0, claimed = 0 }) => ({
+      tenant,
+      available: Number(available),
+      claimed: Number(claimed),
+    }));
+  }
+
+  /** Returns up to ten awaited sets: first those with the most dead parts, then the largest. */
+  async sets(): Promise<JobSetInfo[]> {
+    type Response = { sets?: Partial<Record<string, string>>[] };
+    const { sets = [] } = await this.#core.transport.call<Response>("/v1/queue/get", { queue: this.name });
+    return sets.map(({ name = "", parts = 0, dead = 0, waiting_job = "" }) => ({
+      name,
+      parts: Number(parts),
+      dead: Number(dead),
+      waitingJob: waiting_job,
+    }));
+  }
+
   /** Stops the delivery of jobs until `resume`. Pushes are still accepted, and running jobs can finish. */
   async pause(): Promise<void> {
     await this.#write("pause", {});
@@ -214,8 +258,10 @@ export class Queue<T> {
   async setPolicy(changes: QueuePolicyChanges): Promise<QueuePolicy> {
     const rules = Object.fromEntries(SETTINGS.map((name) => [name, validate.nullable(POLICY[name].rule)]));
     validate.options(changes, rules as Record<keyof QueuePolicy, validate.Rule>);
-    const gated = SETTINGS.find((name) => POLICY[name].needsJobOptions && changes[name] !== undefined);
-    if (gated) await requireJobOptions(this.#core, `the setting ${gated}`);
+    for (const name of SETTINGS) {
+      const { needs } = POLICY[name];
+      if (needs && changes[name] !== undefined) await requireCapability(this.#core, needs, `the setting ${name}`);
+    }
     const { policy } = await this.#write<{ policy?: Numbers }>("policy", {
       policy: Object.fromEntries(SETTINGS.map((name) => [POLICY[name].field, changes[name] ?? undefined])),
       unset: SETTINGS.filter((name) => changes[name] === null).map((name) => POLICY[name].field),
@@ -238,7 +284,10 @@ export class Queue<T> {
     }
   }
 
-  /** Requeues dead jobs with their attempts reset, and returns how many it requeued. */
+  /**
+   * Requeues dead jobs with their attempts reset, and returns how many it requeued. A superseded
+   * job is requeued only if it is the only one in `ids`.
+   */
   async revive(ids: readonly string[] | "all"): Promise<number> {
     if (ids !== "all") validate.listOf(validate.nonEmpty)(ids, "ids");
     if (ids.length === 0) return 0;
@@ -310,8 +359,8 @@ export class Queue<T> {
   }
 
   async #ifSupported<R>(jobs: readonly EncodedJob[], send: () => Promise<R>): Promise<R> {
-    const option = gatedOption(jobs);
-    if (option) await requireJobOptions(this.#core, `the option ${option}`);
+    const gated = gatedOption(jobs);
+    if (gated) await requireCapability(this.#core, gated.capability, `the option ${gated.option}`);
     return send();
   }
 
@@ -337,7 +386,7 @@ export class Queue<T> {
   }
 
   async #checkStates(states: readonly JobState[]): Promise<void> {
-    if (states.includes("COMPLETED")) await requireJobOptions(this.#core, "the state COMPLETED");
+    if (states.includes("COMPLETED")) await requireCapability(this.#core, "job-options", "the state COMPLETED");
   }
 
   #write<Response extends object>(action: string, fields: object, options?: CallOptions): Promise<Response> {

@@ -13,5 +13,5 @@ export interface KeyValue {
   readonly revision: bigint;
 }
 
-/** `DELAYED` includes postponed jobs and those in retry backoff. A `BLOCKED` job is behind an earlier job of its group. */
+/** `DELAYED` includes postponed jobs and those in retry backoff. A `BLOCKED` job waits for its group or for a set. */
 export type JobState = "AVAILABLE" | "CLAIMED" | "DELAYED" | "BLOCKED" | "DEAD" | "COMPLETED";

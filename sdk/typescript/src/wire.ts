@@ -65,6 +65,10 @@ export interface Job extends Content {
   isolated?: boolean;
   isolation_ms?: number;
   exclusive?: boolean;
+  tenant?: string;
+  part_of?: string;
+  after?: string;
+  superseded?: boolean;
   headers?: Record<string, string>;
 }
 

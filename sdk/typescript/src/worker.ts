@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 
 import { after, Deferred, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
 import { Attempt, START_WITHIN, type Host, type Source } from "./attempt.js";
-import { requireJobOptions } from "./capability.js";
+import { requireCapability } from "./capability.js";
 import type { Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
@@ -310,7 +310,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   /** Waits until one of the queues has a job, and claims from that queue. */
   async #selectAndClaim(): Promise<void> {
     const signals = [this.#stopping.signal];
-    await requireJobOptions(this.#core, "a worker with several queues", { signals });
+    await requireCapability(this.#core, "job-options", "a worker with several queues", { signals });
     const body = { queues: this.#weights, wait_ms: POLL_WAIT };
     const options = { wait: POLL_WAIT, timeout: Infinity, signals };
     const response = await this.#core.transport.call<NextResponse & { queue?: string }>("/v1/queue/select", body, options);

@@ -11,6 +11,9 @@ import java.util.function.Supplier;
 
 /** The state that all objects of one client share. */
 final class Context {
+    static final String JOB_OPTIONS = "job-options";
+    static final String JOB_RELATIONS = "job-relations";
+
     final Settings settings;
     final Threads threads;
     final Transport transport;
@@ -21,8 +24,8 @@ final class Context {
     final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();
 
     private final ReentrantLock opening = new ReentrantLock();
+    private final Set<String> capabilities = ConcurrentHashMap.newKeySet();
     private volatile Session session;
-    private volatile boolean hasJobOptions;
     private boolean sessionsClosed;
 
     /** The two steps that end a watch. */
@@ -73,22 +76,22 @@ final class Context {
         states.follow(opened);
     }
 
-    /** Throws unless the cluster has the capability job-options, which {@code feature} needs. */
-    void requireJobOptions(String feature) {
+    /** Throws unless the cluster has the capability, which {@code feature} needs. */
+    void require(String capability, String feature) {
         Threads.uninterruptibly(() -> {
-            requireJobOptions(feature, Clock.after(settings.timeout));
+            require(capability, feature, Clock.after(settings.timeout));
             return null;
         });
     }
 
-    void requireJobOptions(String feature, long deadline) throws InterruptedException {
+    void require(String capability, String feature, long deadline) throws InterruptedException {
         // Only a positive result lasts, because the cluster may be in a rolling upgrade.
-        if (!hasJobOptions) {
+        if (!capabilities.contains(capability)) {
             Json found = transport.runInterruptibly(new Call("/v1/capabilities", new Json(), deadline));
-            if (!found.list("features", String.class).contains("job-options")) {
-                throw UnsupportedException.noJobOptions(feature);
+            if (!found.list("features", String.class).contains(capability)) {
+                throw UnsupportedException.lacking(capability, feature);
             }
-            hasJobOptions = true;
+            capabilities.add(capability);
         }
     }
 

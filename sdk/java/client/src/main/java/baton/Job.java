@@ -132,6 +132,21 @@ public final class Job extends Grant {
         return fields.text("key");
     }
 
+    /** Returns the tenant, or "". */
+    public String tenant() {
+        return fields.text("tenant");
+    }
+
+    /** Returns the set that the job is a part of, or "". */
+    public String partOf() {
+        return fields.text("part_of");
+    }
+
+    /** Returns the set that the job has waited for, or "". */
+    public String after() {
+        return fields.text("after");
+    }
+
     /** Sets a key that is written atomically with the acknowledgement, and not at all if the job fails or is lost. */
     public void setResult(String key, String value) {
         setResult(key, Arguments.utf8(value));
@@ -188,7 +203,7 @@ public final class Job extends Grant {
     public void thenPush(String queue, NewJob job) {
         Objects.requireNonNull(queue, "queue");
         if (!terms.hasJobOptions()) {
-            throw UnsupportedException.noJobOptions("thenPush");
+            throw UnsupportedException.lacking(Context.JOB_OPTIONS, "thenPush");
         }
         effects.addFollowUp(queue, job.encode(context, queue, headers()));
     }

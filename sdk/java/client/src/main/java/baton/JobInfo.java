@@ -72,6 +72,26 @@ public final class JobInfo {
         return job.text("key");
     }
 
+    /** Returns the tenant, or "". */
+    public String tenant() {
+        return job.text("tenant");
+    }
+
+    /** Returns the set that the job is a part of, or "". */
+    public String partOf() {
+        return job.text("part_of");
+    }
+
+    /** Returns the set that the job waits for or has waited for, or "". */
+    public String after() {
+        return job.text("after");
+    }
+
+    /** Returns whether the job is dead, and a newer job with its key has been pushed. */
+    public boolean superseded() {
+        return job.flag("superseded");
+    }
+
     /** Returns the priority. */
     public int priority() {
         return (int) info.number("priority");
@@ -104,7 +124,7 @@ public final class JobInfo {
         return job.time("enqueued_ms");
     }
 
-    /** Returns when a delayed job becomes available. */
+    /** Returns when a delayed job becomes available, unless it waits for isolation. */
     public Optional<Instant> dueAt() {
         return info.time("due_ms");
     }

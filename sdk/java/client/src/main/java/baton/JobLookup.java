@@ -29,7 +29,7 @@ final class JobLookup {
     Stream<JobInfo> list(JobState state, String error) {
         Json request = Json.of("queue", queue).with("state", nameOf(state));
         if (!error.isEmpty()) {
-            context.requireJobOptions("a filter by error");
+            context.require(Context.JOB_OPTIONS, "a filter by error");
             request.with("error", error);
         }
         return Stream.iterate(
@@ -45,7 +45,7 @@ final class JobLookup {
         if (state == JobState.UNKNOWN) {
             throw new InvalidException("invalid state UNKNOWN: use a state such as DEAD");
         } else if (state == JobState.COMPLETED) {
-            context.requireJobOptions("the state COMPLETED");
+            context.require(Context.JOB_OPTIONS, "the state COMPLETED");
         }
         return state.name();
     }
@@ -78,7 +78,7 @@ final class JobLookup {
     }
 
     private JobInfo poll(String id, long deadline) throws InterruptedException {
-        context.requireJobOptions("waiting for a job", context.transport.firstResponseDeadline(deadline));
+        context.require(Context.JOB_OPTIONS, "waiting for a job", context.transport.firstResponseDeadline(deadline));
         long wait = Math.max(0, Math.min(POLL_WAIT, Clock.until(deadline)));
         Json waiting = request(id).with("wait_ms", TimeUnit.NANOSECONDS.toMillis(wait + Clock.millis(1) - 1));
         Call call = new Call("/v1/queue/wait", waiting, Clock.after(wait + Transport.SHORT)).longPoll(wait);

@@ -40,8 +40,8 @@ final class JobOutcome {
 
     Result postpone(long delayMillis) {
         if (!job.terms.hasJobOptions()) {
-            String reason =
-                    UnsupportedException.noJobOptions("postponing a job").getMessage();
+            String reason = UnsupportedException.lacking(Context.JOB_OPTIONS, "postponing a job")
+                    .getMessage();
             return fail(JobFailedException.retryAfter(Duration.ofMillis(delayMillis), reason));
         }
         BatonException error = send("/v1/queue/return", job.claim().with("delay_ms", delayMillis));

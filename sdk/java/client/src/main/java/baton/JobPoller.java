@@ -169,7 +169,7 @@ final class JobPoller {
 
     /** Waits until one of the queues has a job. */
     private Json select() {
-        context.requireJobOptions("a worker with several queues");
+        context.require(Context.JOB_OPTIONS, "a worker with several queues");
         List<Json> queues = routes.entrySet().stream()
                 .map(route -> Json.of("queue", route.getKey())
                         .with("weight", route.getValue().weight()))

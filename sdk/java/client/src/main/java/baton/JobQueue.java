@@ -39,7 +39,7 @@ public final class JobQueue {
      * @param available jobs that a worker can claim
      * @param claimed jobs that are running
      * @param delayed jobs that are delayed or in retry backoff
-     * @param blocked jobs behind an earlier job of their group
+     * @param blocked jobs that wait for their group or for a set
      * @param dead jobs in the dead-letter queue
      * @param idleWorkers workers that are waiting for a job
      */
@@ -65,6 +65,25 @@ public final class JobQueue {
      * @param oldestAge how long the oldest available job has waited, if there is one
      */
     public record Info(Stats stats, long completed, QueuePolicy policy, boolean paused, Optional<Duration> oldestAge) {}
+
+    /**
+     * The job counts of a tenant.
+     *
+     * @param tenant name of the tenant
+     * @param available available jobs, including those that the tenant's limit holds back
+     * @param claimed jobs that are running
+     */
+    public record TenantInfo(String tenant, long available, long claimed) {}
+
+    /**
+     * A set that a job waits for.
+     *
+     * @param name name of the set
+     * @param parts unfinished parts, including the dead ones
+     * @param dead parts in the dead-letter queue
+     * @param waitingJob ID of a job that waits for the set
+     */
+    public record JobSetInfo(String name, long parts, long dead, String waitingJob) {}
 
     /**
      * A job in the dead-letter queue.
@@ -137,10 +156,15 @@ public final class JobQueue {
     }
 
     private void requireOptions(List<Json> jobs) {
-        jobs.stream()
-                .flatMap(job -> NewJob.gatedField(job).stream())
-                .findFirst()
-                .ifPresent(field -> context.requireJobOptions("the job option " + field));
+        jobs.forEach(job -> requireFields(job, NewJob.GATED_FIELDS, "the job option "));
+    }
+
+    private void requireFields(Json message, Map<String, String> gated, String prefix) {
+        gated.forEach((field, capability) -> {
+            if (message.has(field)) {
+                context.require(capability, prefix + field);
+            }
+        });
     }
 
     /** Returns null if the job must be pushed alone. */
@@ -225,6 +249,21 @@ public final class JobQueue {
                 info.duration("oldest_age_ms"));
     }
 
+    /** Returns the ten tenants with the most available and claimed jobs, largest first. */
+    public List<TenantInfo> tenants() {
+        return context.transport.read("/v1/queue/get", request()).list("tenants", Json.class).stream()
+                .map(each -> new TenantInfo(each.text("tenant"), each.number("available"), each.number("claimed")))
+                .toList();
+    }
+
+    /** Returns up to ten awaited sets: first those with the most dead parts, then the largest. */
+    public List<JobSetInfo> sets() {
+        return context.transport.read("/v1/queue/get", request()).list("sets", Json.class).stream()
+                .map(each -> new JobSetInfo(
+                        each.text("name"), each.number("parts"), each.number("dead"), each.text("waiting_job")))
+                .toList();
+    }
+
     /** Changes the given settings for all clients, and keeps the others. */
     public void setPolicy(QueuePolicy policy) {
         writePolicy(request(), policy);
@@ -236,7 +275,7 @@ public final class JobQueue {
     }
 
     private void writePolicy(Json request, QueuePolicy policy) {
-        policy.gatedField().ifPresent(field -> context.requireJobOptions("the setting " + field));
+        requireFields(policy.fields, QueuePolicy.GATED_FIELDS, "the setting ");
         context.transport.write("/v1/queue/policy", request.with("policy", policy.fields));
     }
 
@@ -277,7 +316,10 @@ public final class JobQueue {
                 .flatMap(List::stream);
     }
 
-    /** Requeues dead-lettered jobs with their attempts reset, and returns how many there were. */
+    /**
+     * Requeues dead-lettered jobs with their attempts reset, and returns how many there were. A
+     * {@linkplain JobInfo#superseded superseded} job is requeued only if no other job is listed.
+     */
     public int revive(List<String> ids) {
         return ids.isEmpty() ? 0 : revive(request().with("ids", ids));
     }

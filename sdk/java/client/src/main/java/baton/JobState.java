@@ -10,7 +10,7 @@ public enum JobState {
     CLAIMED,
     /** Delayed, postponed, or in retry backoff. */
     DELAYED,
-    /** Behind an earlier job of its group. */
+    /** Waiting for its group or for a set. */
     BLOCKED,
     /** In the dead-letter queue. */
     DEAD,

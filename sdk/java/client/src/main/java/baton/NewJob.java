@@ -3,17 +3,22 @@ package baton;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.HashMap;
-import java.util.List;
 import java.util.Map;
 import java.util.Objects;
-import java.util.Optional;
 import java.util.stream.Stream;
 
 /** A job to push. Instances are immutable. */
 public final class NewJob {
-    /** The fields that need the capability job-options. */
-    private static final List<String> GATED_FIELDS =
-            List.of("headers", "attempts", "time_limit_ms", "start_ms", "on_duplicate");
+    /** The capability that each of the newer fields needs. */
+    static final Map<String, String> GATED_FIELDS = Map.of(
+            "headers", Context.JOB_OPTIONS,
+            "attempts", Context.JOB_OPTIONS,
+            "time_limit_ms", Context.JOB_OPTIONS,
+            "start_ms", Context.JOB_OPTIONS,
+            "on_duplicate", Context.JOB_OPTIONS,
+            "tenant", Context.JOB_RELATIONS,
+            "part_of", Context.JOB_RELATIONS,
+            "after", Context.JOB_RELATIONS);
 
     private final Json fields;
     private final Map<String, String> headers;
@@ -26,7 +31,8 @@ public final class NewJob {
         RUN_AFTER,
         /**
          * Like {@link #RUN_AFTER}, but a job that is still waiting gets the new payload, headers, limits and start
-         * time, and its attempts are reset. A running job is not retried.
+         * time, and its attempts are reset. A running job is superseded: it is deleted however
+         * its attempt ends. A dead job is deleted at once.
          */
         REPLACE
     }
@@ -106,6 +112,26 @@ public final class NewJob {
         return new NewJob(fields, extended);
     }
 
+    /** Sets the tenant, which follow-ups inherit. Within a priority, tenants take turns. */
+    public NewJob tenant(String tenant) {
+        return withName("tenant", tenant);
+    }
+
+    /** Adds the job to the set with this name, in the job's queue. */
+    public NewJob partOf(String set) {
+        return withName("part_of", set);
+    }
+
+    /** Blocks the job until the set has no unfinished part. Finish pushing the parts first. */
+    public NewJob after(String set) {
+        return withName("after", set);
+    }
+
+    /** Omits an empty name, so that it needs no capability. */
+    private NewJob withName(String field, String name) {
+        return "".equals(name) ? new NewJob(fields.copy().without(field), headers) : with(field, name);
+    }
+
     private NewJob with(String name, Object value) {
         return new NewJob(fields.copy().with(name, value), headers);
     }
@@ -119,10 +145,5 @@ public final class NewJob {
                 .filter(parent::containsKey)
                 .forEach(name -> edited.putIfAbsent(name, parent.get(name)));
         return fields.copy().with("headers", edited.isEmpty() ? null : Map.copyOf(edited));
-    }
-
-    /** Returns a field of an encoded job that needs the capability job-options. */
-    static Optional<String> gatedField(Json job) {
-        return GATED_FIELDS.stream().filter(job::has).findFirst();
     }
 }

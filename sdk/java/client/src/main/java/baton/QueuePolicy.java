@@ -1,13 +1,19 @@
 package baton;
 
 import java.time.Duration;
+import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
-import java.util.stream.Stream;
 
 /** Settings that are stored with a queue, or changes to them. Instances are immutable. */
 public final class QueuePolicy {
+    /** The capability that each of the newer settings needs. */
+    static final Map<String, String> GATED_FIELDS = Map.of(
+            "completed_retention_ms", Context.JOB_OPTIONS,
+            "rate_limit", Context.JOB_OPTIONS,
+            "tenant_concurrency", Context.JOB_RELATIONS);
+
     final Json fields;
 
     /** Creates a policy that changes nothing. */
@@ -69,6 +75,11 @@ public final class QueuePolicy {
         return with("rate_limit", limit).with("rate_period_ms", Arguments.millis("period", period));
     }
 
+    /** Sets how many of one tenant's jobs may run at once. Jobs without a tenant have no limit. */
+    public QueuePolicy tenantConcurrency(int concurrency) {
+        return with("tenant_concurrency", concurrency);
+    }
+
     /** Returns the limit of attempts, if it is set. */
     public OptionalInt attempts() {
         return fields.optionalInt("attempts");
@@ -124,11 +135,9 @@ public final class QueuePolicy {
         return fields.duration("rate_period_ms");
     }
 
-    /** Returns a setting that needs the capability job-options. */
-    Optional<String> gatedField() {
-        return Stream.of("completed_retention_ms", "rate_limit")
-                .filter(fields::has)
-                .findFirst();
+    /** Returns the limit of one tenant's concurrent jobs, if it is set. */
+    public OptionalInt tenantConcurrency() {
+        return fields.optionalInt("tenant_concurrency");
     }
 
     private QueuePolicy with(String name, Object value) {

@@ -8,8 +8,8 @@ public final class UnsupportedException extends BatonException {
         super(message, reason);
     }
 
-    static UnsupportedException noJobOptions(String feature) {
+    static UnsupportedException lacking(String capability, String feature) {
         return new UnsupportedException(
-                feature + " needs the capability job-options; upgrade every member of the cluster", "");
+                feature + " needs the capability " + capability + "; upgrade every member of the cluster", "");
     }
 }
