@@ -29,6 +29,7 @@
 
 /// Compiles the Rust examples in the manual as doctests.
 #[cfg(doctest)]
+#[doc = include_str!("../../README.md")]
 #[doc = include_str!("../../docs/recipes/lock.md")]
 #[doc = include_str!("../../docs/recipes/election.md")]
 #[doc = include_str!("../../docs/recipes/barrier.md")]
