@@ -76,15 +76,18 @@ pub struct Aim<'a> {
     holds_seen: usize,
 }
 
-fn is_suitable(history: &History, hold: &Hold) -> bool {
-    // Repeated faults would use up a job's attempts.
-    let is_redelivery = hold.job.is_some_and(|job| {
+/// Whether a fault has already affected the claimed job. Repeated faults would use up its attempts.
+pub fn is_redelivery(history: &History, hold: &Hold) -> bool {
+    hold.job.is_some_and(|job| {
         history.jobs[job]
             .claims
             .iter()
             .any(|it| history.holds[*it].is_disturbed)
-    });
-    hold.replica.is_some() && !hold.is_orphaned && !is_redelivery
+    })
+}
+
+fn is_suitable(history: &History, hold: &Hold) -> bool {
+    hold.replica.is_some() && !hold.is_orphaned && !is_redelivery(history, hold)
 }
 
 /// Whether a fault is now aimed by the method that its step does not name.
@@ -341,6 +344,9 @@ impl<'a> Aim<'a> {
             due = began.max(until + period? / 2);
         }
         let is_long_lived = typical.is_none() || due < began;
+        // The trace of a quiet leader can outlast a short run, so the first hit is aimed by time.
+        let is_at_message =
+            is_at_message && (is_fixed || !is_long_lived || history.hits().next().is_some());
         if let Some(typical) = typical.filter(|_| due < began) {
             // The moment has passed, so a later hold is better. A fault would also free a leaked lock, and hide that bug.
             if history.expects_release(&history.resources[hold.resource]) {

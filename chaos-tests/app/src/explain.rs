@@ -145,7 +145,9 @@ pub async fn explain(
 fn distinct_faults(history: &History) -> Vec<SingleFault> {
     let mut faults = Vec::<SingleFault>::new();
     for fault in &history.faults {
-        let (_, on) = history.group_of_hold(fault.hold);
+        let on = fault
+            .hold
+            .map_or_else(String::new, |it| history.group_of_hold(it).1);
         if !faults
             .iter()
             .any(|it| (it.kind, &it.on, &it.before) == (fault.kind, &on, &fault.position))

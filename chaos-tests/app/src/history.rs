@@ -6,6 +6,7 @@ use std::fmt;
 pub use chaos_tests::history::Nanos;
 use serde::Serialize;
 
+use crate::aim::IDLE_MAX;
 use crate::events::Event;
 use crate::plan::FaultKind;
 use crate::position::Position;
@@ -161,7 +162,7 @@ impl Hold {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum JobState {
-    /// Behind another job of its group.
+    /// Behind another job of its group, or waiting for a set.
     #[default]
     Blocked,
     /// Available or claimed.
@@ -170,7 +171,7 @@ pub enum JobState {
     Delayed,
     /// Dead-lettered.
     Dead,
-    /// Acknowledged or cancelled at this time.
+    /// Acknowledged, cancelled or superseded at this time.
     Removed(Nanos),
 }
 
@@ -187,6 +188,8 @@ pub struct Job {
     pub state: JobState,
     /// The job's holds, oldest first.
     pub claims: Vec<usize>,
+    /// Whether a newer job has taken over the job's deduplication key.
+    pub has_successor: bool,
 }
 
 /// A line of the event file.
@@ -217,14 +220,33 @@ pub struct Fault {
     pub is_proved: bool,
     /// Whether the replica was stopped in its sleep, and therefore not between a write and the report of that write.
     pub was_asleep: bool,
-    /// The targeted hold.
-    pub hold: usize,
+    /// The targeted hold, unless the target is a producer.
+    pub hold: Option<usize>,
     /// The planned age of that hold, as a fraction of the typical hold time.
     pub fraction: f64,
     /// The position at which the replica was stopped.
     pub position: Option<Position>,
     /// Set if the replica was stopped before a write. An effect that began after this time was not committed yet.
     pub unwritten_since: Option<Nanos>,
+}
+
+impl Fault {
+    /// Returns a fault that has begun and not ended.
+    pub(crate) fn new(kind: FaultKind, replica: Option<u8>, victim: &str, from: Nanos) -> Self {
+        Self {
+            kind,
+            replica,
+            what: format!("{} {victim}", kind.name()),
+            from,
+            until: Nanos::MAX,
+            is_proved: false,
+            was_asleep: false,
+            hold: None,
+            fraction: 0.0,
+            position: None,
+            unwritten_since: None,
+        }
+    }
 }
 
 /// The exit of a replica.
@@ -255,6 +277,8 @@ pub struct History {
     pub open: BTreeSet<usize>,
     /// The jobs.
     pub jobs: Vec<Job>,
+    /// The times of each replica's pushes, thinned out to one per second.
+    pub pushes: BTreeMap<u8, Vec<Nanos>>,
     /// The reported events.
     pub lines: Vec<Line>,
     /// The faults.
@@ -321,7 +345,23 @@ impl History {
     pub fn hits(&self) -> impl Iterator<Item = &Fault> {
         self.faults
             .iter()
-            .filter(|fault| fault.is_proved && fault.replica.is_some())
+            .filter(|fault| fault.is_proved && fault.replica.is_some() && fault.hold.is_some())
+    }
+
+    /// Returns the position of each kill that was aimed at a producer.
+    pub fn producer_kills(&self) -> impl Iterator<Item = &Position> {
+        let kills = self.faults.iter().filter(|it| it.hold.is_none());
+        kills.flat_map(|it| &it.position)
+    }
+
+    /// Returns the services that keep pushing jobs, as opposed to pushing some at each start.
+    pub fn producers(&self) -> BTreeSet<Option<&str>> {
+        let active = self.pushes.iter().filter(|(replica, times)| {
+            let exits = self.exits.iter().filter(|it| it.replica == **replica);
+            let starts = 1 + exits.filter(|it| it.code != 0).count();
+            times.len() > starts && times.last().is_some_and(|at| at + IDLE_MAX > self.now)
+        });
+        active.map(|(replica, _)| self.service(*replica)).collect()
     }
 
     /// Whether a lock has waiters and is normally released. A leader, in contrast, may keep its followers waiting forever.

@@ -22,6 +22,8 @@ pub struct Keyspace {
     limits: BTreeMap<usize, u32>,
     holds: BTreeMap<Vec<u8>, usize>,
     jobs: BTreeMap<(usize, String), usize>,
+    /// The ID of the job that has each deduplication key.
+    key_owners: BTreeMap<Vec<u8>, String>,
     last_key_write: Nanos,
 }
 
@@ -206,6 +208,19 @@ impl Keyspace {
             Dir::Later => keys.parse_later(&pair.key)?.1,
             Dir::Job | Dir::Body | Dir::Item | Dir::Dead | Dir::Claim => {
                 keys.id(dir, &pair.key)?.to_owned()
+            }
+            Dir::Dedup if is_deleted(pair) => {
+                self.key_owners.remove(&*pair.key);
+                return None;
+            }
+            Dir::Dedup => {
+                let id = String::from_utf8_lossy(&pair.value);
+                let previous = self.key_owners.insert(pair.key.to_vec(), id.to_string());
+                let job = self
+                    .jobs
+                    .get(&(resource, previous.filter(|it| *it != id)?))?;
+                history.jobs[*job].has_successor = true;
+                return None;
             }
             Dir::Config if pair.key == keys.paused() => {
                 history.resources[resource].is_suspended = !is_deleted(pair);

@@ -19,6 +19,7 @@ mod options;
 pub mod plan;
 pub mod position;
 mod process_tree;
+mod producer;
 mod program;
 mod replica;
 mod report;

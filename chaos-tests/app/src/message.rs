@@ -11,6 +11,7 @@ use crate::position::Destination;
 use crate::process_tree::{SQLITE_DATABASE_LOCKS, SQLITE_WAL_READ_LOCKS};
 use crate::seccomp::Call;
 use crate::statement::Statement;
+use crate::traffic::has_push;
 
 const EXAMINED_BYTES: u64 = 4096;
 
@@ -33,8 +34,8 @@ pub struct Classifier {
     pub cluster_ports: Vec<u16>,
     pub log: PathBuf,
     pub events: PathBuf,
-    /// The address of each socket that the replica has connected, by the socket's name in `/proc`.
-    pub peers: BTreeMap<PathBuf, String>,
+    /// The peer of each socket that the replica has connected, by the socket's name in `/proc`.
+    pub peers: BTreeMap<PathBuf, Destination>,
 }
 
 impl Classifier {
@@ -43,8 +44,11 @@ impl Classifier {
         let address = read(call, call.arguments[1], call.arguments[2])?;
         let internet = |ip: IpAddr| {
             let port = u16::from_be_bytes(field(&address, 2)?);
-            (!self.cluster_ports.contains(&port) && !is_udp(call))
-                .then(|| SocketAddr::new(ip.to_canonical(), port).to_string())
+            let address = SocketAddr::new(ip.to_canonical(), port);
+            match self.cluster_ports.contains(&port) {
+                true => Some(Destination::Push),
+                false => (!is_udp(call)).then(|| Destination::Service(address.to_string())),
+            }
         };
         let peer = match u16::from_ne_bytes(field(&address, 0)?).into() {
             libc::AF_INET => internet(field::<4>(&address, 4)?.into())?,
@@ -56,7 +60,7 @@ impl Classifier {
                         .find(|it| !it.is_empty())?,
                 );
                 // The directory can differ from run to run.
-                path.rsplit('/').next()?.to_owned()
+                Destination::Service(path.rsplit('/').next()?.to_owned())
             }
             _ => return None,
         };
@@ -73,9 +77,11 @@ impl Classifier {
             // One connection has several files.
             descriptor = 0;
             begins_sqlite_transaction(&call)?.then_some(Destination::Sqlite)?
+        } else if self.peers.get(&file) == Some(&Destination::Push) {
+            has_push(&payload(&call)?).then_some(Destination::Push)?
         } else if let Some(peer) = self.peers.get(&file) {
             statement = Statement::classify(&payload(&call)?)?;
-            Destination::Service(peer.clone())
+            peer.clone()
         } else if file == self.events {
             let event = events::parse(&payload(&call)?).ok()??;
             (token, statement) = (Some(event.token), Statement::Other);

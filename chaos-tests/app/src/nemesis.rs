@@ -84,7 +84,7 @@ impl Nemesis<'_> {
             what += &format!(", before {}", position.stream.describe(position.number));
         }
         let is_job = held.job.is_some();
-        self.begin(Some(replica), hold, what, from)?;
+        self.begin(Some(replica), hold, &what, from)?;
         self.observer.history.holds[hold].is_hit = true;
         let expiry_timeout = self.expiry_timeout(hold).await?;
         // Another replica can overwrite a plain key.
@@ -125,7 +125,12 @@ impl Nemesis<'_> {
                 self.observer.now()
             }
         });
-        self.end(is_proved, was_asleep && catch.is_none(), unwritten_since)?;
+        end(
+            self.observer,
+            is_proved,
+            was_asleep && catch.is_none(),
+            unwritten_since,
+        )?;
 
         self.heal().await?;
         match kind {
@@ -303,9 +308,7 @@ impl Nemesis<'_> {
             KillBeforeAck | DropResponse => self.set_network(Mode::Cut),
             _ => {}
         }
-        self.set_network(Mode::Pass);
-        self.observer.replica(self.target.replica).is_stopped = false;
-        self.observer.victims = None;
+        restore(self.observer, self.target.replica);
         Ok(())
     }
 
@@ -314,7 +317,7 @@ impl Nemesis<'_> {
         self.begin(
             None,
             self.target.hold,
-            format!("m{}, the Raft leader, is killed and restarted", leader[0]),
+            &format!("m{}, the Raft leader, is killed and restarted", leader[0]),
             self.observer.now(),
         )?;
         self.cluster.kill(&leader).await?;
@@ -322,65 +325,65 @@ impl Nemesis<'_> {
         self.observer.during(self.cluster.start(&leader)).await??;
         self.observer.catch_up().await?;
         self.observer.victims = None;
-        self.end(true, false, None)
+        end(self.observer, true, false, None)
     }
 
-    fn begin(&mut self, replica: Option<u8>, hold: usize, what: String, from: Nanos) -> Result<()> {
-        let (kind, observer) = (self.target.kind, &mut *self.observer);
-        let what = format!("{} {what}", kind.name());
-        let victims = replica.map_or(observer.application(), |number| number..=number);
-        observer.announce(from, &what);
-        for number in victims.clone() {
-            observer.replica(number).annotate_log(from, &what)?;
-        }
-        observer.victims = Some(victims);
-        observer.attribute(observer.history.open.clone());
-        for hold in &observer.history.open {
-            let hold = &mut observer.history.holds[*hold];
-            hold.is_hit |= replica.is_some() && hold.replica == replica;
-        }
-        observer.history.faults.push(Fault {
-            kind,
-            replica,
-            what,
-            from,
-            until: Nanos::MAX,
-            is_proved: false,
-            was_asleep: false,
-            hold,
-            fraction: self.target.fraction,
-            position: self
-                .target
-                .catch
-                .as_ref()
-                .and_then(|it| it.position.clone()),
-            unwritten_since: None,
-        });
-        Ok(())
+    fn begin(&mut self, replica: Option<u8>, hold: usize, what: &str, from: Nanos) -> Result<()> {
+        let target = self.target;
+        let fault = Fault {
+            hold: Some(hold),
+            fraction: target.fraction,
+            position: target.catch.as_ref().and_then(|it| it.position.clone()),
+            ..Fault::new(target.kind, replica, what, from)
+        };
+        begin(self.observer, fault)
     }
+}
 
-    fn end(
-        &mut self,
-        is_proved: bool,
-        was_asleep: bool,
-        unwritten_since: Option<Nanos>,
-    ) -> Result<()> {
-        // The lines that were written during the fault must be dated before its end.
-        self.observer.read_events(false)?;
-        let now = self.observer.now();
-        let fault = self
-            .observer
-            .history
-            .faults
-            .last_mut()
-            .expect("the fault has begun");
-        (fault.until, fault.is_proved, fault.was_asleep) = (now, is_proved, was_asleep);
-        fault.unwritten_since = unwritten_since;
-        let replica = fault.replica;
-        replica.map_or(Ok(()), |number| {
-            self.observer
-                .replica(number)
-                .annotate_log(now, "fault healed")
-        })
+/// Records the start of a fault.
+pub fn begin(observer: &mut Observer, fault: Fault) -> Result<()> {
+    let Fault { replica, from, .. } = fault;
+    let victims = replica.map_or(observer.application(), |number| number..=number);
+    observer.announce(from, &fault.what);
+    for number in victims.clone() {
+        observer.replica(number).annotate_log(from, &fault.what)?;
     }
+    observer.victims = Some(victims);
+    observer.attribute(observer.history.open.clone());
+    for hold in &observer.history.open {
+        let hold = &mut observer.history.holds[*hold];
+        hold.is_hit |= replica.is_some() && hold.replica == replica;
+    }
+    observer.history.faults.push(fault);
+    Ok(())
+}
+
+/// Records the end of the current fault.
+pub fn end(
+    observer: &mut Observer,
+    is_proved: bool,
+    was_asleep: bool,
+    unwritten_since: Option<Nanos>,
+) -> Result<()> {
+    // The lines that were written during the fault must be dated before its end.
+    observer.read_events(false)?;
+    let now = observer.now();
+    let fault = observer
+        .history
+        .faults
+        .last_mut()
+        .expect("the fault has begun");
+    (fault.until, fault.is_proved, fault.was_asleep) = (now, is_proved, was_asleep);
+    fault.unwritten_since = unwritten_since;
+    let replica = fault.replica;
+    replica.map_or(Ok(()), |number| {
+        observer.replica(number).annotate_log(now, "fault healed")
+    })
+}
+
+/// Reconnects a victim, and lets it restart.
+pub fn restore(observer: &mut Observer, replica: u8) {
+    observer.replica(replica).set_network(Mode::Pass);
+    observer.replica(replica).is_stopped = false;
+    observer.victims = None;
 }

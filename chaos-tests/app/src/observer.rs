@@ -160,6 +160,7 @@ impl Observer {
         if self.history.now >= self.polled + POLL_INTERVAL {
             self.polled = self.history.now;
             self.read_events(false)?;
+            self.record_pushes();
             self.poll_replicas()?;
             self.attribute(self.history.open.clone());
             let (history, stage) = (&self.history, &self.stage);
@@ -174,6 +175,25 @@ impl Observer {
             });
         }
         Ok(())
+    }
+
+    /// Takes a step if a series of short waits has cancelled all recent ones.
+    pub async fn poll_if_overdue(&mut self) -> Result<()> {
+        if self.now() > self.history.now + 5 * POLL_INTERVAL {
+            self.step(0).await?;
+        }
+        Ok(())
+    }
+
+    fn record_pushes(&mut self) {
+        let producers = std::mem::take(&mut self.traffic.lock().producers);
+        let (application, now) = (self.application(), self.history.now);
+        for replica in producers.into_iter().filter(|it| application.contains(it)) {
+            let times = self.history.pushes.entry(replica).or_default();
+            if times.last().is_none_or(|last| now >= last + SECOND) {
+                times.push(now);
+            }
+        }
     }
 
     /// Records the replica of each hold, and whether a fault or an exit has affected it.

@@ -27,7 +27,7 @@ Environment of the replicas, --load, --setup and --check:
 
 Exit codes: 0 VALID, 1 INVALID, 2 INCONCLUSIVE, 3 the run could not be carried out, 64 usage error."#;
 
-/// Tests your application: runs its replicas on a disposable cluster, and aims faults at holders, leaders and workers.
+/// Tests your application: runs its replicas on a disposable cluster, and aims faults at holders, leaders, workers and producers.
 #[derive(Args, Clone, Debug)]
 #[command(after_help = AFTER_HELP, args_override_self = true)]
 pub struct Options {
@@ -43,7 +43,7 @@ pub struct Options {
     /// Duration of the faults, counted from the first acquisition.
     #[arg(long, default_value_t = 60, value_name = "N", value_parser = value_parser!(u64).range(1..=SECONDS_MAX))]
     pub(crate) seconds: u64,
-    /// Ends the faults early, once this many have hit a holder and each contended resource has had one.
+    /// Ends the faults early, once this many have hit a holder and each contended resource and producer has had one.
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..))]
     pub(crate) hits: Option<u32>,
     /// Shell command that runs before the replicas start.

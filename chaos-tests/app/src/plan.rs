@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use self::FaultKind::{
     CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
 };
-use crate::history::{GroupName, Kind};
+use crate::history::{GroupName, History, Kind};
 use crate::options::Options;
-use crate::position::Position;
+use crate::position::{Destination, Position, Stream};
 
 /// Number of rounds after which a plan repeats.
 const ROUNDS: usize = 8;
@@ -26,7 +26,7 @@ pub enum FaultKind {
     Pause,
     /// Cuts a holder off from the cluster for the same time.
     CutOff,
-    /// Sends SIGKILL to a holder.
+    /// Sends SIGKILL to a holder, or to a producer around a push.
     Kill,
     /// Lets a worker finish a job, discards the acknowledgement, and kills the worker.
     KillBeforeAck,
@@ -72,7 +72,7 @@ impl Step {
 pub struct SingleFault {
     /// The fault.
     pub kind: FaultKind,
-    /// The name of the targeted group.
+    /// The name of the targeted group. Empty if the target is a producer.
     pub on: String,
     /// The position.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -107,6 +107,29 @@ impl Plan {
             only.on == *name || *kind == Kind::Key && only.on.starts_with(name)
         };
         !self.steps(*kind == Kind::Queue).is_empty() && self.only.as_ref().is_none_or(is_named)
+    }
+
+    /// Returns the streams in which the current producers are to be killed.
+    pub(crate) fn pushes(&self, history: &History) -> Vec<Stream> {
+        let has_kills = self.only.is_none() && self.jobs.iter().any(|it| it.kind == Kill);
+        if !has_kills || !history.has_breakpoints {
+            return Vec::new();
+        }
+        let streams = |service: Option<&str>| {
+            Destination::AROUND_PUSH.map(|to| Stream {
+                from: service.map(str::to_owned),
+                to,
+                is_shared: false,
+            })
+        };
+        history.producers().into_iter().flat_map(streams).collect()
+    }
+
+    /// Returns the position of `--only`, if that fault kills a producer.
+    pub(crate) fn only_push(&self) -> Option<&Position> {
+        let only = self.only.as_ref().filter(|it| it.kind == Kill)?;
+        let position = only.before.as_ref();
+        position.filter(|it| Destination::AROUND_PUSH.contains(&it.stream.to))
     }
 
     pub(crate) fn of(seed: u64, options: &Options) -> Self {

@@ -1,4 +1,4 @@
-//! Names the points between a holder's outgoing messages.
+//! Names the points between a replica's outgoing messages.
 
 use std::fmt;
 
@@ -16,6 +16,15 @@ pub enum Destination {
     Effect,
     /// Any other file, except the replica's output.
     File,
+    /// The cluster, for which only pushes count.
+    Push,
+    /// The producer itself, as it waits for the response to a push.
+    PushResponse,
+}
+
+impl Destination {
+    /// The two sides of a push.
+    pub(crate) const AROUND_PUSH: [Self; 2] = [Self::Push, Self::PushResponse];
 }
 
 /// Messages that are numbered together.
@@ -41,6 +50,8 @@ impl Stream {
             Destination::Sqlite => format!("SQLite transaction {numbers}"),
             Destination::Effect => format!("effect {numbers}"),
             Destination::File => format!("file write {numbers}"),
+            Destination::Push => format!("push {numbers}"),
+            Destination::PushResponse => format!("the response to push {numbers}"),
         };
         let from = self
             .from
@@ -57,6 +68,7 @@ pub struct Position {
     /// The message's stream.
     #[serde(flatten)]
     pub stream: Stream,
-    /// The message's number, from 1. It counts from the grant or, in a long-lived hold, from a random moment.
+    /// The message's number, from 1. It counts from the grant or, in a long-lived hold or a
+    /// producer, from a random moment.
     pub number: usize,
 }

@@ -12,16 +12,20 @@ use chaos_tests::verdict::{Judgement, Verdict, Violation};
 
 use crate::aim::{self, Aim};
 use crate::check::{self, coverage, progress};
-use crate::history::{History, SECOND};
+use crate::history::{History, Nanos, SECOND};
 use crate::logs;
 use crate::nemesis::Nemesis;
 use crate::observer::Observer;
 use crate::options::{Options, shell};
 use crate::plan::Plan;
+use crate::position::Position;
+use crate::producer;
 use crate::supervisor::{CANNOT_RUN, Launcher};
 
 /// Minimum ratio of the time between two checks during the faults to the duration of a check.
 const CHECK_SPACING: u64 = 20;
+/// Minimum time between two rounds of kills of producers.
+const PRODUCER_SPACING: Nanos = 15 * SECOND;
 /// A backlog is waited for if its rate lets it drain within this multiple of `--timeout`.
 const DRAIN_TIMEOUTS: f64 = 4.0;
 
@@ -150,7 +154,10 @@ impl Run<'_> {
         }
         let has_violation = scope == Scope::Faults && self.inject_faults(plan).await?;
         let mut judgement = check::coverage(&self.observer.history);
-        if !has_violation && judgement.inconclusive.is_empty() {
+        if plan.only_push().is_some() && !self.observer.history.faults.is_empty() {
+            // This plan has no fault for a holder.
+            judgement.inconclusive.clear();
+        } else if !has_violation && judgement.inconclusive.is_empty() {
             judgement.inconclusive = coverage::gaps(&self.observer.history, plan);
         }
         self.judgements.push(judgement);
@@ -222,6 +229,10 @@ impl Run<'_> {
         let mut turn_began = observer.now();
         let deadline = turn_began + options.seconds * SECOND;
         observer.stage = format!("injecting faults until {} s", deadline / SECOND);
+        if let Some(position) = plan.only_push() {
+            return self.repeat_kill(position, deadline).await.map(|()| false);
+        }
+        let mut producers_due = 0;
         let (mut aim, mut misses, mut retries, mut next_check) = (Aim::new(options, plan), 0, 0, 0);
         while let Some((target, trace)) = aim.next(observer, misses, turn_began, deadline).await? {
             let nemesis = Nemesis {
@@ -249,6 +260,14 @@ impl Run<'_> {
                 }
                 next_check = turn_began + (observer.now() - turn_began) * CHECK_SPACING;
             }
+            if (producers_due..deadline).contains(&turn_began)
+                && producer::kill_each(observer, plan).await?
+            {
+                // Producers that are slow to restart must leave most of the time to the holders.
+                let spacing = PRODUCER_SPACING.max(3 * (observer.now() - turn_began));
+                turn_began = observer.now();
+                producers_due = turn_began + spacing;
+            }
             if options
                 .hits
                 .is_some_and(|hits| observer.history.hits().count() >= hits as usize)
@@ -257,7 +276,19 @@ impl Run<'_> {
                 break;
             }
         }
+        if coverage::producer_gap(&observer.history, plan).is_some() {
+            producer::kill_each(observer, plan).await?;
+        }
         Ok(false)
+    }
+
+    /// Kills a producer at one position, until `deadline` or `--hits`.
+    async fn repeat_kill(&mut self, position: &Position, deadline: Nanos) -> Result<()> {
+        let hits = self.options.hits.unwrap_or(u32::MAX) as usize;
+        while self.observer.now() < deadline && self.observer.history.faults.len() < hits {
+            producer::kill(&mut self.observer, position).await?;
+        }
+        Ok(())
     }
 
     /// Waits until every resource has made progress and the backlog of jobs is done.

@@ -82,14 +82,15 @@ impl Trace {
             .extend(observer.during(first).await?.ok().flatten());
         self.waiting
             .extend(std::iter::from_fn(|| self.receiver.try_recv().ok()));
+        // Pushes have their own faults, in `producer`.
+        self.waiting
+            .retain(|it| it.destination != Destination::Push);
         // Without traffic, no replica can have learned of a change.
         if !self.waiting.is_empty() && self.traffic != observer.traffic_count() {
             self.traffic = observer.traffic_count();
             observer.catch_up().await?;
         }
-        if observer.now() > observer.history.now + 5 * POLL_INTERVAL {
-            observer.step(0).await?;
-        }
+        observer.poll_if_overdue().await?;
         observer.read_events(false)
     }
 

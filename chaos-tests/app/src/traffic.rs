@@ -1,16 +1,27 @@
-//! Attributes leases to replicas without parsing any protocol.
+//! Attributes leases and pushes to replicas without parsing any protocol.
 //!
 //! A lease belongs to the first replica whose traffic contains its ID. Other replicas can learn the ID only later, from a key.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use baton_recipes_core::wait_queue::keys::LeaseHex;
-use memchr::memmem::Finder;
+use memchr::memmem::{self, Finder};
 
 use crate::history::Nanos;
 
 /// Number of reads that are kept. A lease that is missed among them appears again with its next renewal.
 const CHUNKS_MAX: usize = 1024;
+
+/// The start of a single, bulk or batched push over HTTP.
+const HTTP_PUSH: &[u8] = b"POST /v1/queue/push";
+/// The start of `/baton.v1.Baton/PushJob` in HPACK's Huffman code. The Rust client sends the path
+/// with every call, whereas other gRPC libraries may send it once per connection.
+const GRPC_PUSH: &[u8] = b"\x62\x31\xa4\xf5\x2f\xdc\x2b\xdd\x1a\x4f\x53\x1a\xed\x44\xf9\x4f";
+
+/// Whether some traffic includes the start of a push.
+pub fn has_push(bytes: &[u8]) -> bool {
+    bytes.starts_with(HTTP_PUSH) || memmem::find(bytes, GRPC_PUSH).is_some()
+}
 
 /// The origin of some traffic.
 #[derive(Clone, Copy)]
@@ -30,6 +41,8 @@ pub struct Traffic {
     searched: BTreeMap<i64, usize>,
     /// The replicas that have had any traffic.
     pub connected: BTreeSet<u8>,
+    /// The replicas that have pushed since the observer last emptied this set.
+    pub producers: BTreeSet<u8>,
 }
 
 impl Traffic {
@@ -40,6 +53,9 @@ impl Traffic {
         self.chunks.push_back((source, bytes.to_vec()));
         self.total += 1;
         self.connected.insert(source.replica);
+        if has_push(bytes) {
+            self.producers.insert(source.replica);
+        }
     }
 
     /// Returns the first appearance of a lease. Call it as soon as the lease has a key.

@@ -59,7 +59,8 @@ pub const COMMAND: Checker = Checker {
     name: "check",
     promise: "The --check command succeeds.",
     remedy: "After a pause or a cut-off, look for a write that does not check its token in the same transaction, or for state that \
-        outlives a hold. After a kill, look for work that is not atomic, not idempotent, or acknowledged before its commit.",
+        outlives a hold. After a kill, look for work that is not atomic, not idempotent, or acknowledged before its commit. \
+        After the kill of a producer, look for a push that needs a transactional outbox.",
 };
 pub const COVERAGE: Checker = Checker {
     name: "faults",

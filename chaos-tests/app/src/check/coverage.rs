@@ -20,16 +20,18 @@ fn is_hit(history: &History, group: &[&Resource]) -> bool {
 fn hits_on<'a>(history: &'a History, name: &'a GroupName) -> impl Iterator<Item = &'a Fault> {
     history
         .hits()
-        .filter(move |it| history.group_of_hold(it.hold) == *name)
+        .filter(move |it| it.hold.is_some_and(|it| history.group_of_hold(it) == *name))
 }
 
 /// Whether a pause has ended without a successor, and so could not have made a write stale.
 fn lacks_successor(history: &History, fault: &Fault) -> bool {
     fault.kind == FaultKind::Pause
-        && history.resources[history.holds[fault.hold].resource].is_understood()
-        && history
-            .successor(fault.hold)
-            .is_none_or(|it| history.holds[it].from > fault.until)
+        && fault.hold.is_some_and(|hold| {
+            history.resources[history.holds[hold].resource].is_understood()
+                && history
+                    .successor(hold)
+                    .is_none_or(|it| history.holds[it].from > fault.until)
+        })
 }
 
 /// Whether `faults` include pauses, and all of those [lack a successor](lacks_successor).
@@ -86,7 +88,8 @@ pub fn coverage(history: &History) -> Judgement {
     judgement
 }
 
-/// Returns a reason against a pass for each contended group that the plan should have hit, but has not.
+/// Returns a reason against a pass for each contended group and each producer that the plan should
+/// have hit, but has not.
 pub fn gaps(history: &History, plan: &Plan) -> Vec<String> {
     let starts = history.services.len() + history.exits.iter().filter(|it| it.code != 0).count();
     let mut groups = history.groups();
@@ -108,7 +111,20 @@ pub fn gaps(history: &History, plan: &Plan) -> Vec<String> {
             names(group)
         )
     };
-    groups.into_values().map(reason).collect()
+    let reasons = groups.into_values().map(reason);
+    reasons.chain(producer_gap(history, plan)).collect()
+}
+
+/// Returns a reason against a pass if a producer has not been killed on both sides of a push.
+pub fn producer_gap(history: &History, plan: &Plan) -> Option<String> {
+    let mut missed = plan.pushes(history);
+    missed.retain(|stream| history.producer_kills().all(|it| it.stream != *stream));
+    (!missed.is_empty()).then(|| {
+        format!(
+            "no producer was killed before {}: push more often, or raise --seconds",
+            names(missed.iter().map(|it| it.describe(1)))
+        )
+    })
 }
 
 /// Describes what each group has had, and which of its positions were left out.
@@ -152,6 +168,13 @@ pub fn tested(history: &History) -> Vec<String> {
             line += &format!("\n  no fault on the similar {}", names(spared));
         }
         lines.push(line);
+    }
+    let kills: BTreeSet<&Position> = history.producer_kills().collect();
+    if !kills.is_empty() {
+        let (count, positions) = (history.producer_kills().count(), describe(&kills));
+        lines.push(format!(
+            "producers: kill {count}\n  kill before {positions}"
+        ));
     }
     lines
 }
@@ -207,12 +230,19 @@ pub fn untested(history: &History) -> Vec<String> {
     );
     let is_spared = |name: &&String| {
         history
-            .hits()
+            .faults
+            .iter()
+            .filter(|it| it.is_proved)
             .all(|it| it.replica.and_then(|it| history.service(it)) != Some(name.as_str()))
     };
     let services = names(BTreeSet::from_iter(
         history.services.iter().flatten().filter(is_spared),
     ));
+    let producers = history.pushes.keys().filter(|replica| {
+        let mut kills = history.producer_kills();
+        kills.all(|it| it.stream.from.as_deref() != history.service(**replica))
+    });
+    let producers = names(producers.map(|it| history.replica_name(*it)));
     let notes = [
         ("No fault hit a holder of", names(spared)),
         (
@@ -228,6 +258,7 @@ pub fn untested(history: &History) -> Vec<String> {
             unknown,
         ),
         ("No fault hit the service", services),
+        ("No kill was aimed at the pushes of", producers),
     ];
     notes
         .iter()

@@ -81,7 +81,8 @@ pub fn lost(history: &History, effects: &[Effect<'_>]) -> Judgement {
         else {
             continue;
         };
-        if last.until != Some(at) || !reporting.contains(&job.resource) {
+        // A superseded job is deleted after a failure too, which looks like an acknowledgement.
+        if last.until != Some(at) || job.has_successor || !reporting.contains(&job.resource) {
             continue;
         }
         judgement.count("acknowledged jobs", 1);

@@ -213,6 +213,24 @@ fn a_job_that_no_attempt_applied_is_lost() {
 }
 
 #[test]
+fn a_job_is_not_lost_if_a_newer_one_has_its_key() {
+    for (owner, is_lost) in [("01000/b", true), ("01000/c", false)] {
+        let mut run = Scenario::default();
+        let token = run.claim("a", 1);
+        run.report(token, "begin done");
+        run.acknowledge("a");
+        run.claim("b", 1);
+        run.expire();
+        run.claim("b", 2);
+        for id in ["01000/b", owner] {
+            run.commit_value(&[("baton.recipes/queue/q/dedup/k", Some(0))], id);
+        }
+        run.acknowledge("b");
+        assert_eq!(run.effects().contains("lost-job"), is_lost);
+    }
+}
+
+#[test]
 fn a_job_is_not_lost_if_others_need_no_write_either() {
     for normal in ["", "begin skipped"] {
         assert_eq!(acknowledged(normal, "", "begin skipped"), "");

@@ -50,6 +50,16 @@ fn a_contended_lock_without_a_hit_is_a_gap_unless_it_is_only_taken_at_startup() 
 }
 
 #[test]
+fn a_producer_without_a_kill_is_a_gap_unless_it_only_pushes_at_startup() {
+    let mut run = Scenario::default();
+    run.history.has_breakpoints = true;
+    for gaps in [0, 1] {
+        run.history.pushes.entry(1).or_default().push(0);
+        assert_eq!(coverage::gaps(&run.history, &Plan::new(1, &[])).len(), gaps);
+    }
+}
+
+#[test]
 fn pauses_are_inconclusive_unless_another_replica_takes_over() {
     for has_waiter in [false, true] {
         let mut run = Scenario::default();

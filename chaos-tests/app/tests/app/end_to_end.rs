@@ -127,6 +127,20 @@ fn a_kill_lands_between_two_consecutive_writes() {
 }
 
 #[test]
+fn a_kill_lands_between_a_commit_and_its_push() {
+    let options = [
+        "--hits=1",
+        "--replicas=1",
+        "--no-explain",
+        r#"--only={"kind": "kill", "on": "", "before": {"from": "web", "to": "push", "number": 1}}"#,
+        r#"--service=web:1=trap '' TERM; echo >>orders; "$CTL" queue push q job; echo >>pushed"#,
+        "--check=cmp orders pushed",
+    ];
+    let mut run = Run::start(&options, r#"exec "$CTL" lock l -- sleep 600"#);
+    assert_contains(&run.finish(1), "  kill before push 1 in web");
+}
+
+#[test]
 fn a_kill_after_the_acknowledgement_hits_a_service_and_spares_the_load() {
     let options = [
         "--hits=1",

@@ -22,12 +22,16 @@ pub fn job_key(directory: &str, job: &str) -> String {
 impl Scenario {
     /// Commits one revision, which puts the keys that have a lease (0 for none) and deletes the others.
     pub fn commit(&mut self, changes: &[(&str, Option<i64>)]) -> i64 {
+        self.commit_value(changes, "2")
+    }
+
+    pub fn commit_value(&mut self, changes: &[(&str, Option<i64>)], value: &str) -> i64 {
         self.revision += 1;
         self.history.now += MILLISECOND;
         let event = |(key, lease): &(&str, Option<i64>)| Event {
             kv: Some(KeyValue {
                 key: key.to_string().into(),
-                value: "2".into(),
+                value: value.to_owned().into(),
                 lease: lease.unwrap_or(0),
                 create_revision: lease.map_or(0, |_| self.revision),
                 mod_revision: self.revision,
@@ -89,7 +93,7 @@ impl Scenario {
             until,
             is_proved: true,
             was_asleep,
-            hold: 0,
+            hold: Some(0),
             fraction: 0.0,
             position: None,
             unwritten_since: None,
