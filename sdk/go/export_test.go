@@ -1,7 +1,20 @@
 package baton
 
+import "context"
+
+func init() { ownQueueTimeout = 0 }
+
 // FailBack attempts a failback without its delay.
 func (c *Client) FailBack() bool { return c.t.failBack() }
+
+// LoseSession ends the session as a missed deadline does. The lease lives on.
+func (c *Client) LoseSession(ctx context.Context) error {
+	s, err := c.session(ctx)
+	if err == nil {
+		s.end(lostError(LossRenewalFailed, "test"))
+	}
+	return err
+}
 
 // PushesTo returns the number of pushes to a group that are in progress.
 func (q *Queue) PushesTo(group string) int {

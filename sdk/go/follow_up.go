@@ -21,8 +21,8 @@ type followUps struct {
 }
 
 // ThenPush adds a follow-up: a job that is pushed atomically with the acknowledgement of this job, and thus exactly once.
-// Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, for example because its
-// queue is full, the attempt fails with that reason.
+// Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, the attempt fails
+// with that reason. A full queue is the exception: the worker keeps the job and waits for room.
 //
 // An empty queue name means the job's own queue. The other arguments are as for [Queue.Push], and the worker's client applies
 // its push middleware. The follow-up inherits the headers traceparent, tracestate and baggage unless it has its own.

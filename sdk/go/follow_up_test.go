@@ -41,16 +41,13 @@ func TestFollowUps(t *testing.T) {
 		a.result <- nil
 		equal(t, receive(t, w.attempts).Headers(), map[string]string{"traceparent": "own", "baggage": "b"})
 	})
-	run("a full queue fails the attempt", func(ctx context.Context, t *testing.T, q queueFixture) {
-		full := q.server.Client.Queue(q.name + "-full")
-		must(full.SetPolicy(ctx, baton.QueuePolicy{Capacity: 1}))(t)
-		must(full.Push(ctx, "filler"))(t)
+	run("a refused follow-up fails the attempt", func(ctx context.Context, t *testing.T, q queueFixture) {
 		id := must(q.Push(ctx, "job"))(t).ID
 		w := startWorker[string](ctx, t, q.Queue, baton.Attempts(1))
 		a := receive(t, w.attempts)
-		ok(t, a.ThenPush(ctx, q.name+"-full", "next"))
+		ok(t, a.ThenPush(ctx, "bad/name", "next"))
 		a.result <- nil
-		is(t, receive(t, w.errors), baton.ErrQueueFull)
+		is(t, receive(t, w.errors), baton.ErrInvalid)
 		is(t, q.Wait(ctx, id, nil), baton.ErrJobDead)
 	})
 	run("the call that exceeds a limit is refused", func(ctx context.Context, t *testing.T, q queueFixture) {

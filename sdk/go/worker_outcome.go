@@ -6,12 +6,19 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 )
 
 // stackTraceMax only keeps the request small. The server stores less.
 const stackTraceMax = 16_000
+
+// A worker may need the job's slot to drain a full queue of its own. It therefore waits only this
+// long for room, and then postpones the job. Tests shorten the wait.
+var ownQueueTimeout = 5 * time.Second
+
+const ownQueueDelay = time.Second
 
 // conclude acknowledges, fails, postpones or returns a job, given the handler's result and the signal that the handler got.
 func (a *attempt) conclude(result, signal error) (Outcome, error) {
@@ -26,17 +33,13 @@ func (a *attempt) conclude(result, signal error) (Outcome, error) {
 		a.reportRefusal(a.send("fail", a.failure(overdue)))
 		return OutcomeLost, overdue
 	case result == nil:
-		err := a.acknowledge(signal)
-		return outcomeOf(err), err
+		return a.succeed(signal)
 	case isLoss(signal):
 		a.reportRefusal(signal)
 		// The server may still know the claim, and would count an attempt when the session ends.
 		a.reportUnlessLost(a.send("return", object{}))
 	case override != nil && override.postponed:
-		if err := a.postpone(override.delay); err != nil {
-			return outcomeOf(err), err
-		}
-		return OutcomePostponed, nil
+		return a.postpone(override.delay)
 	case signal != nil:
 		a.reportRefusal(a.send("return", object{}))
 		return OutcomeCancelled, signal
@@ -55,6 +58,42 @@ func (a *attempt) conclude(result, signal error) (Outcome, error) {
 // isLoss reports whether a handler's signal is more than a [dismissal].
 func isLoss(signal error) bool { return signal != nil && detailsOf(signal).Code != LossClaimEnded }
 
+// succeed acknowledges a job, and retries while the queue of a follow-up is full.
+func (a *attempt) succeed(signal error) (Outcome, error) {
+	var since time.Time
+	for refusals := 0; ; refusals++ {
+		err := a.acknowledge(signal)
+		if !errors.Is(err, ErrQueueFull) {
+			return outcomeOf(err), err
+		}
+		if refusals == 0 {
+			since = time.Now()
+			a.report(fmt.Errorf("waiting to push the follow-ups: %w", err))
+		}
+		// A lost session is about to expire, which would count the attempt.
+		if !sleep(a.w.graceOver, backoff(refusals)) || !a.s.alive() || a.enclosing.loss() != nil {
+			a.reportRefusal(a.send("return", object{}))
+			if isLoss(signal) {
+				return outcomeOf(signal), signal
+			}
+			return OutcomeCancelled, err
+		}
+		if time.Since(since) >= ownQueueTimeout && a.feedsOwnWorker() {
+			return a.postpone(ownQueueDelay)
+		}
+	}
+}
+
+// feedsOwnWorker reports whether a follow-up goes to a queue that the worker serves.
+func (a *attempt) feedsOwnWorker() bool {
+	a.s.mu.Lock()
+	defer a.s.mu.Unlock()
+	return slices.ContainsFunc(a.followUps.jobs, func(followUp object) bool {
+		return a.w.sources[followUp["queue"].(string)] != nil
+	})
+}
+
+// acknowledge handles every refusal except [ErrQueueFull], after which the job stays claimed.
 func (a *attempt) acknowledge(signal error) error {
 	// The server can refuse effects, which would fail the other acknowledgements of the same call.
 	if signal == nil && !a.hasEffects() {
@@ -65,32 +104,43 @@ func (a *attempt) acknowledge(signal error) error {
 	}
 	body, writes := a.acknowledgement()
 	refusal := a.send("acknowledge", body)
+	switch e := detailsOf(refusal); {
+	case e.Kind == ErrQueueFull:
+		return refusal
+	case e.Kind == ErrInvalid && body["follow_ups"] != nil && strings.Contains(e.Message, "unknown field"):
+		// ThenPush does no IO, so it cannot check the capability.
+		missing := unsupportedError(capabilityJobRelations, "a follow-up with a tenant or a set")
+		missing.Reason = "UNSUPPORTED"
+		refusal = missing
+	}
 	err, gone := refusal, errors.Is(refusal, ErrLost)
 	if isLoss(signal) && (gone || errors.Is(refusal, ErrClosed)) {
 		// The signal has the cause.
 		err = signal
 	}
 	a.reportRefusal(err)
-	// A quota, a write guard or a full queue can refuse the results and follow-ups. The job must not stay claimed.
+	// A quota or a write guard can refuse the results and follow-ups. The job must not stay claimed.
 	if isRefusal(refusal) && (writes || !gone) {
 		a.failRefused(refusal)
 	}
 	return err
 }
 
-func (a *attempt) postpone(delay time.Duration) error {
+func (a *attempt) postpone(delay time.Duration) (Outcome, error) {
 	var err error = unsupportedError(capabilityJobOptions, "Postpone")
 	if a.hasJobOptions {
 		err = a.send("return", object{"delay_ms": millis(delay)})
 	}
 	a.reportRefusal(err)
 	switch {
+	case err == nil:
+		return OutcomePostponed, nil
 	case !a.hasJobOptions:
 		a.failRefused(RetryIn(delay, err))
 	case isRefusal(err) && !errors.Is(err, ErrLost):
 		a.failRefused(err)
 	}
-	return err
+	return outcomeOf(err), err
 }
 
 // failRefused fails a job whose outcome the server has refused.

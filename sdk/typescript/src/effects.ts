@@ -14,12 +14,16 @@ const FOLLOW_UP_OVERHEAD = 128;
 /** @internal */
 export class Effects {
   readonly results: object[] = [];
-  readonly #followUps: object[] = [];
+  readonly #followUps: { queue: string; job: object }[] = [];
   #followUpBytes = 0;
   #output: Content | undefined;
 
   get isEmpty(): boolean {
     return this.results.length + this.#followUps.length === 0 && !this.#output;
+  }
+
+  get followUpQueues(): string[] {
+    return this.#followUps.map(({ queue }) => queue);
   }
 
   setOutput(output: Content): void {

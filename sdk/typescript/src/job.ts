@@ -135,7 +135,9 @@ export class Job<T> extends JobInfo<T> {
 
   /**
    * Adds a follow-up: a job that is pushed atomically with the acknowledgement, and thus exactly once. If the server refuses it, the
-   * attempt fails. It inherits the headers `traceparent`, `tracestate` and `baggage` unless it has its own. A queue that is given by
+   * attempt fails. A full queue is the exception: the worker keeps the job and waits for room.
+   *
+   * A follow-up inherits the headers `traceparent`, `tracestate` and `baggage` unless it has its own. A queue that is given by
    * name gets JSON, except that the job's own queue keeps its encoding.
    *
    * Does no IO. Throws `Invalid` beyond 1000 follow-ups or 1 MiB in total, and `Lost` after the handler has returned.

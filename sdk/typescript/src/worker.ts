@@ -152,6 +152,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#weights = routes.map(({ queue, weight }) => ({ queue, weight }));
     this.#host = {
       core,
+      sources: this.#sources,
       enclosing: this.#enclosing,
       enclosingLoss: Tenure.trackLoss(this.#enclosing),
       stopping: this.#stopping.signal,

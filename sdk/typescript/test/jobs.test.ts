@@ -64,7 +64,7 @@ test("a refused follow-up fails the job, and none is pushed", async (t) => {
   await full.setPolicy({ capacity: 1 });
   const { id } = await queue.push(1, { attempts: 1 });
   queue.work((job) => [1, 2].forEach((payload) => job.thenPush(full.name, payload)));
-  await assert.rejects(queue.wait(id), { name: "JobDead", message: /QueueFull/ });
+  await assert.rejects(queue.wait(id), { name: "JobDead", message: /Invalid/ });
   assert.equal((await full.stats()).available, 0);
 });
 

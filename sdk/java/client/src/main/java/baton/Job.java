@@ -191,8 +191,9 @@ public final class Job extends Grant {
 
     /**
      * Adds a follow-up: a job that is pushed atomically with the acknowledgement of this job, and thus exactly once.
-     * Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, for example
-     * because its queue is full, the attempt fails with that reason. Does no IO.
+     * Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, the attempt
+     * fails with that reason. A full queue is the exception: the worker keeps the job and waits for
+     * room. Does no IO.
      *
      * <p>The follow-up passes through the client's push middleware, and inherits the headers traceparent, tracestate
      * and baggage unless it has its own.

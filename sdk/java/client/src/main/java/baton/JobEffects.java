@@ -68,6 +68,10 @@ final class JobEffects {
         return !results.isEmpty() || !followUps.isEmpty();
     }
 
+    synchronized List<String> followUpQueues() {
+        return followUps.stream().map(followUp -> followUp.text("queue")).toList();
+    }
+
     /** Adds the effects to an AcknowledgeJob request. A cluster without job-options retains no output. */
     synchronized Json addTo(Json request, boolean hasJobOptions) {
         return request.with("results", List.copyOf(results.values()))

@@ -278,6 +278,12 @@ final class Transport {
                 delay, () -> threads.create("failback", this::failBack).start());
     }
 
+    /** Returns a jittered delay that doubles with the number of earlier retries. */
+    static long backoff(int retries) {
+        long limit = Math.min(BACKOFF_MAX, BACKOFF_MIN << Math.min(retries, 10));
+        return ThreadLocalRandom.current().nextLong(limit / 2, limit);
+    }
+
     /** Returns to the preferred endpoint if it serves. Otherwise a rolling restart would leave its last member idle. */
     void failBack() {
         long position = failovers.get();
@@ -430,8 +436,7 @@ final class Transport {
                 leave(position, endpoint);
             }
             if (!failOver || ++failures % size == 0) {
-                long backoff = Math.min(BACKOFF_MAX, BACKOFF_MIN << Math.min(pauses++, 10));
-                delay = ThreadLocalRandom.current().nextLong(backoff / 2, backoff);
+                delay = backoff(pauses++);
             }
             return null;
         }

@@ -7,6 +7,7 @@ import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
+import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
 import java.time.Duration;
@@ -87,6 +88,101 @@ class AttemptTest {
             });
             expect("/v1/queue/acknowledge a", "/v1/session/close");
             assertEquals(0, renewed.getCount());
+        }
+    }
+
+    /** Returns a server that refuses every acknowledgement with {@code refusal}. */
+    private MockServer refusing(String refusal) throws IOException {
+        return serverOf(request -> request.path().endsWith("/acknowledge") ? refusal : OK, JOB);
+    }
+
+    /** Skips the acknowledgements, and returns the body of the next call, which must be to path. */
+    private Json expectFallback(MockServer server, String path) throws InterruptedException {
+        String event;
+        do {
+            event = events.take();
+        } while (event.equals("/v1/queue/acknowledge a"));
+        assertEquals(path + " a", event);
+        return server.requestsTo(path).get(0).body();
+    }
+
+    @Test
+    void aFullQueueIsReportedOnceAndRetriedUntilTheClaimEnds() throws Exception {
+        Queue<String> reasons = new ArrayDeque<>(List.of("QUEUE_FULL", "QUEUE_FULL", "NOT_HELD"));
+        BlockingQueue<Throwable> errors = new LinkedBlockingQueue<>();
+        try (MockServer server = serverOf(request -> reasons.isEmpty() ? OK : error(reasons.poll()), JOB);
+                Client client = clientOf(server).build()) {
+            client.queue("q").worker().onError(errors::add).start(job -> job.thenPush("full", "x"));
+            assertEquals(QueueFullException.class, errors.take().getClass());
+            assertEquals(LostException.class, errors.take().getClass());
+        }
+    }
+
+    @Test
+    void aStopReturnsAJobThatWaitsForRoom() throws Exception {
+        try (MockServer server = refusing(error("QUEUE_FULL"));
+                Client client = clientOf(server).build()) {
+            Worker worker = client.queue("q").worker().grace(Duration.ZERO).start(job -> job.thenPush("full", "x"));
+            expect("/v1/queue/acknowledge a");
+            worker.close();
+            assertFalse(expectFallback(server, "/v1/queue/return").has("delay_ms"));
+        }
+    }
+
+    @Test
+    void aLostSessionReturnsAJobThatWaitsForRoom() throws Exception {
+        CompletableFuture<Job> claimed = new CompletableFuture<>();
+        try (MockServer server = refusing(error("QUEUE_FULL"));
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(1, job -> {
+                job.thenPush("full", "x");
+                claimed.complete(job);
+            });
+            expect("/v1/queue/acknowledge a");
+            loseSession(claimed.get());
+            expectFallback(server, "/v1/queue/return");
+        }
+    }
+
+    @Test
+    void aWorkerThatServesTheFullQueuePostponesTheJob() throws Exception {
+        long timeout = JobOutcome.ownQueueTimeout;
+        JobOutcome.ownQueueTimeout = 0;
+        try (MockServer server = refusing(error("QUEUE_FULL"));
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(1, job -> job.thenPush("q", "x"));
+            assertEquals(1000, expectFallback(server, "/v1/queue/return").number("delay_ms"));
+        } finally {
+            JobOutcome.ownQueueTimeout = timeout;
+        }
+    }
+
+    @Test
+    void aFollowUpThatNeedsNewerMembersFailsTheAttempt() throws Exception {
+        for (String reason : List.of("INVALID_ARGUMENT", "UNSUPPORTED")) {
+            events.clear();
+            String refusal = response(400, "{'code':3,'message':'unknown field','reason':'" + reason + "'}");
+            try (MockServer server = refusing(refusal);
+                    Client client = clientOf(server).build()) {
+                client.queue("q")
+                        .work(1, job -> job.thenPush("q", NewJob.of("x").tenant("t")));
+                Json failure = expectFallback(server, "/v1/queue/fail");
+                assertTrue(failure.text("reason").contains("UnsupportedException"));
+            }
+        }
+    }
+
+    @Test
+    void tenantsAndSetsNeedTheirCapability() throws Exception {
+        try (MockServer server = new MockServer(request -> response(200, "{'features':['job-options']}"));
+                Client client = clientOf(server).build()) {
+            JobQueue queue = client.queue("q");
+            NewJob plain = NewJob.of("x").attempts(1);
+            queue.push(plain.tenant(""));
+            for (NewJob job : List.of(plain.tenant("a"), plain.partOf("a"), plain.after("a"))) {
+                assertThrows(UnsupportedException.class, () -> queue.push(job));
+            }
+            assertThrows(UnsupportedException.class, () -> queue.setPolicy(new QueuePolicy().tenantConcurrency(1)));
         }
     }
 

@@ -120,14 +120,12 @@ class JobFeaturesTest {
 
     @Test
     void aRefusedFollowUpFailsTheJob(Client client) {
-        client.queue("full").setPolicy(new QueuePolicy().capacity(1));
-        client.queue("full").push("x");
-        JobQueue queue = client.queue("overflowing");
+        JobQueue queue = client.queue("refused");
         String id = queue.push("x").id();
-        queue.worker().attempts(1).start(job -> job.thenPush("full", "y"));
+        queue.worker().attempts(1).start(job -> job.thenPush("bad/name", "y"));
         assertTrue(assertThrows(JobDeadException.class, () -> queue.await(id, LONG))
                 .getMessage()
-                .contains("QueueFullException"));
+                .contains("InvalidException"));
     }
 
     @Test
@@ -180,6 +178,64 @@ class JobFeaturesTest {
         assertEquals(
                 Set.of(List.of("own", "own handler"), List.of("shared", "shared handler")),
                 Set.of(List.of(seen.take(), seen.take()), List.of(seen.take(), seen.take())));
+    }
+
+    @Test
+    void aQueueShowsItsTenantsAndSets(Client client) {
+        JobQueue queue = client.queue("tenants");
+        queue.setPolicy(new QueuePolicy().tenantConcurrency(2));
+        queue.push(NewJob.of("part").tenant("t").partOf("s"));
+        String id = queue.push(NewJob.of("whole").after("s")).id();
+        assertEquals(2, queue.info().policy().tenantConcurrency().orElseThrow());
+        assertEquals(List.of(new JobQueue.TenantInfo("t", 1, 0)), queue.tenants());
+        assertEquals(List.of(new JobQueue.JobSetInfo("s", 1, 0, id)), queue.sets());
+    }
+
+    @Test
+    void listedAndClaimedJobsHaveTheirRelations(Client client) throws Exception {
+        JobQueue queue = client.queue("related");
+        queue.push(NewJob.of("part").tenant("t").partOf("s"));
+        queue.push(NewJob.of("whole").after("s"));
+        BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+        queue.work(1, job -> {
+            JobInfo info = queue.job(job.id());
+            seen.add(String.join(",", job.tenant(), job.partOf(), job.after()));
+            seen.add(String.join(",", info.tenant(), info.partOf(), info.after()));
+            if (job.text().equals("part")) {
+                job.thenPush(job.queue(), NewJob.of("more").tenant("u").partOf(job.partOf()));
+            }
+        });
+        for (String expected : List.of("t,s,", "u,s,", ",,s")) {
+            assertEquals(List.of(expected, expected), List.of(seen.take(), seen.take()));
+        }
+    }
+
+    @Test
+    void aPushSupersedesTheDeadJobWithItsKey(Client client) {
+        JobQueue queue = client.queue("superseded");
+        String id = queue.push(NewJob.of("old").key("k").attempts(1)).id();
+        queue.work(1, job -> {
+            throw new IOException();
+        });
+        assertThrows(JobDeadException.class, () -> queue.await(id, LONG));
+        queue.push(NewJob.of("new").key("k"));
+        assertTrue(queue.job(id).superseded());
+    }
+
+    @Test
+    void aJobWaitsForRoomWithoutHoldingUpOthers(Client client) throws Exception {
+        JobQueue full = client.queue("full");
+        full.setPolicy(new QueuePolicy().capacity(1));
+        String filler = full.push("x").id();
+        JobQueue queue = retaining(client, "overflowing");
+        String id = queue.push("full").id();
+        BlockingQueue<Throwable> errors = new LinkedBlockingQueue<>();
+        queue.worker().attempts(1).concurrency(2).onError(errors::add).start(job -> job.thenPush(job.text(), "y"));
+        errors.take();
+        queue.await(queue.push("roomy").id(), LONG);
+        full.cancel(List.of(filler));
+        queue.await(id, LONG);
+        assertEquals(1, full.stats().available());
     }
 
     @Test

@@ -1,0 +1,66 @@
+package baton_test
+
+import (
+	"context"
+	"net/http"
+	"testing"
+
+	"baton.example/baton"
+)
+
+func TestJobRelations(t *testing.T) {
+	run := queueTests(t)
+	run("a queue shows its tenants and sets", func(ctx context.Context, t *testing.T, q queueFixture) {
+		policy := baton.QueuePolicy{TenantConcurrency: 2}
+		equal(t, must(q.SetPolicy(ctx, policy))(t), policy)
+		must(q.Push(ctx, "part", baton.Tenant("t"), baton.PartOf("s")))(t)
+		waiting := must(q.Push(ctx, "whole", baton.After("s")))(t)
+		equal(t, must(q.Tenants(ctx))(t), []baton.TenantInfo{{Tenant: "t", Available: 1}})
+		equal(t, must(q.Sets(ctx))(t), []baton.JobSetInfo{{Name: "s", Parts: 1, WaitingJob: waiting.ID}})
+	})
+	run("listed and claimed jobs have their relations", func(ctx context.Context, t *testing.T, q queueFixture) {
+		must(q.Push(ctx, "part", baton.Tenant("t"), baton.PartOf("s")))(t)
+		must(q.Push(ctx, "whole", baton.After("s")))(t)
+		w := startWorker[string](ctx, t, q.Queue)
+		for _, want := range [][]string{{"t", "s", ""}, {"u", "s", ""}, {"", "", "s"}} {
+			a := receive(t, w.attempts)
+			equal(t, []string{a.Tenant, a.PartOf, a.After}, want)
+			info := must(q.Job(ctx, a.ID))(t)
+			equal(t, []string{info.Tenant, info.PartOf, info.After}, want)
+			if a.Payload == "part" {
+				ok(t, a.ThenPush(ctx, "", "more", baton.Tenant("u"), baton.PartOf(a.PartOf)))
+			}
+			a.result <- nil
+		}
+	})
+	run("a push supersedes the dead job with its key", func(ctx context.Context, t *testing.T, q queueFixture) {
+		id := must(q.Push(ctx, "old", baton.JobKey("k")))(t).ID
+		receive(t, startWorker[string](ctx, t, q.Queue).attempts).result <- baton.Permanent(nil)
+		is(t, q.Wait(ctx, id, nil), baton.ErrJobDead)
+		must(q.Push(ctx, "new", baton.JobKey("k")))(t)
+		equal(t, must(q.Job(ctx, id))(t).Superseded, true)
+	})
+	run("pushes and policies need the capability", func(ctx context.Context, t *testing.T, q queueFixture) {
+		endpoint := mock(t, respond(http.StatusOK, `{"features": ["job-options"]}`))
+		old := newClient(t, baton.Options{Endpoints: []string{endpoint}}).Queue(q.name)
+		must(old.Push(ctx, "job", baton.JobAttempts(1), baton.Tenant("")))(t)
+		for _, option := range []baton.PushOption{baton.Tenant("a"), baton.PartOf("a"), baton.After("a")} {
+			is(t, errorOf(old.Push(ctx, "job", baton.JobAttempts(1), option)), baton.ErrUnsupported)
+		}
+		is(t, errorOf(old.SetPolicy(ctx, baton.QueuePolicy{TenantConcurrency: 1})), baton.ErrUnsupported)
+	})
+	for _, reason := range []string{"INVALID_ARGUMENT", "UNSUPPORTED"} {
+		run("a follow-up is unsupported after "+reason, func(ctx context.Context, t *testing.T, q queueFixture) {
+			id, p := must(q.Push(ctx, "job", baton.JobAttempts(1)))(t).ID, newProxy(t, q.server)
+			p.set("/v1/queue/acknowledge", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+				respond(http.StatusBadRequest, `{"code": 3, "message": "unknown field", "reason": "`+reason+`"}`)(w, r)
+			})
+			w := startWorker[string](ctx, t, p.client(t, baton.Options{}).Queue(q.name))
+			a := receive(t, w.attempts)
+			ok(t, a.ThenPush(ctx, "", "next", baton.Tenant("t")))
+			a.result <- nil
+			is(t, receive(t, w.errors), baton.ErrUnsupported)
+			is(t, q.Wait(ctx, id, nil), baton.ErrJobDead)
+		})
+	}
+}
