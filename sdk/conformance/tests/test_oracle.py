@@ -1,11 +1,12 @@
 """The workload's generator, and its judges on bad histories."""
 
 import unittest
+from dataclasses import replace
 
 from runner.workload.claims import Claim, Violation
-from runner.workload.oracle import Job, Start, judge_end, judge_order, judge_start
-from runner.workload.plan import Generator, JobPlan, Link, Outcome
-from runner.workload.settings import Settings
+from runner.workload.oracle import Job, Start, judge_end, judge_order, judge_relations, judge_start
+from runner.workload.plan import TENANT_CONCURRENCY, Generator, JobPlan, Link, Outcome
+from runner.workload.settings import Avoid, Settings
 
 PAYLOAD = b'{"id": 1234567890123456789}'
 
@@ -78,3 +79,77 @@ class Oracle(unittest.TestCase):
         self.assertIsNone(self.violated(follow_up))
         follow_up.parent.stored = {"state": "DEAD"}
         self.assertEqual(self.violated(follow_up, is_strict=False), Claim.EFFECTS)
+
+
+def related(made: Job, *, tenant: str = "", after: str = "") -> Job:
+    made.plan = replace(made.plan, tenant=tenant, after=after)
+    assert made.stored
+    made.stored["job"] = made.plan.relations
+    return made
+
+
+def waiting(made: Job, *parts: Job) -> Job:
+    made.parts = list(parts)
+    return related(made, after="s")
+
+
+class Relations(unittest.TestCase):
+    def violated(self, *jobs: Job, is_strict: bool = False) -> Claim | None:
+        try:
+            for each in jobs:
+                judge_end(each, is_strict=is_strict)
+            judge_relations(jobs, is_strict=is_strict)
+        except Violation as violation:
+            return violation.claim
+        return None
+
+    def beside_a_full_tenant(self, extra: Job, *, is_strict: bool = False) -> Claim | None:
+        return self.violated(extra, *(related(job(1), tenant="a") for _ in range(TENANT_CONCURRENCY)), is_strict=is_strict)
+
+    def test_a_run_has_tenants_sets_and_added_parts_unless_it_avoids_them(self) -> None:
+        for avoid in (frozenset[Avoid](), frozenset([Avoid.JOB_RELATIONS])):
+            plans = [plan for burst in Generator(Settings(1, avoid=avoid)).bursts() for plan in burst.jobs]
+            uses = [(plan.tenant, plan.after, plan.follow_up and plan.follow_up.part_of) for plan in plans]
+            self.assertEqual([any(each) for each in zip(*uses, strict=True)], [not avoid] * 3)
+
+    def test_a_dropped_tenant_is_a_changed_value(self) -> None:
+        dropped = job(1)
+        dropped.plan = replace(dropped.plan, tenant="a")
+        self.assertEqual(self.violated(dropped), Claim.VALUES)
+
+    def test_no_fault_excuses_a_tenant_above_its_limit(self) -> None:
+        for token, tenant, expected in ((1, "a", Claim.TENANTS), (2, "a", None), (1, "b", None)):
+            self.assertEqual(self.beside_a_full_tenant(related(job(token), tenant=tenant)), expected)
+
+    def test_an_unacknowledged_attempt_counts_only_without_crashes(self) -> None:
+        retried = related(job(1, 2, outcomes=(Outcome.FAIL, Outcome.OK)), tenant="a")
+        self.assertEqual(self.beside_a_full_tenant(retried, is_strict=True), Claim.TENANTS)
+        self.assertIsNone(self.beside_a_full_tenant(retried))
+
+    def test_a_waiting_job_starts_after_the_last_attempt_of_each_part(self) -> None:
+        for tokens, expected in (((3, 5), Claim.FAN_IN), ((5,), None)):
+            self.assertEqual(self.violated(waiting(job(*tokens), job(1), job(2, 4))), expected)
+
+    def test_a_waiting_job_does_not_overlap_a_part(self) -> None:
+        part = job(1)
+        part.starts[0].finished = 3
+        self.assertEqual(self.violated(waiting(job(2), part)), Claim.FAN_IN)
+
+    def test_an_added_part_counts_unless_its_parents_push_is_in_doubt(self) -> None:
+        part, added = job(1), job(3)
+        added.parent, added.pushed = part, None
+        self.assertEqual(self.violated(waiting(job(2), part, added)), Claim.FAN_IN)
+        part.pushed = {"error": "OutcomeUnknown"}
+        self.assertIsNone(self.violated(waiting(job(2), part, added)))
+
+    def test_a_waiting_job_must_run(self) -> None:
+        for pushed, expected in (({"job": "a"}, Claim.NOT_LOST), ({"error": "Invalid"}, Claim.FAN_IN)):
+            stuck = waiting(job(), job(1))
+            stuck.pushed, stuck.stored = pushed, None
+            self.assertEqual(self.violated(stuck), expected)
+
+    def test_a_replaced_job_may_vanish_but_not_die(self) -> None:
+        for stored, expected in ((None, None), ({"state": "DEAD"}, Claim.SUPERSESSION)):
+            replaced = job(1, link=Link.REPLACED_KEY)
+            replaced.stored = stored
+            self.assertEqual(self.violated(replaced), expected)

@@ -30,6 +30,7 @@ func fromBytes(data []byte) string {
 
 func (d *driver) push(ctx context.Context, c command, done event) error {
 	options := []baton.PushOption{baton.JobGroup(c.Group), baton.JobKey(c.Key), baton.JobAttempts(c.Attempts)}
+	options = append(options, baton.Tenant(c.Tenant), baton.PartOf(c.PartOf), baton.After(c.After))
 	if c.Replace {
 		options = append(options, baton.OnDuplicate(baton.DuplicateReplace))
 	}
@@ -64,7 +65,7 @@ func concludeJob(ctx context.Context, job *baton.Job[[]byte], finish command) er
 		job.SetResult(finish.Key, []byte(finish.Value))
 	}
 	if finish.Queue != "" {
-		if err := job.ThenPush(ctx, finish.Queue, toBytes(finish.Payload)); err != nil {
+		if err := job.ThenPush(ctx, finish.Queue, toBytes(finish.Payload), baton.PartOf(finish.PartOf)); err != nil {
 			return err
 		}
 	}

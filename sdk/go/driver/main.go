@@ -25,6 +25,8 @@ type command struct {
 	Op, Name, Outcome, Key, Value, Queue, Payload  string
 	Group, Worker, Address, Run, Prefix, Message   string
 	ID, Work, Target, Concurrency, Count, Attempts int
+	Tenant, After                                  string
+	PartOf                                         string `json:"part_of"`
 	Revision                                       int64
 	Shared, Election, Watch                        bool
 	Priority                                       *int

@@ -88,7 +88,8 @@ def emit_change(command: Command, event: baton.KeyEvent) -> None:
 
 
 def push_arguments(command: Command) -> dict[str, Any]:
-    options = {name: command[name] for name in ("group", "key", "attempts") if name in command}
+    names = ("group", "key", "attempts", "tenant", "part_of", "after")
+    options = {name: command[name] for name in names if name in command}
     mode = "REPLACE" if command.get("replace") else "SKIP"
     return {"payload": command["payload"].encode("latin-1"), "on_duplicate": mode, **options}
 
@@ -127,7 +128,7 @@ def conclude(finish: Command, held: Any) -> None:
     if "key" in finish:
         held.set_result(finish["key"], finish["value"])
     if "queue" in finish:
-        held.then_push(finish["queue"], finish["payload"].encode("latin-1"))
+        held.then_push(finish["queue"], finish["payload"].encode("latin-1"), part_of=finish.get("part_of", ""))
     if outcome == "fail":
         raise Failed(message)
     if outcome == "permanent":

@@ -38,6 +38,9 @@ interface Command {
   echo?: boolean;
   replace?: boolean;
   attempts?: number;
+  tenant?: string;
+  part_of?: string;
+  after?: string;
   run?: string;
   try?: boolean;
   shared?: boolean;
@@ -133,10 +136,11 @@ async function runWork(command: Command, subject: Work["subject"]): Promise<void
   }
 }
 
-function addEffects(client: Client, job: Job<unknown>, { echo, key, value = "", queue, payload = "" }: Partial<Command>): void {
+function addEffects(client: Client, job: Job<unknown>, command: Partial<Command>): void {
+  const { echo, key, value = "", queue, payload = "", part_of: partOf } = command;
   if (echo) job.setOutput(job.payload);
   if (key) job.setResult(key, value);
-  if (queue) job.thenPush(client.queue(queue, { encoding: "bytes" }), Buffer.from(payload, "latin1"));
+  if (queue) job.thenPush(client.queue(queue, { encoding: "bytes" }), Buffer.from(payload, "latin1"), { partOf });
 }
 
 function finish(client: Client, work: Work, command: Command): boolean {
@@ -223,8 +227,8 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       break;
     }
     case "push": {
-      const { group, key, attempts, replace } = command;
-      const options = { group, key, attempts, onDuplicate: replace ? "REPLACE" : "SKIP" } as const;
+      const { group, key, attempts, replace, tenant, part_of: partOf, after } = command;
+      const options = { group, key, attempts, tenant, partOf, after, onDuplicate: replace ? "REPLACE" : "SKIP" } as const;
       const pushed = await client.queue(command.queue, { encoding: "bytes" }).push(Buffer.from(command.payload, "latin1"), options);
       return { job: pushed.id, existed: pushed.existed };
     }

@@ -2,6 +2,7 @@
 
 import asyncio
 import re
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
@@ -11,8 +12,8 @@ from ..driver import Command, Work
 from ..waiting import PATIENCE, now
 from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
-from .oracle import Job, Start, judge_end, judge_order, judge_start
-from .plan import QUEUES, Burst, Generator, Link
+from .oracle import Job, Start, judge_end, judge_order, judge_relations, judge_start
+from .plan import QUEUES, TENANT_CONCURRENCY, Burst, Generator, Link
 from .settings import Avoid, Faults
 
 _POLICY = {"backoff_ms": 20, "backoff_max_ms": 100, "completed_retention_ms": 3_600_000}
@@ -58,14 +59,17 @@ class Jobs:
 
     def _add(self, job: Job) -> Job:
         self.all[job.plan.number] = job
+        if job.plan.after:
+            job.parts = [part for part in self.all.values() if part.plan.part_of == job.plan.after]
         if job.plan.follow_up:
             self._add(Job(job.plan.follow_up, parent=job))
         return job
 
     async def prepare(self) -> None:
         """Pauses the queues, so that all workers begin with a backlog."""
+        policy = _POLICY | ({"tenant_concurrency": TENANT_CONCURRENCY} if self._settings.has_relations else {})
         for queue in QUEUES:
-            await self._api.call("/v1/queue/policy", {"queue": queue, "policy": _POLICY})
+            await self._api.call("/v1/queue/policy", {"queue": queue, "policy": policy})
             await self._api.call("/v1/queue/pause", {"queue": queue})
 
     def start_workers(self, client: Client) -> None:
@@ -104,8 +108,12 @@ class Jobs:
     async def _push_burst(self, client: Client, burst: Burst) -> None:
         # Threads have no order of calls unless each call waits for the previous one.
         is_ordered = client.language.event_loop and Avoid.OVERLAPPING_PUSHES not in self._settings.avoid
-        pushes = []
+        pushes: list[asyncio.Task[None]] = []
         for plan in burst.jobs:
+            if plan.after:
+                await asyncio.wait(pushes)
+                if not any(part.is_accepted for part in self.all[plan.number].parts):
+                    break
             pushes.append(self._app.spawn(self._push(client, burst, self.all[plan.number]), client))
             if burst.link != Link.NOTHING and not is_ordered:
                 await asyncio.wait(pushes[-1:])
@@ -118,6 +126,7 @@ class Jobs:
             return
         plan = job.plan
         options: dict[str, object] = {"attempts": plan.attempts} if plan.attempts else {}
+        options |= {name: value for name, value in plan.relations.items() if value}
         if burst.link != Link.NOTHING:
             options |= {"group" if burst.link == Link.GROUP else "key": burst.name, "replace": burst.link == Link.REPLACED_KEY}
         command = client.driver.send("push", queue=plan.queue, payload=plan.payload.decode("latin-1"), **options)
@@ -187,12 +196,14 @@ class Jobs:
             effects |= {"key": result_key(job), "value": plan.text}
         if plan.follow_up:
             effects |= {"queue": plan.follow_up.queue, "payload": plan.follow_up.payload.decode("latin-1")}
+            if plan.follow_up.part_of:
+                effects["part_of"] = plan.follow_up.part_of
         start.outcome = job.outcome_of(start)
         start.finished = work.finish(start.outcome, **effects).sent
         job.note(start.finished, f"its handler at {start.worker} ends with {start.outcome}")
 
     def _waiting(self) -> Iterator[Job]:
-        """Yields the jobs that a worker could claim."""
+        """Yields the jobs that a worker could claim, but for their tenant's limit."""
         yield from (job for job in self.all.values() if job.link == Link.NOTHING and job.is_waiting)
         for burst in self._bursts:
             if burst.link in (Link.GROUP, Link.KEY):
@@ -201,12 +212,25 @@ class Jobs:
                 if first and first.is_waiting:
                     yield first
 
+    def _waits(self) -> Iterator[tuple[int, int]]:
+        """Yields the number of each claimable job, and the starts of that job and its tenant."""
+        starts, running = Counter[tuple[str, str]](), Counter[tuple[str, str]]()
+        for job in (job for job in self.all.values() if job.plan.tenant):
+            tenant = job.plan.queue, job.plan.tenant
+            starts[tenant] += len(job.starts)
+            running[tenant] += not job.is_cancelled and not all(each.outcome for each in job.starts)
+        for job in self._waiting():
+            tenant = job.plan.queue, job.plan.tenant
+            if running[tenant] < TENANT_CONCURRENCY:
+                yield job.plan.number, len(job.starts) + starts[tenant]
+
     async def _watch_slots(self) -> None:
-        # The ticks for which each job has been waiting, by its number and its starts so far.
+        # The ticks of each wait. A tenant's start begins a new wait, because the tenant may have
+        # reached its limit between two ticks.
         ticks: dict[tuple[int, int], int] = {}
         while True:
             await self._app.tick()
-            ticks = {(key := (job.plan.number, len(job.starts))): ticks.get(key, 0) + 1 for job in self._waiting()}
+            ticks = {wait: ticks.get(wait, 0) + 1 for wait in self._waits()}
             starved = [self.all[number] for (number, _), count in ticks.items() if count >= IDLE_TICKS]
             for worker in self._open_workers():
                 worker.idle_ticks = worker.idle_ticks + 1 if worker.running < worker.slots else 0
@@ -263,6 +287,8 @@ class Jobs:
                 job.stored = stored.get((job.plan.queue, job.job_id))
         for job in self.all.values():
             judge_end(job, is_strict=self._settings.is_strict)
+        if self._settings.has_relations:
+            judge_relations(list(self.all.values()), is_strict=self._settings.is_strict)
         for burst in self._bursts:
             if burst.link != Link.NOTHING:
                 judge_order([self.all[plan.number] for plan in burst.jobs], is_strict=self._settings.is_strict)

@@ -11,7 +11,7 @@ from itertools import pairwise
 
 from ..api import Json
 from .claims import Claim, require
-from .plan import JobPlan, Link, Outcome
+from .plan import TENANT_CONCURRENCY, JobPlan, Link, Outcome
 
 #: The server truncates an error, and an SDK may put the type's name in front.
 _ERROR_PREFIX = 200
@@ -39,6 +39,8 @@ class Job:
     #: For a follow-up, the job that pushes it.
     parent: "Job | None" = None
     link: Link = Link.NOTHING
+    #: For a job that waits for a set, the planned parts.
+    parts: "list[Job]" = field(default_factory=list)
     #: The `done` event of the push, once there is one. A push whose client was killed has the error `OutcomeUnknown`.
     pushed: Json | None = None
     starts: list[Start] = field(default_factory=list)
@@ -62,6 +64,15 @@ class Job:
         return self.starts[0].job_id if self.starts else str((self.pushed or {}).get("job", ""))
 
     @property
+    def root(self) -> "Job":
+        """The job that a producer has pushed: this one, or the first of its ancestors."""
+        return self.parent.root if self.parent else self
+
+    @property
+    def last_start(self) -> Start:
+        return max(self.starts, key=lambda start: start.token)
+
+    @property
     def is_in_doubt(self) -> bool:
         return (self.pushed or {}).get("error") == "OutcomeUnknown"
 
@@ -80,6 +91,8 @@ class Job:
     def is_waiting(self) -> bool:
         """Whether the job must start again as soon as a worker has a slot for it, in a run without faults."""
         if self.link == Link.REPLACED_KEY or self.plan.cancel_after is not None:
+            return False
+        if not all(part.has_ended(Outcome.OK) for part in self.parts if part.root.is_accepted or part.root.is_in_doubt):
             return False
         is_pushed = self.parent.has_ended(Outcome.OK) if self.parent else self.is_accepted
         return is_pushed and all(start.outcome for start in self.starts) and len(self.starts) < len(self.plan.outcomes)
@@ -131,6 +144,8 @@ def judge_end(job: Job, *, is_strict: bool) -> None:
     if job.link == Link.REPLACED_KEY and not (is_strict and job.starts):
         return
     job.require(stored, Claim.EFFECTS if job.parent else Claim.NOT_LOST, "is neither completed nor dead-lettered")
+    relations = {name: stored.get("job", {}).get(name, "") for name in plan.relations}
+    job.require(relations == plan.relations, Claim.VALUES, f"has {relations}, not {plan.relations}")
     if is_strict:
         job.require(len(job.starts) == len(plan.outcomes), Claim.STARTS, f"is {stored['state']} without all of its outcomes")
         job.require(job.is_completed == job.has_ended(Outcome.OK), Claim.OUTCOME, f"is {stored['state']}")
@@ -148,12 +163,49 @@ def judge_end(job: Job, *, is_strict: bool) -> None:
         job.require(is_equal, Claim.VALUES, f"had the payload {plan.payload!r:.200}, which its handler saw as {text!r:.200}")
 
 
+def judge_relations(jobs: Sequence[Job], *, is_strict: bool) -> None:
+    """Judges tenants, sets and supersession, once all jobs have passed `judge_end`."""
+    for tenant in {(job.plan.queue, job.plan.tenant) for job in jobs if job.plan.tenant}:
+        _judge_tenant([job for job in jobs if (job.plan.queue, job.plan.tenant) == tenant], is_strict=is_strict)
+    for job in jobs:
+        if job.plan.after:
+            _judge_fan_in(job)
+        if job.link == Link.REPLACED_KEY:
+            job.require(job.is_completed or not job.stored, Claim.SUPERSESSION, "was dead-lettered")
+
+
+def _claimed_starts(job: Job, *, is_strict: bool) -> list[Start]:
+    """Returns the starts that certainly had their claim for as long as the handler ran."""
+    if is_strict:
+        return job.starts
+    # An acknowledgement proves the claim. The record of a replaced job may be of a later payload.
+    return [job.last_start] if job.is_completed and job.link != Link.REPLACED_KEY else []
+
+
+def _judge_tenant(jobs: Sequence[Job], *, is_strict: bool) -> None:
+    starts = [(job, start) for job in jobs for start in _claimed_starts(job, is_strict=is_strict)]
+    for job, start in starts:
+        running = [other for other, each in starts if each.finished and each.received <= start.received < each.finished]
+        problem = f"started while tenant {job.plan.tenant!r} had {len(running)} running jobs"
+        job.require(len(running) <= TENANT_CONCURRENCY, Claim.TENANTS, problem, *(each for each in running if each is not job))
+
+
+def _judge_fan_in(job: Job) -> None:
+    job.require((job.pushed or {}).get("error") != "Invalid", Claim.FAN_IN, "was refused although its set was open", *job.parts)
+    # A push without a response can add its part after the set has finished.
+    for part in (part for part in job.parts if part.root.is_accepted):
+        end = part.last_start if part.is_completed else None
+        for start in job.starts:
+            has_waited = end and end.finished and end.finished < start.received and end.token < start.token
+            job.require(has_waited, Claim.FAN_IN, f"started before its part, {part}, had completed", part)
+
+
 def judge_order(jobs: Sequence[Job], *, is_strict: bool) -> None:
     """Judges the jobs that share a group or a key, given in the order of their pushes."""
     # A push without a response can take effect after later ones.
     certain = [job for job in jobs if not job.is_in_doubt]
     for earlier, later in pairwise(job for job in certain if job.starts):
-        last, first = max(earlier.starts, key=lambda start: start.token), min(later.starts, key=lambda start: start.token)
+        last, first = earlier.last_start, min(later.starts, key=lambda start: start.token)
         later.require(last.token < first.token, Claim.ORDER, f"was claimed before {earlier} had ended", earlier)
         has_waited = last.finished is not None and last.finished < first.received
         later.require(has_waited or not is_strict, Claim.ORDER, f"started while {earlier} was running", earlier)

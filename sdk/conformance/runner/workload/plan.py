@@ -10,6 +10,9 @@ QUEUES = ("queue.a", "queue.b", "queue.c")
 #: The jobs that are pushed before any worker may claim one, and those that are pushed during the busy phase.
 _BACKLOG_JOBS = 200
 _LATER_JOBS = 200
+_LONG_SECONDS = (9, 13)
+_TENANTS = ("acme", "a/b.t0", "Köln %00")
+TENANT_CONCURRENCY = 2
 
 
 class Outcome(enum.StrEnum):
@@ -49,6 +52,18 @@ class JobPlan:
     cancel_after: float | None = None
     #: Whether the handler runs until all slots of all workers are busy.
     fills_slot: bool = False
+    #: A follow-up inherits its tenant.
+    tenant: str = ""
+    part_of: str = ""
+    after: str = ""
+
+    @property
+    def relations(self) -> dict[str, str]:
+        return {"tenant": self.tenant, "part_of": self.part_of, "after": self.after}
+
+    @property
+    def is_long(self) -> bool:
+        return self.seconds >= _LONG_SECONDS[0]
 
     @property
     def is_json(self) -> bool:
@@ -69,9 +84,23 @@ class Burst:
     #: Seconds into the busy phase, or 0 for the backlog.
     at: float
     link: Link
-    #: The group or key.
+    #: The group, key or set.
     name: str
     jobs: list[JobPlan] = field(default_factory=list)
+
+
+def _with_tenant(job: JobPlan, tenant: str) -> JobPlan:
+    # Long jobs that wait for each other would prolong the run.
+    if job.is_long:
+        return job
+    return replace(job, tenant=tenant, follow_up=job.follow_up and _with_tenant(job.follow_up, tenant))
+
+
+def _as_part(job: JobPlan, queue: str, name: str) -> JobPlan:
+    """Adds a job and its follow-ups to a set, up to the first one that will not complete."""
+    if job.outcomes[-1] != Outcome.OK or job.cancel_after is not None:
+        return job
+    return replace(job, queue=queue, part_of=name, follow_up=job.follow_up and _as_part(job.follow_up, queue, name))
 
 
 class Generator:
@@ -86,7 +115,17 @@ class Generator:
             bursts.append(self._burst(0))
         while self._count < (_BACKLOG_JOBS + _LATER_JOBS) * self._settings.scale:
             bursts.append(self._burst(self._rng.uniform(0.01, self._settings.seconds)))
-        return bursts
+        return list(map(self._with_relations, bursts)) if self._settings.has_relations else bursts
+
+    def _with_relations(self, burst: Burst) -> Burst:
+        """May give a burst a tenant, and make its last job wait for the others."""
+        rng = self._settings.random(f"relations {burst.name}")
+        tenant = rng.choice(_TENANTS) if rng.random() < 0.5 else ""
+        *jobs, last = (_with_tenant(job, tenant) for job in burst.jobs)
+        if burst.link == Link.NOTHING and not last.is_long and rng.random() < 0.5:
+            jobs = [_as_part(job, job.queue, burst.name) for job in jobs]
+            last = replace(last, after=burst.name)
+        return replace(burst, jobs=[*jobs, last])
 
     def simple(self, queue: str, *, fills_slot: bool) -> JobPlan:
         self._count += 1
@@ -113,7 +152,7 @@ class Generator:
         if link == Link.NOTHING and rng.random() < 0.05:
             return JobPlan(number, queue, payload, cancel_after=rng.uniform(0, 3))
         if link == Link.NOTHING and may_be_long and rng.random() < 0.4:
-            seconds = rng.uniform(9, 13)
+            seconds = rng.uniform(*_LONG_SECONDS)
         follow_up = self._follow_up() if rng.random() < 0.15 else None
         outcomes, text = self._outcomes(), rng.choice(values.TEXTS) * rng.choice((1, 1, 200))
         return JobPlan(number, queue, payload, outcomes, seconds, text, rng.random() < 0.15, follow_up)

@@ -17,9 +17,11 @@ class Faults(enum.StrEnum):
 
 
 class Avoid(enum.StrEnum):
-    """The inputs that a released SDK or server is known to mishandle."""
+    """The inputs that a released SDK or server lacks or is known to mishandle."""
 
     JAVA_CONCURRENCY = "java-concurrency"
+    #: Tenants and sets, and the deletion of superseded jobs.
+    JOB_RELATIONS = "job-relations"
     LARGE_INTEGERS = "large-integers"
     NULL_MEMBERS = "null-members"
     OVERLAPPING_PUSHES = "overlapping-pushes"
@@ -42,6 +44,10 @@ class Settings:
     def is_strict(self) -> bool:
         """Whether nothing excuses a repeated job, a lost hold or a failed call."""
         return self.faults in (Faults.NONE, Faults.RESTARTS)
+
+    @property
+    def has_relations(self) -> bool:
+        return Avoid.JOB_RELATIONS not in self.avoid
 
     @property
     def seconds(self) -> float:

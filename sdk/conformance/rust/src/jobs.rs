@@ -38,6 +38,15 @@ pub async fn push(session: &Session, push: Push) -> Result<Value, Error> {
     if let Some(attempts) = push.attempts {
         job = job.attempts(attempts);
     }
+    if let Some(tenant) = push.tenant {
+        job = job.tenant(tenant);
+    }
+    if let Some(set) = push.part_of {
+        job = job.part_of(set);
+    }
+    if let Some(set) = push.after {
+        job = job.after(set);
+    }
     if push.replace {
         job = job.on_duplicate(OnDuplicate::Replace);
     }
@@ -51,7 +60,11 @@ pub fn conclude(job: &ActiveJob, ending: Ending) -> Result<Verdict, HandlerError
         job.set_output(job.json::<Value>()?.to_string())?;
     }
     if let Some((queue, payload)) = ending.queue.zip(ending.payload) {
-        job.then_push(&queue, to_bytes(&payload))?;
+        let mut follow_up = NewJob::new(to_bytes(&payload));
+        if let Some(set) = ending.part_of {
+            follow_up = follow_up.part_of(set);
+        }
+        job.then_push(&queue, follow_up)?;
     }
     let message = ending.message.unwrap_or_else(|| "boom".to_owned());
     match ending.outcome {

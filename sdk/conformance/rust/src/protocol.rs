@@ -122,6 +122,9 @@ pub struct Push {
     #[serde(default)]
     pub replace: bool,
     pub attempts: Option<u32>,
+    pub tenant: Option<String>,
+    pub part_of: Option<String>,
+    pub after: Option<String>,
 }
 
 /// The fields of `finish`.
@@ -135,6 +138,7 @@ pub struct Ending {
     pub value: Option<String>,
     pub queue: Option<String>,
     pub payload: Option<String>,
+    pub part_of: Option<String>,
 }
 
 #[derive(Clone, Copy, Deserialize)]

@@ -24,9 +24,15 @@ final class Jobs {
 
     private Jobs() {}
 
+    /** Returns a job with the fields that a push and a follow-up share. */
+    private static NewJob newJob(Command command) {
+        NewJob job = NewJob.of(command.payload());
+        return command.text("part_of") == null ? job : job.partOf(command.text("part_of"));
+    }
+
     /** Returns the fields of the {@code done} event. */
     static Object[] push(Client client, Command command) {
-        NewJob job = NewJob.of(command.payload());
+        NewJob job = newJob(command);
         if (command.text("group") != null) {
             job = job.group(command.text("group"));
         }
@@ -35,6 +41,12 @@ final class Jobs {
         }
         if (command.text("attempts") != null) {
             job = job.attempts(command.number("attempts"));
+        }
+        if (command.text("tenant") != null) {
+            job = job.tenant(command.text("tenant"));
+        }
+        if (command.text("after") != null) {
+            job = job.after(command.text("after"));
         }
         if (command.flag("replace")) {
             job = job.onDuplicate(NewJob.OnDuplicate.REPLACE);
@@ -60,7 +72,7 @@ final class Jobs {
             job.setResult(finish.text("key"), finish.text("value"));
         }
         if (finish.text("queue") != null) {
-            job.thenPush(finish.text("queue"), NewJob.of(finish.payload()));
+            job.thenPush(finish.text("queue"), newJob(finish));
         }
         switch (finish.text("outcome")) {
             case "permanent" -> throw JobFailedException.permanent(message(finish));
