@@ -80,6 +80,7 @@ fn failures_follow_the_backoff_and_attempts_of_the_policy() {
         assert_eq!((texts(&jobs), jobs[0].attempt), ("a".into(), attempt));
         let expected = QueueFinished {
             is_lost: false,
+            is_superseded: false,
             is_dead: attempt == 3,
             retry_ms,
         };
@@ -149,6 +150,33 @@ fn a_step_promotes_a_bounded_number_of_due_jobs() {
     world.step(push(vec![due; PROMOTE_MAX + 10]));
     assert_eq!(world.take(1).len(), 1);
     assert_eq!(world.count(Dir::Later), 10);
+}
+
+#[test]
+fn an_empty_step_makes_due_jobs_available() {
+    let mut world = world();
+    world.step(push([1, 2].map(|delay| QueuePush {
+        due: NOW + delay,
+        ..job("j")
+    })));
+    world.step_after(1, step());
+    assert_eq!([Dir::Item, Dir::Later].map(|dir| world.count(dir)), [1, 1]);
+}
+
+#[test]
+fn an_urgent_due_job_overtakes_more_due_jobs_than_a_step_promotes() {
+    let mut world = world();
+    let due = |due, priority, payload| QueuePush {
+        due,
+        priority,
+        ..job(payload)
+    };
+    world.step(push(vec![due(NOW + 1, 5000, "bulk"); 2 * PROMOTE_MAX]));
+    world.step(push([
+        due(NOW + 2, 1, "urgent"),
+        due(NOW + 3, 0, "not due"),
+    ]));
+    assert_eq!(texts(&world.take_at(NOW + 2)), "urgent");
 }
 
 #[test]

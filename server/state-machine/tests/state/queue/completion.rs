@@ -79,15 +79,31 @@ fn a_follow_up_can_take_the_key_and_the_room_of_its_job() {
 fn a_follow_up_that_exceeds_the_capacity_refuses_the_acknowledgement() {
     let (mut world, jobs) = running(
         Policy {
-            capacity: Some(1),
+            capacity: Some(2),
             ..Policy::default()
         },
         job("a"),
     );
+    world.step(push([job("backlog")]));
     assert_eq!(
         world.rejected(continue_with(&jobs, [job("b"), job("c")])),
         ApplyError::QueueFull("q".into())
     );
+}
+
+#[test]
+fn follow_ups_that_can_never_fit_are_invalid_from_level_20() {
+    let policy = Policy {
+        capacity: Some(1),
+        ..Policy::default()
+    };
+    let (mut world, jobs) = running(policy, job("a"));
+    let step = continue_with(&jobs, [job("b"), job("c")]);
+    let errors = [19, 20].map(|level| world.rejected(at_level(level, step.clone())));
+    assert!(matches!(
+        errors,
+        [ApplyError::QueueFull(_), ApplyError::InvalidPush(_)]
+    ));
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! The deduplication modes.
 
 use baton_proto::v1::OnDuplicate::{self, Replace, RunAfter, Skip};
-use baton_recipes_core::job_queue::revive;
 
 use super::*;
 
-fn keyed(payload: &str, mode: OnDuplicate) -> QueuePush {
+pub(super) fn keyed(payload: &str, mode: OnDuplicate) -> QueuePush {
     QueuePush {
         key: "k".into(),
         on_duplicate: mode.into(),
@@ -22,7 +21,7 @@ fn delayed(after: u64, job: QueuePush) -> QueuePush {
 
 impl World {
     /// Runs and acknowledges all jobs that are available at one time, and returns their payloads in batches.
-    fn drain(&mut self, after: u64) -> Vec<String> {
+    pub(super) fn drain(&mut self, after: u64) -> Vec<String> {
         let mut batches = Vec::new();
         loop {
             let jobs = self.take_after(after);
@@ -97,11 +96,11 @@ fn a_replacement_does_not_wait_for_the_backoff_of_the_predecessor() {
     world.step(push([keyed("c", Replace)]));
     assert!(world.step(claim(1)).result.is_incomplete);
     assert_eq!(world.drain(0), ["c"]);
-    assert_eq!(world.count(Dir::Dead), 1);
+    assert_eq!(world.count(Dir::Dead), 0);
 }
 
 #[test]
-fn a_superseded_job_is_revived_with_its_own_limit_on_attempts() {
+fn a_job_that_level_17_superseded_is_revived_with_its_own_limit_on_attempts() {
     for attempts in [0, 5] {
         let mut world = world();
         world.step(push([QueuePush {
@@ -109,11 +108,10 @@ fn a_superseded_job_is_revived_with_its_own_limit_on_attempts() {
             ..keyed("a", Skip)
         }]));
         let running = world.take(1);
-        world.step(push([keyed("b", Replace)]));
-        world.step(finish(&running, Action::Fail));
+        world.step(at_level(17, push([keyed("b", Replace)])));
+        world.step(at_level(17, finish(&running, Action::Fail)));
         assert_eq!(world.drain(0), ["b"]);
-        let dead = world.range(keys().all(Dir::Dead)).unwrap().kvs;
-        world.apply(revive(&keys(), &running[0].id, &dead[0]));
+        world.revive(&running[0].id);
         assert_eq!(world.take(1)[0].max_attempts, attempts);
     }
 }
@@ -182,4 +180,77 @@ fn the_last_replacement_of_a_batch_wins() {
     let batch = [("a", Skip), ("b", Replace), ("c", Replace), ("d", RunAfter)];
     world.step_after(0, push(batch.map(|(payload, mode)| keyed(payload, mode))));
     assert_eq!(world.drain(0), ["c"]);
+}
+
+/// Returns a running job `v1`, which a step of this level has replaced with `v2`.
+fn replaced(level: u32) -> (World, Vec<pb::Job>) {
+    let mut world = world();
+    world.step(push([keyed("v1", Skip)]));
+    let running = world.take(1);
+    world.step(at_level(level, push([keyed("v2", Replace)])));
+    (world, running)
+}
+
+#[test]
+fn a_replaced_job_is_deleted_whether_it_fails_is_returned_or_is_postponed() {
+    let endings = [
+        (Action::Fail, 0, None),
+        (Action::Fail, 1, None),
+        (Action::Return, 0, None),
+        (Action::Return, 0, Some(1000)),
+    ];
+    for level in [17, 20] {
+        for (action, attempts, retry_ms) in endings {
+            let (mut world, running) = replaced(level);
+            let mut step = finish(&running, action);
+            (step.finish[0].attempts, step.finish[0].retry_ms) = (attempts, retry_ms);
+            assert!(world.step(step).result.finished[0].is_superseded);
+            assert_eq!(world.drain(0), ["v2"]);
+            assert_eq!(world.state.key_count(), 0);
+        }
+    }
+}
+
+#[test]
+fn a_due_successor_starts_as_soon_as_a_claim_has_ended_its_abandoned_predecessor() {
+    let (mut world, _) = replaced(20);
+    world.crash();
+    assert!(world.step_after(60_000, claim(9)).result.is_incomplete);
+    assert_eq!(world.drain(60_000), ["v2"]);
+}
+
+#[test]
+fn cancelling_a_replacement_restores_the_retries_of_the_original() {
+    let (mut world, running) = replaced(20);
+    world.cancel(&world.value(&keys().path(Dir::Dedup, "k")).unwrap());
+    world.step(finish(&running, Action::Fail));
+    assert_eq!(world.drain(60_000), ["v1"]);
+}
+
+#[test]
+fn a_bulk_revival_runs_only_the_newest_dead_payload_of_a_key() {
+    for (level, mode) in [(17, Replace), (20, Replace), (20, Skip)] {
+        let mut world = world();
+        for payload in ["v1", "v2", "v3"] {
+            world.step(at_level(level, push([keyed(payload, mode)])));
+            let jobs = world.take(1);
+            world.step(at_level(level, fail_fatally(&jobs)));
+        }
+        world.revive_all();
+        assert_eq!(world.drain(0), ["v3"]);
+        assert_eq!(world.revive_all(), 0);
+    }
+}
+
+#[test]
+fn a_dead_job_whose_key_was_pushed_again_is_revived_only_by_its_id() {
+    let mut world = world();
+    world.step(push([keyed("v1", Skip)]));
+    let dead = world.take(1);
+    world.step(fail_fatally(&dead));
+    world.step(push([keyed("v2", Skip)]));
+    world.drain(0);
+    assert_eq!(world.revive_all(), 0);
+    world.revive(&dead[0].id);
+    assert_eq!(world.drain(0), ["v1"]);
 }

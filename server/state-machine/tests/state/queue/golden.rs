@@ -1,7 +1,7 @@
-//! Pins what steps write at feature levels 12, 14 and 17. Members of different releases must apply an entry identically, so if a test
+//! Pins what steps write at feature levels 12, 14, 17 and 20. Members of different releases must apply an entry identically, so if a test
 //! here fails, do not update it: keep the behavior for existing entries and introduce a new feature level.
 
-use baton_state_machine::EventKind;
+use baton_state_machine::{Event, EventKind};
 
 use super::model::History;
 use super::*;
@@ -82,9 +82,38 @@ fn a_long_history_at_level_17_has_this_checksum() {
     assert_eq!(checksum(|history| history.next_at(&[17])), 1_320_598_166);
 }
 
+#[test]
+fn a_long_history_at_level_20_has_this_checksum() {
+    let (checksum, events) = run(History::next_with_relations);
+    // Turns, the budget, a parked suspect, an open set, a released job and a dead job's key.
+    for part in [
+        "/turn-",
+        "/isolation",
+        "/00000000000000-",
+        "/set/",
+        "/group//",
+        "/config/dead/",
+    ] {
+        let kind = if part == "/group//" {
+            EventKind::Delete
+        } else {
+            EventKind::Put
+        };
+        let covers =
+            |it: &Event| it.kind == kind && String::from_utf8_lossy(&it.kv.key).contains(part);
+        assert!(events.iter().any(covers), "the history lacks {part}");
+    }
+    assert_eq!(checksum, 815_974_661);
+}
+
 type Random = Box<dyn FnMut(u64) -> u64>;
 
 fn checksum(next: impl Fn(&mut History<Random>) -> Request) -> u32 {
+    run(next).0
+}
+
+/// Returns the checksum and the events of a history.
+fn run(next: impl Fn(&mut History<Random>) -> Request) -> (u32, Vec<Event>) {
     // A generator of our own, because the sequences of `rand` change between its releases.
     let mut state = 1_u64;
     let random = move |limit: u64| {
@@ -94,11 +123,17 @@ fn checksum(next: impl Fn(&mut History<Random>) -> Request) -> u32 {
         (state >> 16) % limit
     };
     let mut history = History::<Random>::new(Box::new(random));
-    let (mut world, mut checksum) = (World::new(), 0);
+    let (mut world, mut checksum, mut events) = (World::new(), 0, Vec::new());
     for round in 0..1500 {
         let mut command = crate::world::command(next(&mut history));
         command.caller = Some(identified(&round.to_string()));
         let applied = world.state.apply(0, &command, Some(&world.rows));
+        events.extend(
+            applied
+                .events
+                .iter()
+                .flat_map(|it| it.events.iter().cloned()),
+        );
         for row in &applied.rows {
             checksum = crc32c::crc32c_append(checksum, &row.key);
             checksum = crc32c::crc32c_append(checksum, row.value.as_deref().unwrap_or_default());
@@ -112,5 +147,5 @@ fn checksum(next: impl Fn(&mut History<Random>) -> Request) -> u32 {
         world.count(Dir::Dead) > 0,
         "the history covers dead-lettering"
     );
-    checksum
+    (checksum, events)
 }

@@ -13,7 +13,7 @@ use baton_recipes_core::job_queue::manage::{
     self, Action, Bulk, ById, Expiry, ManageError, Names, Reader,
 };
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Dir, Keys, Policy};
+use baton_recipes_core::job_queue::{Dir, Keys, Policy, Tags, revive_among};
 use baton_state_machine::{KeyRange, Response, State};
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -49,9 +49,12 @@ struct Shared {
 
 impl Shared {
     fn push(&mut self, jobs: Vec<QueuePush>) -> Vec<String> {
-        let priorities: Vec<u16> = jobs.iter().map(|job| job.priority as u16).collect();
+        let kinds = Vec::from_iter(
+            jobs.iter()
+                .map(|job| (job.priority as u16, Tags::default())),
+        );
         let result = self.world.step(push(jobs)).result;
-        let pushed = baton_recipes_core::job_queue::step::pushed(&priorities, &result);
+        let pushed = baton_recipes_core::job_queue::step::pushed(kinds.into_iter(), &result);
         let ids: Vec<String> = pushed.into_iter().map(|job| job.id).collect();
         self.live.extend(ids.clone());
         ids
@@ -291,6 +294,42 @@ impl Store {
     }
 }
 
+/// Management without rivals, for the tests of other modules.
+impl World {
+    fn manage<T>(&mut self, operation: impl FnOnce(&Store) -> T) -> T {
+        let store = Store::new();
+        std::mem::swap(self, &mut store.shared().world);
+        let result = operation(&store);
+        std::mem::swap(self, &mut store.shared().world);
+        result
+    }
+
+    pub(super) fn cancel(&mut self, id: &str) {
+        self.manage(|store| store.change(Action::Cancel, vec![id.into()]));
+    }
+
+    pub(super) fn run_now(&mut self, id: &str) {
+        self.manage(|store| store.change(Action::RunNow, vec![id.into()]));
+    }
+
+    pub(super) fn purge(&mut self, states: &[JobState]) {
+        self.manage(|store| store.run(Bulk::purge(keys(), states, store.revision())));
+    }
+
+    pub(super) fn revive(&mut self, id: &str) {
+        let entry = self.kv(&keys().path(Dir::Dead, id));
+        self.apply(revive_among(1, &keys(), id, &entry).unwrap());
+    }
+
+    pub(super) fn revive_all(&mut self) -> u64 {
+        self.manage(|store| store.run(Bulk::revive(keys(), store.revision())))
+    }
+
+    pub(super) fn expire_dead(&mut self, now: u64) {
+        self.manage(|store| store.expire(now));
+    }
+}
+
 #[test]
 fn listings_and_lookups_agree_with_the_counts_and_the_delivery_order() {
     for seed in 0..8 {
@@ -518,9 +557,10 @@ fn the_search_for_the_oldest_available_job_does_not_visit_the_backlog() {
 }
 
 #[test]
-fn revived_jobs_keep_the_order_of_their_group() {
+fn revived_jobs_keep_the_order_of_their_group_whatever_their_priorities() {
     let store = Store::with_dead(0..5, |time| QueuePush {
         group: "g".into(),
+        priority: (time * 3 % 5) as u32,
         ..job(&time.to_string())
     });
     assert_eq!(store.run(Bulk::revive(keys(), store.revision())), 5);
@@ -530,15 +570,6 @@ fn revived_jobs_keep_the_order_of_their_group() {
         assert_eq!(texts(&jobs), payload.to_string());
         shared.finish(end(&jobs[0], Ending::Acknowledge));
     }
-}
-
-#[test]
-fn only_one_of_the_dead_jobs_with_a_deduplication_key_is_revived() {
-    let store = Store::with_dead(0..3, |_| QueuePush {
-        key: "k".into(),
-        ..job("x")
-    });
-    assert_eq!(store.run(Bulk::revive(keys(), store.revision())), 1);
 }
 
 fn retention(millis: u64) -> Policy {

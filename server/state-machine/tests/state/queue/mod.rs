@@ -7,17 +7,21 @@ mod cost;
 mod dedup;
 mod golden;
 mod handoff;
+mod isolation;
 mod manage;
 mod model;
 mod options;
 mod oracle;
 mod pushes;
+mod reference;
+mod sets;
+mod tenants;
 
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Call, Caller, QueueClaim, QueueFinish, QueuePush, QueueStep};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::step::RULES_LEVEL;
-use baton_recipes_core::job_queue::{Dir, Keys, Policy};
+use baton_recipes_core::job_queue::{Dir, Keys, Policy, Tags};
 use baton_state_machine::{KeyRange, QueueStepOutcome, Response};
 
 use crate::world::{World, bytes, grant, put, revoke};
@@ -58,7 +62,11 @@ fn step() -> QueueStep {
 fn at_level(level: u32, step: QueueStep) -> QueueStep {
     QueueStep {
         has_job_options: level >= 14,
-        rules: if level >= RULES_LEVEL { RULES_LEVEL } else { 0 },
+        rules: match level {
+            ..17 => 0,
+            17..20 => 17,
+            20.. => 20,
+        },
         ..step
     }
 }
@@ -100,6 +108,19 @@ fn finish(jobs: &[pb::Job], action: Action) -> QueueStep {
         finish: jobs.iter().map(|job| end(job, action)).collect(),
         ..step()
     }
+}
+
+/// Dead-letters jobs, whatever their attempts.
+fn fail_fatally(jobs: &[pb::Job]) -> QueueStep {
+    let mut step = finish(jobs, Action::Fail);
+    step.finish.iter_mut().for_each(|it| it.attempts = 1);
+    step
+}
+
+/// Returns the seeds of a generated test. `BATON_TEST_SEED` selects others.
+fn seeds(count: u64) -> impl Iterator<Item = u64> {
+    let seed = std::env::var("BATON_TEST_SEED").map_or(0, |it| it.parse().expect("a number"));
+    (0..count).map(move |index| count.wrapping_mul(seed).wrapping_add(index))
 }
 
 /// Returns the caller of a call with a request ID.

@@ -158,6 +158,41 @@ impl<R: FnMut(u64) -> u64> History<R> {
         step.into()
     }
 
+    /// Returns a request with everything that feature level 20 adds.
+    pub fn next_with_relations(&mut self) -> Request {
+        match self.below(20) {
+            0 => {
+                let limit = 1 + self.below(4);
+                let policy = format!(r#"{{"attempts":2,"tenant_concurrency":{limit}}}"#);
+                return put(&keys().path(Dir::Config, "policy"), &policy).into();
+            }
+            1 => {
+                return QueueStep {
+                    now: self.now,
+                    ..at_level(20, step())
+                }
+                .into();
+            }
+            _ => {}
+        }
+        let mut request = self.next_at(&[20]);
+        if let Some(Op::QueueStep(step)) = &mut request.0 {
+            // The workers must keep up, or no set would finish.
+            step.push.truncate(2);
+            let follow_ups = step.finish.iter_mut().flat_map(|it| &mut it.follow_ups);
+            for job in follow_ups.flat_map(|it| &mut it.push).chain(&mut step.push) {
+                job.tenant = "t".repeat(self.below(4));
+                let set = format!("s{}", self.now / 3000);
+                match self.below(if job.key.is_empty() { 3 } else { 20 }) {
+                    0 => job.part_of = set,
+                    1 if job.group.is_empty() && job.due == 0 => job.after = set,
+                    _ => {}
+                }
+            }
+        }
+        request
+    }
+
     fn add_options(&mut self, job: &mut QueuePush) {
         if self.below(3) == 0 {
             (job.key, job.on_duplicate) = (format!("k{}", self.below(6)), self.below(3) as i32);
@@ -193,7 +228,7 @@ fn scan(world: &World) -> Vec<String> {
 
 #[test]
 fn restarts_and_caches_do_not_change_what_steps_do() {
-    let levels: [&[u32]; 4] = [&[12], &[16], &[17], &[12, 16, 17]];
+    let levels: [&[u32]; 5] = [&[12], &[16], &[17], &[20], &[12, 16, 17, 20]];
     for (seed, levels) in (0..12).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut requests = StdRng::seed_from_u64(!seed);
@@ -231,7 +266,7 @@ fn restarts_and_caches_do_not_change_what_steps_do() {
 #[test]
 #[ignore = "slow"]
 fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behind() {
-    let levels: [&[u32]; 3] = [&[16], &[17], &[16, 17]];
+    let levels: [&[u32]; 4] = [&[16], &[17], &[16, 17], &[20]];
     for (seed, levels) in (0..18).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut history = History::new(|limit| rng.random_range(0..limit));
@@ -261,7 +296,7 @@ fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behi
             let jobs = world.take_after(hour * 3_600_000);
             world.step_after(hour * 3_600_000, finish(&jobs, Action::Acknowledge));
         }
-        let ended = 2 * world.count(Dir::Dead) + world.count(Dir::Done);
+        let ended = 2 * world.count(Dir::Dead) + world.count(Dir::DeadKey) + world.count(Dir::Done);
         assert_eq!(world.state.key_count(), ended, "seed {seed}");
     }
 }

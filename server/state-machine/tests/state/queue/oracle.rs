@@ -1,4 +1,4 @@
-//! Checks each step of a generated history against the promises of the current rules, by reading whole directories.
+//! Checks each step of a generated history against the promises of level 17 and later, by reading whole directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +22,8 @@ impl Oracle {
         let Some(Op::QueueStep(step)) = request.0.clone() else {
             return world.apply(request);
         };
-        let is_current = step.rules == RULES_LEVEL;
-        if is_current && follow_ups(&step).next().is_some() {
+        let is_checked = step.rules >= 17;
+        if is_checked && follow_ups(&step).next().is_some() {
             check_follow_ups(world, step.clone());
         }
         let sizes = |world: &World| {
@@ -40,16 +40,20 @@ impl Oracle {
             JobEvent::DeadLettered,
         ]
         .map(|event| count(&applied, event));
-        assert_eq!(sizes(world), (len + pushed - completed - died, dead + died));
+        // The deletion of a superseded job has no event. The reference model accounts for those.
+        if step.rules < 20 {
+            assert_eq!(sizes(world), (len + pushed - completed - died, dead + died));
+        }
         if let Ok(Response::QueueStep(outcome)) = &applied.outcome {
             for (finish, it) in step.finish.iter().zip(&outcome.result.finished) {
-                let is_retried = finish.action() == Action::Fail && !it.is_lost && !it.is_dead;
+                let is_retried = finish.action() == Action::Fail
+                    && !(it.is_lost || it.is_dead || it.is_superseded);
                 assert!(
                     !(is_retried && self.superseded.contains(&finish.id)),
                     "{finish:?}"
                 );
             }
-            if is_current && !outcome.result.is_full {
+            if is_checked && !outcome.result.is_full {
                 self.check_replacements(world, &step);
             }
         }
@@ -109,7 +113,7 @@ fn check_follow_ups(world: &World, mut step: QueueStep) {
     }
     for (finish, it) in step.finish.iter().zip(separate.step(bare).result.finished) {
         for follow_up in finish.follow_ups.iter().filter(|_| !it.is_lost) {
-            separate.apply(follow_up.clone());
+            separate.apply(at_level(step.rules, follow_up.clone()));
         }
     }
     assert!(together.rows == separate.rows, "{step:?}");

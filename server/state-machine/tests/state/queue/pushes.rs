@@ -5,6 +5,10 @@ use baton_state_machine::ApplyError;
 
 use super::*;
 
+fn plain(count: usize) -> impl ExactSizeIterator<Item = (u16, Tags)> {
+    std::iter::repeat_n((1000, Tags::default()), count)
+}
+
 fn keyed(payload: &str, key: &str) -> QueuePush {
     QueuePush {
         key: key.into(),
@@ -21,7 +25,7 @@ fn a_large_push_is_delivered_in_order_under_the_reported_ids() {
     let jobs: Vec<_> = (0..5).flat_map(|_| world.take(100)).collect();
     let expected: Vec<_> = (0..300).map(|n| n.to_string()).collect();
     assert_eq!(texts(&jobs), expected.join(" "));
-    let ids = pushed(&[1000; 300], &result).into_iter().map(|job| job.id);
+    let ids = pushed(plain(300), &result).into_iter().map(|job| job.id);
     assert!(ids.eq(jobs.iter().map(|job| job.id.clone())));
     assert_eq!(jobs[0].enqueued_ms, NOW);
 }
@@ -54,10 +58,10 @@ fn duplicates_name_the_existing_job_and_need_no_room() {
         capacity: 2,
         ..push([keyed("b", "x"), keyed("c", "y"), keyed("d", "y")])
     };
-    let jobs = pushed(&[1000; 3], &world.step(step).result);
+    let jobs = pushed(plain(3), &world.step(step).result);
     let existed: Vec<_> = jobs.iter().map(|job| job.existed).collect();
     assert_eq!(existed, [true, false, true]);
-    assert_eq!(jobs[0].id, pushed(&[1000], &first)[0].id);
+    assert_eq!(jobs[0].id, pushed(plain(1), &first)[0].id);
     assert_eq!(jobs[2].id, jobs[1].id);
     assert_eq!(texts(&world.take(9)), "a c");
 }
