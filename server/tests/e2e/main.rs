@@ -41,6 +41,7 @@ mod jobs;
 mod jobs_long_polls;
 mod jobs_next;
 mod jobs_policy;
+mod jobs_upkeep;
 mod jobs_waiting;
 mod leases;
 mod lifecycle;

@@ -1,6 +1,8 @@
-//! A rolling upgrade under load: clients fail over, and no acknowledged write or held lock is lost.
+//! A rolling upgrade under load: clients fail over, and no acknowledged write, held lock or job is lost.
 //!
 //! `BATON_BEFORE` names the batond of the previous release; `.ci/run` sets it.
+
+mod jobs;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -12,8 +14,9 @@ use baton_client::{Client, Credentials, Error, Get, Options, Put};
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
 use baton_test_cluster::process::{Member, Program, poll_again};
-use batond::base::feature_level::LEVEL;
+use batond::base::feature_level::{LEVEL, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS};
 
+use self::jobs::Jobs;
 use crate::baton;
 use crate::support::auth::enable_auth;
 use crate::support::{TIMEOUT, start_cluster};
@@ -135,6 +138,12 @@ async fn upgrade_under_load(has_users: bool) {
     let lease = client.grant(TTL, 0).await.expect("a lease").id;
     let held = client.lock("held", lease, None).await.expect("the lock");
 
+    let level = client.status().await.expect("a status").level;
+    let jobs = match !has_users && level >= WITH_JOB_OPTIONS {
+        true => Some(Jobs::in_every_state(&cluster.members[0]).await),
+        false => None,
+    };
+
     let load = Load::default();
     let workers = (0..WORKERS).map(|worker| load.work(&client, worker));
     let workers = async {
@@ -146,9 +155,15 @@ async fn upgrade_under_load(has_users: bool) {
         std::fs::remove_file(&link).expect("the link is removed");
         symlink(&current, &link).expect("a link");
         // The first round upgrades. The second restarts each member from data written at the new feature level.
-        for _ in 0..2 {
-            for member in &mut cluster.members {
+        for round in 0..2 {
+            for (index, member) in cluster.members.iter_mut().enumerate() {
                 restart(member).await;
+                if let Some(jobs) = &jobs {
+                    if round == 0 && index < 2 && level < WITH_JOB_RELATIONS {
+                        jobs.assert_relations_are_refused(member).await;
+                    }
+                    jobs.retry_one(member).await;
+                }
                 load.advance().await;
             }
             level_activates(&client).await;
@@ -167,6 +182,9 @@ async fn upgrade_under_load(has_users: bool) {
     assert!(replicas.iter().all(|kvs| *kvs == replicas[0]));
     let is_held = |kv: &baton_proto::mvccpb::KeyValue| kv.key == held.key && kv.lease == lease;
     assert!(replicas[0].iter().any(is_held), "the holder lost its lock");
+    if let Some(jobs) = jobs {
+        jobs.assert_all_finish(&cluster.members[0]).await;
+    }
     let alarms = client.alarm(AlarmAction::Get, 0, AlarmType::None).await;
     assert_eq!(alarms.expect("the alarms").alarms, []);
 }
