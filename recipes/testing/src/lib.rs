@@ -52,8 +52,9 @@ impl TestServer {
         let binary = command.get_program();
         let process = process.map_err(|error| {
             let text = format!(
-                "cannot run {binary:?}: {error}; install batond (see Baton's docs/install.md), and \
-                 put it on the PATH or set BATON_BATOND to its absolute path"
+                "cannot run {binary:?}: {error}; run `cargo install --locked --path server` in a \
+                 checkout of Baton, or take batond from a release (see Baton's docs/install.md) \
+                 and set BATON_BATOND to its absolute path"
             );
             io::Error::new(error.kind(), text)
         })?;

@@ -44,7 +44,9 @@ func Start(t testing.TB, arguments ...string) *Server {
 	t.Helper()
 	binary, err := exec.LookPath(cmp.Or(os.Getenv("BATON_BATOND"), "batond"))
 	if err != nil {
-		t.Fatalf("cannot find batond: %v; put batond on the PATH, or set BATON_BATOND to its absolute path", err)
+		t.Fatalf("cannot find batond: %v; unpack it from a release's baton-*-linux-*.tar.gz "+
+			"(see Baton's docs/install.md) into a directory on the PATH, "+
+			"or run BATON_BATOND=/path/to/batond go test", err)
 	}
 	log, err := os.Create(filepath.Join(t.TempDir(), "batond.log"))
 	if err != nil {

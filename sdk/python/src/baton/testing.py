@@ -47,7 +47,11 @@ def find_batond() -> str:
                 return os.path.normpath(str(file.locate()))
     if found := shutil.which("batond"):
         return found
-    raise BatonError("cannot find batond: install the platform wheel, put batond on the PATH, or set BATON_BATOND")
+    raise BatonError(
+        "cannot find batond: run `pip install --force-reinstall ./baton_sdk-*-manylinux*.whl` with "
+        "that file of a release (see Baton's docs/install.md), put batond on the PATH, or set "
+        "BATON_BATOND to its path"
+    )
 
 
 class Server:

@@ -39,7 +39,9 @@ public sealed class BatonServer implements AutoCloseable permits BatonCluster {
             process = new ProcessBuilder(command).start();
         } catch (IOException e) {
             throw new IllegalStateException(
-                    "cannot run \"" + binary + "\": build it with cargo, then set BATON_BATOND or add it to the PATH",
+                    "cannot run \"" + binary + "\": unpack batond from a release's baton-*-linux-*.tar.gz"
+                            + " (see Baton's docs/install.md) into a directory on the PATH, or set"
+                            + " BATON_BATOND to its path in the environment of Maven or Gradle",
                     e);
         }
         // Unlike an inherited descriptor, System.err is captured by test runners.
