@@ -1,0 +1,60 @@
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+jobs:
+  build:
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    # The runner provides rustup, Docker, Python, Maven and dpkg-dev.
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 120
+    env:
+      # The PGO profile matches only the compiler that recorded it.
+      RUSTUP_TOOLCHAIN: 1.95.0
+      # Ubuntu's default is zstd, which Debian 11 cannot unpack.
+      DPKG_DEB_OPTIONS: -Zxz
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 20
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 17
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: packaging/release target/release-files
+      - run: packaging/check-release target/release-files
+      - run: packaging/image target/release-files
+      - uses: actions/upload-artifact@v5
+        with:
+          name: ${{ matrix.runner }}
+          path: target/release-files
+
+  upload:
+    needs: build
+    runs-on: ubuntu-24.04
+    permissions:
+      contents: write
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v5
+        with:
+          path: target/releases
+      - run: packaging/upload "$GITHUB_REF_NAME" target/releases/*
+        env:
+          GH_TOKEN: ${{ github.token }}
