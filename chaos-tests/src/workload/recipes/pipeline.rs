@@ -1,7 +1,7 @@
 //! The pipeline queue of the `jobs` workload, which uses the capability `job-options`: follow-ups, retained results, enforced time
 //! limits, postponement, isolation, deduplication modes and a rate limit. A cluster without the capability gets none of this load.
 //!
-//! No operator cancels a job here, so every job must end as acknowledged or dead-lettered.
+//! No operator cancels a job here, so every job must end as acknowledged, dead-lettered or replaced.
 
 use std::time::Duration;
 
@@ -116,7 +116,11 @@ impl Actor {
             ..rpc::SetQueuePolicyRequest::default()
         };
         let stored = self.call_with_retries(life, QUEUE, request, method!(set_queue_policy));
-        stored.await.ok().map(drop)
+        stored.await.ok()?;
+        if features.iter().any(|it| it == "job-relations") {
+            self.record(QUEUE, self.now(), RecipeEvent::Job(JobEvent::HasRelations));
+        }
+        Some(())
     }
 
     /// Pushes and processes jobs until the load ends. The worker crashes, which ends its session, whenever a step returns `None`.

@@ -1,4 +1,5 @@
 //! Counts the attempts of each job, and checks its limit on attempts, its time limit and its isolation.
+//! Only a superseded job is deleted without an acknowledgement, and it neither runs again nor dies.
 
 use std::collections::BTreeMap;
 
@@ -30,6 +31,7 @@ struct Job {
 
 impl Attempts {
     pub fn apply(&mut self, step: &Step, calls: &Calls<'_>, judgement: &mut Judgement) {
+        // A push deletes the dead job with its key before it stores the replacement.
         for (id, change) in &step.changes {
             if let Change::Stored(payload) = change
                 && payload.replaces
@@ -39,8 +41,17 @@ impl Attempts {
                     job.is_superseded |= other != id && job.payload.key == payload.key;
                 }
             }
+        }
+        for (id, change) in &step.changes {
             let job = self.0.entry(id.clone()).or_default();
+            let is_obsolete = job.is_superseded && calls.deletes_superseded;
             let broken = match change {
+                Change::Claimed if is_obsolete => Some("ran after it was replaced".to_owned()),
+                Change::Dead if is_obsolete => Some("was replaced, but dead-lettered".to_owned()),
+                Change::Deleted if step.discards(id) => {
+                    judgement.count("superseded", usize::from(is_obsolete));
+                    (!is_obsolete).then(|| "was deleted without an acknowledgement".to_owned())
+                }
                 // A replaced job starts over.
                 Change::Stored(payload) if *payload != job.payload => {
                     *job = Job {
@@ -118,7 +129,7 @@ impl Job {
             false => Some((*claim, true)),
         };
         let is_moved = |change: &Change| matches!(change, Change::Delayed | Change::Dead);
-        if !step.of(id).any(is_moved) {
+        if !step.of(id).any(is_moved) && !step.discards(id) {
             let is_started = start.is_some_and(|(_, is_confirmed)| is_confirmed);
             judgement.count("suspects that never started", usize::from(start.is_none()));
             self.used_min += u32::from(is_started);

@@ -1,4 +1,4 @@
-//! A job leaves the queue by one acknowledgement, whose log entry also pushes the follow-ups and writes the completed record.
+//! A job has at most one acknowledgement, whose log entry also pushes the follow-ups and writes the completed record.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
@@ -37,7 +37,7 @@ impl FollowUps {
             }
         }
         for (id, change) in &step.changes {
-            if let Some(what) = self.change(step, id, change, judgement) {
+            if let Some(what) = self.change(id, change, judgement) {
                 judgement.violated(step.violation(&format!("job {id} {what}")));
             }
         }
@@ -46,7 +46,6 @@ impl FollowUps {
     /// Returns the rule that the change breaks.
     fn change(
         &mut self,
-        step: &Step,
         id: &str,
         change: &Change,
         judgement: &mut Judgement,
@@ -73,11 +72,6 @@ impl FollowUps {
                     .then_some("has a completed record without its output"),
                 None => Some("got a completed record without an acknowledgement"),
             },
-            Change::Deleted => {
-                let explains =
-                    |it: &Change| matches!(it, Change::Acknowledged(_) | Change::Stored(_));
-                (!step.of(id).any(explains)).then_some("was deleted without an acknowledgement")
-            }
             _ => None,
         }
     }

@@ -29,7 +29,8 @@ pub const CHECKER: &str = "job options";
 
 const PROMISE: &str = "An acknowledgement pushes its follow-ups exactly once, and its output is retained. A hung worker loses its \
      job, but not before the time limit. Only failed and abandoned attempts count, and a suspect runs alone. The jobs of one \
-     deduplication key never overlap, and each push is processed. Claims respect the queue's rate limit.";
+     deduplication key never overlap, and each push is processed. A replaced job does not run again. \
+     Claims respect the queue's rate limit.";
 
 const MILLISECOND: Nanos = 1_000_000;
 
@@ -73,6 +74,12 @@ impl Step {
         own.map(|(_, change)| change)
     }
 
+    /// Whether the step deletes a job without an acknowledgement.
+    fn discards(&self, id: &str) -> bool {
+        let explains = |it: &Change| matches!(it, Change::Acknowledged(_) | Change::Stored(_));
+        self.of(id).any(|it| matches!(it, Change::Deleted)) && !self.of(id).any(explains)
+    }
+
     fn violation(&self, what: &str) -> Violation {
         let violation = Violation::new(format!("revision {}: {what}", self.revision));
         violation.at_revision(self.revision).at(self.seen)
@@ -114,6 +121,8 @@ struct Calls<'a> {
     reports: BTreeMap<(&'a str, i64, Report), (&'a RecipeOp, bool)>,
     /// When the first clock fault began. Time limits and the rate limit follow the wall clock.
     clocks_fail: Option<Nanos>,
+    /// Whether the cluster deletes a superseded job. Earlier releases dead-letter it.
+    deletes_superseded: bool,
 }
 
 impl<'a> Calls<'a> {
@@ -138,6 +147,7 @@ impl<'a> Calls<'a> {
                     let call = (op.name.as_str(), token, report);
                     calls.reports.insert(call, (op, is_confirmed));
                 }
+                JobEvent::HasRelations => calls.deletes_superseded = true,
                 _ => {}
             }
         }

@@ -5,6 +5,9 @@ use baton_proto::mvccpb::Event;
 use super::*;
 use crate::check::recipes::planted;
 
+const RUN_AFTER: (&str, i64, &str) = ("body/0/b", 1, r#"{"key":"k"}"#);
+const REPLACE: (&str, i64, &str) = ("body/0/b", 1, r#"{"key":"k","replaces":true}"#);
+
 /// A run, in which each revision takes 100 ms.
 #[derive(Default)]
 struct Run {
@@ -55,6 +58,15 @@ impl Run {
             jobs: 1,
         }));
         self.ops.push(planted::recipe_op("0/a", times, delivered));
+    }
+
+    /// Returns a run of this release in which the job `0/a` has the key `k`, and is running.
+    fn with_running_job() -> Self {
+        let mut run = Self::with_job(r#"{"key":"k","attempts":1,"time_limit_ms":200}"#);
+        let event = RecipeEvent::Job(JobEvent::HasRelations);
+        run.ops.push(planted::recipe_op(QUEUE, [0; 3], event));
+        run.deliver(1, false);
+        run
     }
 
     fn crash(&mut self) {
@@ -138,4 +150,48 @@ fn the_jobs_of_one_key_never_overlap() {
         run.violations()
     };
     assert_eq!([r#"{"key":"l"}"#, r#"{"key":"k"}"#].map(violations), [0, 1]);
+}
+
+#[test]
+fn a_failed_job_is_deleted_if_it_was_replaced_and_dies_otherwise() {
+    let violations = |push| {
+        [("body/0/a", 0, ""), ("dead/0/a", 1, "")].map(|end| {
+            let mut run = Run::with_running_job();
+            run.commit(&[push]);
+            run.commit(&[("claim/0/a", 0, ""), end]);
+            run.violations()
+        })
+    };
+    assert_eq!([REPLACE, RUN_AFTER].map(violations), [[0, 1], [1, 0]]);
+}
+
+#[test]
+fn a_replaced_job_keeps_its_claim() {
+    let mut run = Run::with_running_job();
+    run.commit(&[REPLACE, ("claim/0/a", 0, ""), ("body/0/a", 0, "")]);
+    assert_eq!(run.violations(), 1);
+}
+
+#[test]
+fn a_replaced_job_does_not_run_again() {
+    let violations = |push| {
+        let mut run = Run::with_running_job();
+        run.commit(&[push]);
+        run.crash();
+        run.commit(&[("claim/0/a", 1, "")]);
+        run.violations()
+    };
+    assert_eq!([RUN_AFTER, REPLACE].map(violations), [0, 1]);
+}
+
+#[test]
+fn only_a_replacement_deletes_a_dead_job() {
+    let violations = |push| {
+        let mut run = Run::with_running_job();
+        run.crash();
+        run.commit(&[("dead/0/a", 1, "")]);
+        run.commit(&[("body/0/a", 0, ""), push]);
+        run.violations()
+    };
+    assert_eq!([REPLACE, RUN_AFTER].map(violations), [0, 1]);
 }
