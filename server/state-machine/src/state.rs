@@ -101,14 +101,7 @@ impl State {
     /// Returns a key with its value, if the key exists and the value is in memory.
     pub fn cached_pair(&self, key: &Bytes) -> Option<KeyValue> {
         let (change, value) = self.index.get(key)?;
-        Some(KeyValue {
-            value: Bytes::copy_from_slice(value?),
-            key: key.clone(),
-            create_revision: change.create_revision,
-            mod_revision: change.main,
-            version: change.version,
-            lease: change.lease,
-        })
+        Some(change.pair(key.clone(), Bytes::copy_from_slice(value?)))
     }
 
     /// The revision of the last change.

@@ -172,7 +172,7 @@ impl<R: Rules> Planner<'_, R> {
         let may_isolate = LazyCell::new(|| {
             let read = || Budget::of(view, keys, claim.lease, self.step.now);
             !(R::LIMITS_ISOLATION && claim.isolate)
-                || budget.get_or_init(read).has_seat()
+                || budget.get_or_init(read).has_seat(view)
                 || !self.has_other_work(view, &policy)
         });
         let mut available = view.available().peekable();

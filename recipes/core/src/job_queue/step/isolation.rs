@@ -28,21 +28,21 @@ struct Seat {
     until: u64,
 }
 
-/// The budget as one claim finds it.
+/// The budget as one step finds it.
 pub(super) struct Budget {
     stored: Vec<Seat>,
     taken: Vec<Seat>,
-    seats: usize,
     lease: i64,
     now: u64,
 }
 
 impl Budget {
-    /// Reads the budget for a claim of `lease`, and notes the isolations that have ended.
+    /// Reads the budget, and notes the isolations that have ended. `lease` is the claimant, or 0.
     pub fn of(view: &impl View, keys: &Keys, lease: i64, now: u64) -> Self {
-        let stored = view.value(&keys.isolation()).unwrap_or_default();
-        let stored: Vec<Seat> = serde_json::from_slice(&stored).unwrap_or_default();
-        let workers = view.workers().iter().filter(|it| **it != lease).count() as u64 + 1;
+        let stored = view
+            .value(&keys.isolation())
+            .and_then(|it| serde_json::from_slice(&it).ok());
+        let stored: Vec<Seat> = stored.unwrap_or_default();
         let mut taken = stored.clone();
         for seat in &mut taken {
             let has_ended = |(id, token): &mut (String, i64)| {
@@ -54,25 +54,24 @@ impl Budget {
                     || seat.lease == lease && has_started()
             };
             if seat.claim.take_if(has_ended).is_some() {
-                let end = seat.until.min(now);
+                let (end, workers) = (seat.until.min(now), workers(view, seat.lease));
                 let missing = WORKERS_PER_SEAT.saturating_sub(workers);
                 let pause = end.saturating_sub(seat.since).saturating_mul(missing) / workers;
                 seat.until = end.saturating_add(pause);
             }
         }
         taken.retain(|seat| seat.until > now);
-        let seats = ((workers / WORKERS_PER_SEAT) as usize).clamp(1, SEATS_MAX);
         Self {
             stored,
             taken,
-            seats,
             lease,
             now,
         }
     }
 
-    pub fn has_seat(&self) -> bool {
-        self.taken.len() < self.seats
+    pub fn has_seat(&self, view: &impl View) -> bool {
+        let seats = (workers(view, self.lease) / WORKERS_PER_SEAT) as usize;
+        self.taken.len() < seats.clamp(1, SEATS_MAX)
     }
 
     /// Records an isolation, which exceeds the budget if the queue has no other work.
@@ -95,6 +94,11 @@ impl Budget {
         let value = || serde_json::to_vec(&self.taken).unwrap_or_default();
         (self.taken != self.stored).then(|| put(&keys.isolation(), value().into(), 0))
     }
+}
+
+/// Counts the workers, including that of `lease`, which may be between two claims.
+fn workers(view: &impl View, lease: i64) -> u64 {
+    view.workers().iter().filter(|it| **it != lease).count() as u64 + 1
 }
 
 /// Returns the first parked suspect whose tenant is below its limit.

@@ -1,5 +1,5 @@
 //! Plans the transitions that no call asks for: jobs that are due or whose set has finished become
-//! available, and obsolete keys are deleted.
+//! available, isolations end, and obsolete keys are deleted.
 //!
 //! They follow from the state alone, and each step makes a bounded number. The leader proposes
 //! empty steps for the rest, so that they do not depend on a worker.
@@ -7,6 +7,7 @@
 use baton_proto::etcdserverpb::RequestOp;
 use bytes::Bytes;
 
+use super::isolation::Budget;
 use super::{Planner, Rules, View, sets};
 use crate::job_queue::policy::PARKED;
 use crate::job_queue::{Dir, JobMetadata, Keys, Tags};
@@ -41,8 +42,11 @@ impl<R: Rules> Planner<'_, R> {
             ops.extend(self.make_available(view, id, &keys.waiting(id)));
             ops.push(delete(&keys.open_set(Tags::of(id).after)));
         }
-        if view.has_delivery_keys() && super::len(view) == 0 {
-            ops.extend(clear(view, Dir::Delivery));
+        if view.has_delivery_keys() {
+            match super::len(view) {
+                0 => ops.extend(clear(view, Dir::Delivery)),
+                _ => ops.extend(Budget::of(view, keys, 0, step.now).into_op(keys)),
+            }
         }
         if is_upkeep {
             self.upkeep(view, &mut ops);

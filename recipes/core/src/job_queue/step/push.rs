@@ -57,7 +57,7 @@ pub(super) fn tags(job: &QueuePush) -> Tags {
     Tags::of_names([&job.tenant, &job.part_of, &job.after])
 }
 
-pub(super) fn on_duplicate(job: &QueuePush) -> OnDuplicate {
+fn on_duplicate(job: &QueuePush) -> OnDuplicate {
     job.on_duplicate.try_into().unwrap_or_default()
 }
 
@@ -196,7 +196,7 @@ impl<R: Rules> Planner<'_, R> {
             if R::HAS_RELATIONS
                 && let Some(holder) = existing.as_ref().or(predecessor.as_ref())
             {
-                sets::check_duplicate(job, holder)?;
+                sets::check_duplicate(job, holder, mode)?;
             }
             if let Some(id) = existing {
                 let index = index as u32;

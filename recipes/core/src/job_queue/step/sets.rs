@@ -10,7 +10,7 @@ use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::QueuePush;
 use baton_proto::v1::OnDuplicate;
 
-use super::push::{on_duplicate, tags};
+use super::push::tags;
 use super::{Planner, Rules, View};
 use crate::job_queue::{Dir, Keys, Tags};
 use crate::txn::{delete, put};
@@ -22,9 +22,13 @@ const OPEN_MS: u64 = 7 * 86_400_000;
 pub(super) type Named = BTreeMap<u64, bool>;
 
 /// Checks a job whose deduplication key belongs to the job `holder`, which may stand in for it.
-pub(super) fn check_duplicate(job: &QueuePush, holder: &str) -> Result<(), String> {
+pub(super) fn check_duplicate(
+    job: &QueuePush,
+    holder: &str,
+    mode: OnDuplicate,
+) -> Result<(), String> {
     let [own, other] = [tags(job), Tags::of(holder)].map(|it| (it.part_of, it.after));
-    if own == other || own == (0, 0) && on_duplicate(job) != OnDuplicate::Replace {
+    if own == other || own == (0, 0) && mode == OnDuplicate::Skip {
         return Ok(());
     }
     Err(format!(
