@@ -107,6 +107,8 @@ enum Command {
     Worker(jobs::Worker),
     /// Compares job queues on Baton, Redis and PostgreSQL under the same workload.
     Queues(queues::Options),
+    /// Checks that a job costs the server little more with many tenants, or in a large set.
+    JobRelations(queues::relations::Options),
     /// Checks that SDK sessions keep their locks through a leader kill and a rolling restart, and measures the cost of a session.
     Sessions(acceptance::sessions::Options),
     /// A generator process of `sessions` and `mixed`.
@@ -173,6 +175,7 @@ async fn run(command: Command) -> Result<()> {
         Command::Profile(options) => profile::run(&options).await,
         Command::Locks { targets, shape } => locks::run(&targets, &shape).await,
         Command::Jobs(options) => jobs::run(&options).await,
+        Command::JobRelations(options) => queues::relations::run(&options).await,
         Command::Queues(options) => queues::run(&options).await,
         Command::Sessions(options) => acceptance::sessions::run(&options).await,
         Command::SessionClients { plan } => acceptance::fleet::process::run(&plan).await,

@@ -13,4 +13,4 @@ pub mod sessions;
 pub mod shards;
 pub mod soak;
 pub mod sparse_locks;
-mod verdict;
+pub mod verdict;

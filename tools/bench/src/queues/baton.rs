@@ -12,7 +12,7 @@ use super::client::{Client, VISIBILITY_TIMEOUT};
 use crate::grpc::Connection;
 use crate::rpc::PUSH_JOB;
 
-const QUEUE: &str = "jobs";
+pub const QUEUE: &str = "jobs";
 const WAIT_MS: u32 = 10_000;
 
 /// A client of `baton.v1`.

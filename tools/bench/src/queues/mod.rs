@@ -9,6 +9,7 @@ mod phases;
 mod postgres;
 mod process;
 mod redis;
+pub mod relations;
 
 use std::fmt::Write as _;
 use std::path::PathBuf;
