@@ -29,7 +29,7 @@ const ALTERNATIVES: usize = 3;
 /// The result of trying to claim jobs without waiting.
 enum TryClaim {
     Jobs(Vec<Job>),
-    Empty(Scan),
+    Empty(Box<Scan>),
 }
 
 impl Queue {
@@ -75,7 +75,7 @@ impl Queue {
             let mut scan = inner.scan(limit * inner.spread.get()).await?;
             if scan.limits.slots() == 0 {
                 scan.due = None;
-                return Ok(TryClaim::Empty(scan));
+                return Ok(TryClaim::Empty(Box::new(scan)));
             }
             // One promoting task per process, and one batch per call, is enough unless there is nothing else to do.
             let promoting = inner.promoting.try_lock();
@@ -88,7 +88,7 @@ impl Queue {
             drop(promoting);
             let spoken_for = if yield_to_waiters { scan.waiting } else { 0 };
             if scan.available.len().min(scan.limits.slots()) <= spoken_for {
-                return Ok(TryClaim::Empty(scan));
+                return Ok(TryClaim::Empty(Box::new(scan)));
             }
             let limit = limit.min(scan.limits.slots());
             let chosen = choose(
@@ -112,7 +112,7 @@ impl Queue {
         loop {
             let scan = match self.try_claim(limit, false).await? {
                 TryClaim::Jobs(jobs) => return Ok(jobs),
-                TryClaim::Empty(scan) => scan,
+                TryClaim::Empty(scan) => *scan,
             };
             let until_due = scan.due.map(|due| sleep_until_due(due, now_ms()));
             let woken = tokio::select! {

@@ -383,7 +383,15 @@ fn a_refused_follow_up_fails_the_job() {
 /// Starts a worker on one job, which has two follow-ups for `target`. That queue has room for one.
 async fn overflowing(server: &Server, queue: &Queue, target: &'static str) -> (Running, QueueView) {
     let view = QueueView::new(&server.client, target).unwrap();
-    view.update_policy(|it| it.capacity = Some(1))
+    let session = server.long_session().await;
+    let filler = baton_recipes::NewJob::new("filler").delay(HOUR);
+    session
+        .queue(target)
+        .unwrap()
+        .push_all([filler])
+        .await
+        .unwrap();
+    view.update_policy(|it| it.capacity = Some(2))
         .await
         .unwrap();
     queue.push("job").await.unwrap();

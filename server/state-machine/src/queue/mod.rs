@@ -257,6 +257,11 @@ impl State {
         step::outlook(&self.queue_view(keys, archive), keys, now, limit)
     }
 
+    /// Whether a claim at `now` would find only suspects that exceed the isolation budget.
+    pub fn has_only_excess_suspects(&self, keys: &Keys, now: u64, archive: &dyn Archive) -> bool {
+        step::has_only_excess_suspects(&self.queue_view(keys, archive), keys, now)
+    }
+
     /// Returns the time at which an empty step will change a queue, or 0 if it does at `now`.
     pub fn next_queue_upkeep(&self, keys: &Keys, now: u64, archive: &dyn Archive) -> Option<u64> {
         let step = QueueStep {

@@ -15,7 +15,7 @@ use super::rate::RateLimit;
 use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
 use crate::job_queue::policy::{BATCH_MAX, PARKED};
 use crate::job_queue::{
-    Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Policy, Run, Tags, id,
+    Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Run, Tags, id,
 };
 use crate::txn::{delete, put};
 use crate::wait_queue;
@@ -173,7 +173,7 @@ impl<R: Rules> Planner<'_, R> {
             let read = || Budget::of(view, keys, claim.lease, self.step.now);
             !(R::LIMITS_ISOLATION && claim.isolate)
                 || budget.get_or_init(read).has_seat(view)
-                || !self.has_other_work(view, &policy)
+                || !has_other_work(view, keys, policy.attempts)
         });
         let mut available = view.available().peekable();
         let parked = next_parked(view, keys).filter(|parked| {
@@ -274,15 +274,6 @@ impl<R: Rules> Planner<'_, R> {
         ids
     }
 
-    /// Whether a job other than a suspect may be available.
-    fn has_other_work(&self, view: &impl View, policy: &Policy) -> bool {
-        view.available().enumerate().any(|(index, job)| {
-            let attempt = view.find(&self.keys.key(Dir::Attempt, &job.id));
-            index == OVERDUE_MAX
-                || !as_held(view, &job, attempt.as_ref()).is_suspect(policy.attempts)
-        })
-    }
-
     /// Returns the operations that record the last tenant that a claim serves at each priority.
     fn pass_turns(&self, view: &impl View, ids: &[String]) -> impl Iterator<Item = RequestOp> {
         ids.chunk_by(|a, b| id::priority(a) == id::priority(b))
@@ -323,6 +314,22 @@ impl<R: Rules> Planner<'_, R> {
         }
         R::dispose(self, view, job, disposition, Vec::new(), plan);
     }
+}
+
+/// Whether a job other than a suspect may be available.
+fn has_other_work(view: &impl View, keys: &Keys, max_attempts: Option<u32>) -> bool {
+    view.available().enumerate().any(|(index, job)| {
+        let attempt = view.find(&keys.key(Dir::Attempt, &job.id));
+        index == OVERDUE_MAX || !as_held(view, &job, attempt.as_ref()).is_suspect(max_attempts)
+    })
+}
+
+/// Whether a claim would find only suspects that exceed the isolation budget. The worker's limit on
+/// attempts is unknown, so one crash counts.
+pub fn has_only_excess_suspects(view: &impl View, keys: &Keys, now: u64) -> bool {
+    view.find(&keys.isolation()).is_some()
+        && !Budget::of(view, keys, 0, now).has_seat(view)
+        && !has_other_work(view, keys, Some(1))
 }
 
 /// Describes an available job as if the next revision had claimed it.

@@ -29,7 +29,7 @@ use baton_proto::log::{
     QueueClaim, QueueDelivery, QueueFinish, QueuePush, QueueStep, QueueStepResult,
 };
 
-pub use claim::{Outlook, delivered, outlook};
+pub use claim::{Outlook, delivered, has_only_excess_suspects, outlook};
 pub use completion::Completion;
 pub use promotion::PROMOTE_MAX;
 pub use push::{push_op, pushed};

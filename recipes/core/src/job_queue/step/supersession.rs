@@ -70,10 +70,13 @@ impl<R: Rules> Planner<'_, R> {
             return Vec::new();
         };
         let (dead, mut ops) = (String::from_utf8_lossy(&dead), vec![delete(&marker)]);
-        // Deleting a part of another set would let that set finish without it.
-        let stands_in = [0, Tags::of(id).part_of].contains(&Tags::of(&*dead).part_of);
+        let stands_in = match Tags::of(&*dead).part_of {
+            0 => replaces,
+            // The set then waits for the new part. Another set would finish without its part.
+            set => set == Tags::of(id).part_of,
+        };
         match view.pair(self.keys.key(Dir::Dead, &dead)) {
-            Some(_) if replaces && stands_in => ops.extend(deletion(&self.keys, &dead)),
+            Some(_) if stands_in => ops.extend(deletion(&self.keys, &dead)),
             entry => ops.extend(entry.as_ref().map(supersede_dead)),
         }
         ops

@@ -12,7 +12,7 @@ use rand::{Rng, SeedableRng};
 use tokio::task::consume_budget;
 use tokio::time::{Instant, sleep_until};
 
-use super::queue::{Queue, random};
+use super::queue::{Queue, now, random, read_state};
 use super::selectors::Selector;
 use super::step::has_job_options;
 use crate::base::core_thread;
@@ -103,7 +103,14 @@ async fn choose(
         }
         consume_budget().await;
         if queue.claimable(coordinator, 1)? > 0 {
-            (chosen, earliest) = (Some(index), time);
+            // The planner waives the isolation budget, because it cannot see the other queues.
+            let is_last_resort = read_state(coordinator, |state, values| {
+                state.has_only_excess_suspects(&queue.keys, now(coordinator), values)
+            })?;
+            match is_last_resort {
+                true => chosen = chosen.or(Some(index)),
+                false => (chosen, earliest) = (Some(index), time),
+            }
         } else if let Some(selector) = selector {
             selector.refresh(index);
         }

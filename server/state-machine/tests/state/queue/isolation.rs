@@ -184,3 +184,19 @@ fn suspects_get_every_worker_while_the_queue_has_no_other_job() {
         assert!(world.step(step).jobs[0].isolated);
     }
 }
+
+#[test]
+fn a_queue_yields_to_other_queues_while_it_has_only_suspects_and_no_seat() {
+    let yields = |world: &World| {
+        world
+            .state
+            .has_only_excess_suspects(&keys(), NOW, &world.rows)
+    };
+    let (mut world, mut step) = (after_crashes(2), claim(9));
+    assert!(!yields(&world));
+    step.claims[0].isolate = true;
+    world.step(step);
+    assert!(yields(&world));
+    world.step(push([job("other")]));
+    assert!(!yields(&world));
+}

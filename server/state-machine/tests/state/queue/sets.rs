@@ -132,3 +132,11 @@ fn a_waiting_job_cannot_have_a_set_a_group_a_delay_or_a_deduplication_mode() {
         assert_eq!(awaited().0.rejected(push([job])), ApplyError::Malformed);
     }
 }
+
+#[test]
+fn pushing_a_dead_part_again_continues_its_set() {
+    let (mut world, running) = awaited();
+    world.step(fail_fatally(&running));
+    world.step(push([part(keyed("again", Skip))]));
+    assert_eq!(world.drain(0), ["again", "waiter"]);
+}

@@ -163,8 +163,11 @@ impl Model {
             }
             let is_newest_dead = job.died.is_some() && !job.is_outdated;
             job.is_outdated |= is_newest_dead;
-            let stands_in = job.spec.part_of.is_empty() || job.spec.part_of == new.part_of;
-            !(is_newest_dead && replaces && stands_in)
+            let stands_in = match job.spec.part_of.as_str() {
+                "" => replaces,
+                set => set == new.part_of,
+            };
+            !(is_newest_dead && stands_in)
         });
     }
 
