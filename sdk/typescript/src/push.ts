@@ -1,6 +1,5 @@
 // The options of a new job, and its encoding for a push or a follow-up.
 
-import type { Capability } from "./capability.js";
 import { Invalid } from "./errors.js";
 import { encodePayload, type Encoding } from "./payload.js";
 import * as validate from "./validate.js";
@@ -129,7 +128,7 @@ export function encodeJob(
 }
 
 /** @internal Returns the option of `jobs` that needs the newest capability, if any needs one. */
-export function gatedOption(jobs: readonly EncodedJob[]): { option: string; capability: Capability } | undefined {
+export function gatedOption(jobs: readonly EncodedJob[]): (typeof GATED)[number] | undefined {
   return GATED.find(({ field }) => jobs.some((job) => job[field] !== undefined));
 }
 
