@@ -53,7 +53,7 @@ func TestWaitsThatGiveUpLeaveTheWaitQueue(t *testing.T) {
 	awaitLine(t, s, "a", 2)
 	cancel()
 	is(t, receive(t, waiter), context.Canceled)
-	equal(t, len(line(t, s, "a")), 1)
+	awaitLine(t, s, "a", 1)
 }
 
 func TestConcurrentTriesGetBusyOrTheLock(t *testing.T) {
