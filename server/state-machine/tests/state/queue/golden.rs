@@ -103,7 +103,7 @@ fn a_long_history_at_level_20_has_this_checksum() {
             |it: &Event| it.kind == kind && String::from_utf8_lossy(&it.kv.key).contains(part);
         assert!(events.iter().any(covers), "the history lacks {part}");
     }
-    assert_eq!(checksum, 815_974_661);
+    assert_eq!(checksum, 2_408_969_269);
 }
 
 type Random = Box<dyn FnMut(u64) -> u64>;

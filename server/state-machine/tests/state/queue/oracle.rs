@@ -9,7 +9,7 @@ use baton_recipes_core::job_queue::{JobEvent, JobMetadata};
 use baton_state_machine::{Applied, Effect, QUOTA_METADATA_LEVEL};
 
 use super::*;
-use crate::world::Request;
+use crate::world::{Request, delete};
 
 #[derive(Default)]
 pub(super) struct Oracle {
@@ -105,6 +105,10 @@ fn count(applied: &Applied, event: JobEvent) -> u64 {
 fn check_follow_ups(world: &World, mut step: QueueStep) {
     step.claims.clear();
     let (mut together, mut separate) = (limited(world, None, None), limited(world, None, None));
+    // A step updates the isolation budget last, which would be before the separate pushes.
+    for world in [&mut together, &mut separate] {
+        world.apply(delete(&keys().path(Dir::Delivery, "isolation")));
+    }
     let before = world.state.queue_len(&keys());
     together.step(step.clone());
     let mut bare = step.clone();
