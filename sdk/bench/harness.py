@@ -1,4 +1,4 @@
-"""Paths, processes and command-line helpers of both benchmarks."""
+"""Paths, processes and command-line helpers of the benchmarks."""
 
 import argparse
 import os

@@ -29,6 +29,7 @@ class Server:
     token: str = ""
     variables: dict[str, str] = field(default_factory=dict)  # The environment that an SDK needs to connect.
     followers: list[str] = field(default_factory=list)
+    leader: int = 0  # An index into `processes`.
 
     def shut_down(self) -> None:
         for process in self.processes:
@@ -118,7 +119,7 @@ def start_cluster(stack: ExitStack, program: str, size: int = 3, secure: bool = 
             continue
         for url, member in statuses.items():
             if all(other.get("leader") == member["header"]["member_id"] for other in statuses.values()):
-                server = Server(url, members, followers=[other for other in clients if other != url])
+                server = Server(url, members, followers=[other for other in clients if other != url], leader=clients.index(url))
                 if secure:
                     server.token = enable_authentication(url)
                     server.variables = {"BATON_CACERT": tls["peer-trusted-ca-file"], "BATON_USER": f"{USER}:{PASSWORD}"}
@@ -174,7 +175,7 @@ def start_zookeeper(stack: ExitStack) -> Server:
             modes = [zookeeper_status(url).get("Mode", "") for url in clients]
             if sorted(modes) == ["follower", "follower", "leader"]:
                 leader = clients.pop(modes.index("leader"))
-                return Server(leader, members, variables=variables, followers=clients)
+                return Server(leader, members, variables=variables, followers=clients, leader=modes.index("leader"))
     raise BenchmarkError(f"ZooKeeper did not form a cluster. The server log ends with:\n{log.read_text()[-2000:]}")
 
 

@@ -256,7 +256,7 @@ def main() -> None:
     defaults = " ".join(map(str, DEFAULT_WORKLOADS))
     parser.add_argument("--workload", type=parse_workload, nargs="+", action="extend", help=f"default: {defaults}")
     parser.add_argument("--rounds", type=positive, default=3, help="number of rounds (default: %(default)s)")
-    parser.add_argument("--seconds", type=duration, default=2, help="length of a measurement (default: %(default)s)")
+    parser.add_argument("--seconds", type=duration, default=3, help="length of a measurement (default: %(default)s)")
     parser.add_argument("--warmup", type=duration, help="warm-up seconds per workload (default: depends on the language)")
     options = parser.parse_args()
     languages = [LANGUAGES[name] for name in options.language or LANGUAGES]

@@ -1,9 +1,8 @@
-import java.net.URI;
 import java.util.concurrent.Callable;
 import java.util.function.Function;
 import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
-import org.apache.curator.retry.RetryOneTime;
+import org.apache.curator.retry.RetryForever;
 
 /** Locks on ZooKeeper. A separate class, so that the other clients run without Curator's jars. */
 final class CuratorLocks {
@@ -11,11 +10,12 @@ final class CuratorLocks {
 
     private CuratorLocks() {}
 
-    static Function<String, Callable<AutoCloseable>> connect(String url) {
+    static Function<String, Callable<AutoCloseable>> connect(String urls, int ttlSeconds) {
         var client = CuratorFrameworkFactory.builder()
-                .connectString(URI.create(url).getAuthority())
-                .ensembleTracker(false) // Stays on the given member.
-                .retryPolicy(new RetryOneTime(RETRY_MILLIS))
+                .connectString(urls.replace("http://", ""))
+                .sessionTimeoutMs(1000 * ttlSeconds)
+                .ensembleTracker(false) // Stays on the given members.
+                .retryPolicy(new RetryForever(RETRY_MILLIS))
                 .build();
         client.start();
         return name -> {

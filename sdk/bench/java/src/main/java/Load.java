@@ -3,16 +3,20 @@ import baton.JobQueue;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Scanner;
+import java.util.concurrent.Callable;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.LongAdder;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.IntFunction;
 
 /** Generates load from threads: Load SYSTEM URL NAME. The benchmark's README describes the input and output. */
 final class Load {
     private static final String PAYLOAD = "x".repeat(100);
     private static final LongAdder CALLS = new LongAdder();
+    private static final long HOLD_NANOS = 100_000;
 
-    private interface Call {
+    interface Call {
         void run() throws Exception;
     }
 
@@ -40,13 +44,31 @@ final class Load {
         };
     }
 
-    private static void exitOnFailure(Call call) {
+    static void exitOnFailure(Call call) {
         try {
             call.run();
         } catch (Exception error) {
             error.printStackTrace();
             System.exit(1);
         }
+    }
+
+    /** Returns each contender's cycle on the shared lock. */
+    private static IntFunction<Call> handoffs(List<Callable<AutoCloseable>> contenders) {
+        AtomicInteger holder = new AtomicInteger();
+        return caller -> () -> {
+            AutoCloseable held = contenders.get(caller).call();
+            int previous = holder.getAndSet(caller);
+            // An empty critical section would hide a second holder.
+            LockSupport.parkNanos(HOLD_NANOS);
+            if (holder.get() != caller) {
+                throw new IllegalStateException("two contenders hold the lock at once");
+            }
+            held.close();
+            if (previous == caller) {
+                CALLS.decrement(); // Not a handoff, but repeat() counts every call.
+            }
+        };
     }
 
     private static void serve(String system, String url, String name) throws Exception {
@@ -57,6 +79,7 @@ final class Load {
             var lock = locks.apply(name + "/" + caller);
             return () -> lock.call().close();
         };
+        List<Callable<AutoCloseable>> contenders = new ArrayList<>();
         AutoCloseable running = () -> {};
         Scanner input = new Scanner(System.in);
         while (input.hasNext()) {
@@ -66,6 +89,12 @@ final class Load {
                 case "work" -> running = queue.work(concurrency, job -> {});
                 case "push" -> running = repeat(concurrency, caller -> () -> queue.push(PAYLOAD));
                 case "lock" -> running = repeat(concurrency, cycles);
+                case "handoff" -> {
+                    while (contenders.size() < concurrency) {
+                        contenders.add(Locks.connect(system, url).apply(name + "/contended"));
+                    }
+                    running = repeat(concurrency, handoffs(contenders));
+                }
                 case "stop" -> running.close();
                 default -> {}
             }
