@@ -111,10 +111,12 @@ impl Queue {
         dead: impl IntoIterator<Item = &'a JobId>,
     ) -> Result<u64, Error> {
         let ids: Vec<String> = dead.into_iter().map(JobId::to_string).collect();
-        let (view, named) = (self.view(), ids.len());
-        let mut revival = Revival::of(&view.reader(), &self.inner.keys, &ids).await?;
-        while let Some(txn) = revival.next_supersession(&view.reader()).await? {
-            view.write(txn).await?;
+        let (session, named) = (self.inner.session(), ids.len());
+        let mut revival = Revival::of(session, &self.inner.keys, &ids).await?;
+        while let Some(request) = revival.next_supersession(session).await? {
+            session
+                .retry_txn("supersede jobs", &Txn { request })
+                .await?;
         }
         let ids = revival
             .order(&ids)

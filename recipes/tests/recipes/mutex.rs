@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_client::{Client, Delete, Options, Put, Txn};
+use baton_client::{Delete, Put, Txn};
 use baton_recipes::{Error, LossReason, MutexGuard, Session, SessionState};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use futures_util::StreamExt;
@@ -488,17 +488,8 @@ on_both! {
     }
 
     async fn lock_waits_while_the_server_is_unreachable(server: Server) {
-        let proxy = server.proxy().await.0;
         let timeout = Duration::from_millis(100);
-        let options = Options { request_timeout: timeout, ..Options::default() };
-        let client = Client::with_options([proxy.address()], options).unwrap();
-        // The short timeout also applies to the lease grant.
-        let session = loop {
-            match Session::open(&client, Duration::from_secs(600)).await {
-                Ok(session) => break session,
-                Err(error) => assert!(matches!(error, Error::Client(_)), "{error}"),
-            }
-        };
+        let (proxy, session) = server.session_with_request_timeout(timeout).await;
         proxy.cut();
         let mut lock = session.mutex("m").lock().into_future();
         let waited = tokio::time::timeout(timeout * 5, &mut lock).await;

@@ -40,6 +40,22 @@ on_both! {
         assert!(<[Error; 4]>::from(errors.clone()).iter().all(is_unavailable), "{errors:?}");
     }
 
+    async fn a_revival_outlasts_request_timeouts(server: Server) {
+        let queue = server.session().await.queue("q").unwrap();
+        queue.push("job").await.unwrap();
+        let job = queue.pop().await.unwrap();
+        let id = job.id().clone();
+        job.bury("failed").await.unwrap();
+        let timeout = Duration::from_millis(100);
+        let (proxy, session) = server.session_with_request_timeout(timeout).await;
+        let queue = session.queue("q").unwrap();
+        proxy.cut();
+        let mut revival = Box::pin(queue.revive([&id]));
+        tokio::time::timeout(timeout * 5, &mut revival).await.unwrap_err();
+        proxy.heal();
+        assert_eq!(revival.await.unwrap(), 1);
+    }
+
     async fn a_lost_session_releases_each_hold_when_its_work_has_stopped(server: Server) {
         let (proxy, _sessions, session) = server.session_for_outage(Duration::ZERO).await;
         let running = session.mutex("running").lock().await.unwrap();

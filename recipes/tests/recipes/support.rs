@@ -68,6 +68,26 @@ impl Server {
         (proxy, Session::open(&client, ttl).await.unwrap())
     }
 
+    /// Opens a long session through a proxy, with a client whose requests time out.
+    pub async fn session_with_request_timeout(
+        &self,
+        request_timeout: Duration,
+    ) -> (Proxy, Session) {
+        let proxy = self.proxy().await.0;
+        let options = Options {
+            request_timeout,
+            ..Options::default()
+        };
+        let client = Client::with_options([proxy.address()], options).unwrap();
+        // The timeout also applies to the lease grant.
+        loop {
+            match Session::open(&client, Duration::from_secs(600)).await {
+                Ok(session) => return (proxy, session),
+                Err(error) => assert!(matches!(error, Error::Client(_)), "{error}"),
+            }
+        }
+    }
+
     /// Opens a session through a proxy. Cutting the proxy makes it miss its deadline within 2 s,
     /// while its lease stays, as it does in an outage of the cluster.
     pub async fn session_for_outage(&self, grace: Duration) -> (Proxy, SessionManager, Session) {

@@ -10,11 +10,12 @@ use futures_util::future::try_join_all;
 use crate::Error;
 use crate::queue::QueueView;
 use crate::response::revision;
+use crate::session::Shared;
 
 /// Maximum number of concurrent lookups of jobs.
 const CONCURRENT_LOOKUPS: usize = 16;
 
-pub(in crate::queue) struct Remote<'a>(pub &'a Client);
+pub(super) struct Remote<'a>(pub &'a Client);
 
 /// Asks the server for a job, and returns the job's key if it is delayed or blocked.
 async fn waiting_key(client: &Client, keys: &Keys, id: &str) -> Result<Option<Bytes>, ClientError> {
@@ -67,12 +68,31 @@ impl Reader for Remote<'_> {
     }
 }
 
+/// A session retries its reads for as long as it lives.
+impl Reader for Shared {
+    type Error = Error;
+
+    async fn read(&self, request: TxnRequest) -> Result<(TxnResponse, i64), Error> {
+        let response = self.retry_txn("read jobs", &Txn { request }).await?;
+        let revision = revision(response.header.as_ref());
+        Ok((response, revision))
+    }
+
+    async fn indexed_keys(&self, keys: &Keys, ids: &[String]) -> Result<Option<Vec<Bytes>>, Error> {
+        Remote(&self.client).indexed_keys(keys, ids).await
+    }
+
+    fn error(error: ManageError) -> Error {
+        Remote::error(error)
+    }
+}
+
 impl QueueView {
-    pub(in crate::queue) fn reader(&self) -> Remote<'_> {
+    pub(super) fn reader(&self) -> Remote<'_> {
         Remote(&self.client)
     }
 
-    pub(in crate::queue) async fn write(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+    pub(super) async fn write(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
         Ok(self.client.txn(Txn { request }).await?)
     }
 }
