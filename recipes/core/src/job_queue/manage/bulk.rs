@@ -7,7 +7,7 @@ use baton_proto::v1::JobState;
 
 use super::entry::{Entry, sort_for_removal};
 use super::reader::{Reader, key_only, read_each, read_one};
-use super::remove::{removals, take_batch};
+use super::remove::{BATCH_JOBS, removals, take_batch};
 use super::revival::{Revival, Selection};
 use super::walk::{DeliveryOrder, Walk};
 use crate::job_queue::{Dir, Keys};
@@ -15,9 +15,6 @@ use crate::txn::{delete, nested, response, when};
 
 /// Jobs per read.
 const PAGE_JOBS: usize = 480;
-
-/// Maximum jobs per transaction. Each has up to 20 conditions and operations, and Baton allows 1024 in all by default.
-const BATCH_JOBS: usize = 50;
 
 /// A change of all jobs in some states. The executor runs each [`next`](Self::next) transaction and [records](Self::record) its
 /// response.

@@ -7,13 +7,10 @@ use baton_proto::etcdserverpb::TxnRequest;
 use super::entry::{Entry, sort_for_removal};
 use super::locate::locate;
 use super::reader::Reader;
-use super::remove::{removals, take_batch};
+use super::remove::{BATCH_JOBS, removals, take_batch};
 use super::{ManageError, check_id};
 use crate::job_queue::{Dir, Keys, promote};
 use crate::txn::{nested, when};
-
-/// Maximum jobs per transaction. Each has up to two conditions, and a server allows 128 by default.
-const BATCH_JOBS: usize = 50;
 
 /// The change that a [`ById`] makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

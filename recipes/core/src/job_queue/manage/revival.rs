@@ -6,13 +6,10 @@ use baton_proto::etcdserverpb::TxnRequest;
 
 use super::entry::Entry;
 use super::reader::{Reader, key_only, read_each, with_value};
-use super::remove::take_batch;
+use super::remove::{BATCH_JOBS, take_batch};
 use crate::job_queue::dead_letter::supersede_dead;
 use crate::job_queue::{Dir, Keys, independent_len, revive};
 use crate::txn::{if_modified, nested, when};
-
-/// Maximum jobs per transaction.
-const BATCH_JOBS: usize = 50;
 
 /// A dead job. It has no metadata, because a revival keeps all of its jobs in memory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
