@@ -70,8 +70,8 @@ impl Budget {
     }
 
     pub fn has_seat(&self, view: &impl View) -> bool {
-        let seats = (workers(view, self.lease) / WORKERS_PER_SEAT) as usize;
-        self.taken.len() < seats.clamp(1, SEATS_MAX)
+        let seats = || (workers(view, self.lease) / WORKERS_PER_SEAT) as usize;
+        self.taken.is_empty() || self.taken.len() < seats().clamp(1, SEATS_MAX)
     }
 
     /// Records an isolation, which exceeds the budget if the queue has no other work.
