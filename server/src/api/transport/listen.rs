@@ -116,18 +116,14 @@ fn explain(error: &io::Error, network: &str, address: &str) -> io::Error {
 
 /// Resolves `host`, preferring the first IPv4 address as Go does.
 fn resolve(host: &str, port: u16) -> io::Result<SocketAddr> {
-    let addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
+    let unresolved = |cause: io::Error| {
+        let text = format!("cannot resolve the listen host {host:?}: {cause}. Use an IP address");
+        io::Error::new(cause.kind(), text)
+    };
+    let addresses = (host, port).to_socket_addrs().map_err(unresolved)?;
     addresses
-        .iter()
-        .find(|address| address.is_ipv4())
-        .or_else(|| addresses.first())
-        .copied()
-        .ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::NotFound,
-                format!("{host} does not resolve to any address"),
-            )
-        })
+        .min_by_key(SocketAddr::is_ipv6)
+        .ok_or_else(|| unresolved(io::ErrorKind::NotFound.into()))
 }
 
 fn bind_tcp(address: SocketAddr, is_port_shared: bool) -> io::Result<TcpListener> {
