@@ -22,8 +22,8 @@ const PRODUCTS: [&str; 2] = ["baton", "etcd"];
 /// Options of `chaos availability`.
 ///
 /// Runs a catalogue of faults on Baton and etcd concurrently, each in its own cluster with the same load and flags, and reports
-/// the downtime that clients saw. A row in which Baton does worse is repeated to rule out noise, and the median is used. Exits
-/// with 1 if Baton is worse in any row.
+/// the downtime that clients saw. Each row shows the medians of its rounds.
+/// Exits with 1 if Baton is worse in any row.
 #[derive(clap::Args)]
 pub struct Availability {
     /// Runs only the rows with these names, or whose names contain one of these words, such as `leader-killed,disk`.
@@ -38,7 +38,7 @@ pub struct Availability {
     /// Overrides the fault duration of each row.
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seconds: Option<u64>,
-    /// Maximum number of rounds for a row in which Baton does worse.
+    /// Number of rounds for each row.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u8).range(1..))]
     rounds: u8,
     /// The etcd executable to compare with. Default: `etcd` in PATH.
@@ -56,7 +56,7 @@ impl Availability {
     pub fn run(self) -> Result<Outcome> {
         let rows = self.rows()?;
         if let Some(page) = &self.markdown {
-            // Fail now rather than after twenty minutes of measuring.
+            // Fail now rather than after an hour of measuring.
             fill(page, "")?;
         }
         let mut products = self.products()?;
@@ -188,8 +188,8 @@ impl Product {
     }
 }
 
-/// Runs a row on all products, and repeats it if the first did worse or a result is unclear.
-fn play(products: &mut [Product], row: Row, max_rounds: usize) -> Result<RowResult> {
+/// Runs a row on all products. A round counts only if it is clear for all of them.
+fn play(products: &mut [Product], row: Row, round_count: usize) -> Result<RowResult> {
     let mut rounds: Vec<Vec<Measurements>> = vec![Vec::new(); products.len()];
     let mut round = 0;
     loop {
@@ -198,7 +198,7 @@ fn play(products: &mut [Product], row: Row, max_rounds: usize) -> Result<RowResu
             row,
             products: play_once(products, &row, round)?,
         };
-        if played.products.iter().all(|(_, seen)| seen.is_ok()) {
+        if !played.is_unclear() {
             for (rounds, (_, seen)) in rounds.iter_mut().zip(&played.products) {
                 rounds.extend(seen.clone());
             }
@@ -208,9 +208,7 @@ fn play(products: &mut [Product], row: Row, max_rounds: usize) -> Result<RowResu
                 *seen = Ok(middle);
             }
         }
-        let is_worse = rounds[0].len() > 1 || !played.worse().is_empty();
-        let is_settled = !is_worse && !played.is_unclear();
-        if is_settled || round == max_rounds || interrupt::is_requested() {
+        if round == round_count || interrupt::is_requested() {
             return Ok(played);
         }
     }
