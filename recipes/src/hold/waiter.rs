@@ -556,7 +556,10 @@ impl Waiter {
     async fn removal_reason(&self) -> LossReason {
         match tokio::time::timeout(LOSS_REASON_TIMEOUT, self.removal_error()).await {
             Ok(Error::Lost(reason)) => reason,
-            _ => LossReason::Removed,
+            _ => {
+                self.shared.check_now();
+                LossReason::Removed
+            }
         }
     }
 

@@ -134,6 +134,8 @@ impl Keeper {
 
     fn extend_deadline(&mut self, renewal: Renewal) {
         self.until = self.until.max(deadline(renewal, self.shared.margin));
+        let doubted = &self.shared.doubted;
+        doubted.send_if_modified(|at| at.take_if(|at| *at <= renewal.sent).is_some());
     }
 
     fn publish(&self, is_safe: bool) {
@@ -179,6 +181,8 @@ impl Keeper {
     ) -> LossReason {
         let shared = self.shared.clone();
         let mut overdue = shared.overdue.subscribe();
+        let mut doubted = shared.doubted.subscribe();
+        doubted.mark_changed();
         let mut alarm = Alarm::new();
         // Renewals run concurrently, so that a stuck one does not block the next.
         let mut renewals = FuturesUnordered::new();
@@ -228,8 +232,10 @@ impl Keeper {
                     }
                 },
                 // Even while paused: a cleanup cannot settle once the lease is gone.
-                () = shared.check.notified() => {
-                    renewals.push(renew(&shared, is_suspended.then_some(self.incarnation)));
+                _ = doubted.changed() => {
+                    if doubted.borrow().is_some() {
+                        renewals.push(renew(&shared, is_suspended.then_some(self.incarnation)));
+                    }
                 }
                 _ = overdue.changed() => {
                     self.publish(*overdue.borrow() == 0);

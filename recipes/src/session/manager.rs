@@ -86,15 +86,17 @@ impl SessionManager {
     }
 
     /// Returns the current session if it is alive, and otherwise opens a new one. Concurrent
-    /// callers share one attempt, and its failure. A [suspended](SessionBuilder::grace) session is
-    /// not replaced: the call waits for its verdict, for at most the client's request timeout.
+    /// callers share one attempt, and its failure. If the session is
+    /// [suspended](SessionBuilder::grace), or an error suggests that its lease was revoked, the
+    /// call first waits for the cluster's verdict, for at most the client's request timeout.
     ///
     /// Cancel safe: the attempt continues for the other callers.
     ///
     /// # Errors
     /// [`Error::Lost`] once the manager is closed and its session has ended, and the same as [`SessionBuilder::open`].
     pub async fn session(&self) -> Result<Session, Error> {
-        if let Some(session) = self.current().filter(Session::is_alive) {
+        let is_usable = |it: &Session| it.is_alive() && it.shared().doubted.borrow().is_none();
+        if let Some(session) = self.current().filter(is_usable) {
             return Ok(session);
         }
         tokio::select! {
@@ -261,9 +263,15 @@ impl SessionManager {
     async fn current_or_new(&self) -> Result<Session, Error> {
         if let Some(session) = self.current() {
             let client = self.client();
-            match within(client.request_timeout(), client, session.shared().live()).await {
+            match within(
+                client.request_timeout(),
+                client,
+                session.shared().verified(),
+            )
+            .await
+            {
                 Err(Error::Lost(_)) => {}
-                verdict => return verdict.map(|_| session),
+                verdict => return verdict.map(|()| session),
             }
         }
         self.builder().open().await

@@ -233,7 +233,7 @@ impl SessionBuilder {
             settled: watch::Sender::new(()),
             overdue: watch::channel(0).0,
             cleanups: watch::channel(0).0,
-            check: tokio::sync::Notify::new(),
+            doubted: watch::Sender::default(),
             marker: AtomicI64::new(marker),
             marker_lock: tokio::sync::Mutex::default(),
             runtime: tokio::runtime::Handle::current(),

@@ -51,8 +51,8 @@ pub(crate) struct Shared {
     pub(super) overdue: watch::Sender<usize>,
     /// Number of [cleanups](Cleanup) in progress.
     pub(super) cleanups: watch::Sender<usize>,
-    /// Notified when an error suggests that the lease is gone.
-    pub(super) check: tokio::sync::Notify,
+    /// Time of the last sign that the lease is gone. A later renewal clears it.
+    pub(super) doubted: watch::Sender<Option<BootInstant>>,
     /// Last known mod revision of the session's key, or 0 if it was never written. Every create is conditional on it.
     pub(super) marker: AtomicI64,
     /// Serializes writes of the session's key, which would otherwise invalidate each other's conditions.
@@ -230,7 +230,18 @@ impl Shared {
 
     /// Triggers an immediate renewal, to find out whether the lease is gone.
     pub(crate) fn check_now(&self) {
-        self.check.notify_one();
+        self.doubted.send_replace(Some(BootInstant::now()));
+    }
+
+    /// Like [`live`](Self::live), but also waits for the result of a [check](Self::check_now).
+    pub(super) async fn verified(&self) -> Result<(), Error> {
+        let mut doubted = self.doubted.subscribe();
+        tokio::select! {
+            biased;
+            reason = self.lost() => return Err(Error::Lost(reason)),
+            _ = doubted.wait_for(Option::is_none) => {}
+        }
+        self.live().await.map(drop)
     }
 
     /// Returns the FIFO mutex of a name.

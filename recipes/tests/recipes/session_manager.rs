@@ -4,8 +4,9 @@ use std::future::pending;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use baton_client::Client;
+use baton_client::{Client, Delete};
 use baton_recipes::{Error, Grant, LossReason, Session, SessionManager};
+use baton_test_cluster::grpc_proxy::Action;
 use futures_util::FutureExt;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
@@ -40,6 +41,25 @@ fn candidate(
 }
 
 on_both! {
+    async fn after_a_lost_hold_the_session_is_replaced_only_if_it_was_revoked(server: Server) {
+        for (is_revoked, is_check_slow) in [(true, false), (true, true), (false, false), (false, true)] {
+            let (proxy, client) = server.proxy().await;
+            let sessions = SessionManager::new(Session::builder(&client).ttl(Duration::from_secs(600)));
+            let session = sessions.session().await.unwrap();
+            let guard = session.mutex("m").lock().await.unwrap();
+            if is_check_slow {
+                proxy.always(Action::Delay(Duration::from_millis(300)), |path, _| path.ends_with("/LeaseKeepAlive"));
+            }
+            if is_revoked {
+                server.client.revoke(session.id().lease()).await.unwrap();
+            } else {
+                server.client.delete(Delete::key(&guard.fence().key)).await.unwrap();
+            }
+            guard.lost().await;
+            assert_eq!(sessions.session().await.unwrap().id() != session.id(), is_revoked);
+        }
+    }
+
     async fn a_candidate_outlives_an_outage_longer_than_the_ttl(server: Server) {
         let (proxy, client) = server.proxy().await;
         let (task, mut terms) = candidate(&manager(&client));

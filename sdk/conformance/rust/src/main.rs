@@ -332,11 +332,6 @@ impl Driver {
                 Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
                     return Err(connection::closed());
                 }
-                // A hold learns of a revocation before its session does, and the next command needs a new session.
-                Err(error @ Error::Lost(LossReason::Revoked)) => {
-                    session.lost().await;
-                    return Err(error.into());
-                }
                 result => result?,
             }
         } else {
