@@ -10,6 +10,7 @@ use super::effects;
 use super::known_revisions::KnownRevisions;
 use crate::history::{History, Operation, Outcome, Request, Response};
 use crate::model::{Change, Model, covers};
+use crate::workload::recipes;
 
 /// Matches indeterminate operations with the revisions that no acknowledged write explains.
 #[derive(Debug)]
@@ -253,22 +254,28 @@ impl<'a> Services<'a> {
     /// Returns whether the services could have made these changes: one put per revision, or the deletion of the keys of several
     /// abandoned calls.
     pub fn explain(&self, changes: &[Change]) -> bool {
-        let written = match changes {
-            [Change::Put(kv)] => kv.value.is_empty() || self.values.contains(&kv.value),
-            _ => changes
-                .iter()
-                .all(|change| matches!(change, Change::Delete(_))),
-        };
-        written
-            && changes
-                .iter()
-                .all(|change| self.stands_in_line(change.key()))
+        match changes {
+            [Change::Put(kv)] => {
+                self.stands_in_line(&kv.key)
+                    && (kv.value.is_empty() || self.values.contains(&kv.value))
+            }
+            // A member's cleaner batches these keys with those of the recipes' `Hold` calls.
+            _ => changes.iter().all(|change| {
+                matches!(change, Change::Delete(key) if self.stands_in_line(key) || is_recipe_key(key))
+            }),
+        }
     }
 
     fn stands_in_line(&self, key: &Bytes) -> bool {
         let name = key.iter().rposition(|&byte| byte == b'/');
         self.keys.contains(key) || name.is_some_and(|end| self.names.contains(&key[..end]))
     }
+}
+
+/// Returns whether a key belongs to the recipes, whose requests are not recorded.
+pub fn is_recipe_key(key: &[u8]) -> bool {
+    let mut prefixes = recipes::PREFIXES.iter();
+    prefixes.any(|prefix| key.starts_with(prefix.as_bytes()))
 }
 
 #[cfg(test)]
@@ -297,6 +304,14 @@ mod tests {
         let services = Services::of(&history);
         assert!(services.explain(&[gone("job/a"), gone("job/b")]));
         assert!(!services.explain(&[gone("job/a"), gone("job/c")]));
+    }
+
+    #[test]
+    fn a_batch_of_abandoned_keys_may_delete_a_recipe_key_but_not_write_one() {
+        let history = locks(&[10]);
+        let services = Services::of(&history);
+        assert!(services.explain(&[gone("job/a"), gone("recipes/lock/b/1")]));
+        assert!(!services.explain(&[gone("job/a"), put("recipes/lock/b/1", 0)]));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use baton_proto::mvccpb::Event;
 use bytes::Bytes;
 
-use super::attribution::{Explanations, Leases, Services};
+use super::attribution::{Explanations, Leases, Services, is_recipe_key};
 use super::effects::{self, Kind};
 use super::event_log::{self, EventLog, Revision};
 use super::known_revisions::KnownRevisions;
@@ -18,7 +18,6 @@ use super::response_match::{self, format_kv};
 use crate::history::{History, Operation, Outcome, Request, Response};
 use crate::model::{Change, Model};
 use crate::verdict::{Judgement, Violation};
-use crate::workload::recipes;
 
 /// The checker's name.
 pub const CHECKER: &str = "revisions";
@@ -151,7 +150,7 @@ impl<'a> Replay<'a> {
         if claiming.is_empty() {
             if self.leases.ended(&changes) {
                 self.judgement.count("lease ends", 1);
-            } else if are_of_recipes(&changes) {
+            } else if changes.iter().all(|change| is_recipe_key(change.key())) {
                 self.judgement.count("revisions of recipes", 1);
             } else if !self.services.explain(&changes) {
                 self.explanations.offer(&self.model, base, &changes);
@@ -318,15 +317,6 @@ impl<'a> Replay<'a> {
         }
         (hints, operations)
     }
-}
-
-/// Returns whether recipes made these changes. Their requests are not recorded.
-fn are_of_recipes(changes: &[Change]) -> bool {
-    let is_one = |key: &[u8]| {
-        let mut prefixes = recipes::PREFIXES.iter();
-        prefixes.any(|prefix| key.starts_with(prefix.as_bytes()))
-    };
-    changes.iter().map(Change::key).all(|key| is_one(key))
 }
 
 fn is_put(event: &Event) -> bool {
