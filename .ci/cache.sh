@@ -11,13 +11,11 @@ inputs() {
         ;;
     sdks) set -- . "$no_rust_tests" ;;
     sdk_lints) set -- sdk examples packaging/helm packaging/helm-tests ;;
-    sdk_packages) set -- sdk/{go,java,python,typescript} {client,recipes}/src examples 'LICENSE-*' ;;
     helm_chart) set -- packaging/{helm,helm-tests,kubernetes.yaml} ;;
     debian_package) set -- packaging ':!packaging/helm*' ':!packaging/pgo' docs/{install,from-etcd}.md server/base/src/config ;;
     .ci/check-tools) set -- tools/fuzz tools/interop proto/generator sdk clippy.toml ;;
     workload) set -- . ':!docs' ':!examples' ':!packaging' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests" ;;
     .ci/check-api) set -- "${libraries[@]}" ;;
-    packaging/check-crates) set -- "${libraries[@]}" packaging/check-crates ;;
     generated_code) set -- proto ;;
     .ci/check-sdk-api) set -- sdk 'LICENSE-*' ;;
     .ci/check-workflows) set -- .github ;;
