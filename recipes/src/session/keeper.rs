@@ -217,6 +217,8 @@ impl Keeper {
                         shared.confirm(self.until);
                         is_suspended = false;
                         renewals.clear();
+                        // One of those renewals may have been a check.
+                        doubted.mark_changed();
                     }
                     Ok(_) if is_suspended => return LossReason::DeadlinePassed,
                     Ok(Some(renewal)) => {

@@ -101,7 +101,10 @@ impl SessionManager {
         }
         tokio::select! {
             biased;
-            () = self.closed() => Err(Error::Lost(LossReason::Closed)),
+            () = self.closed() => {
+                // Running work keeps its session during a shutdown.
+                self.current().filter(Session::is_alive).ok_or(Error::Lost(LossReason::Closed))
+            }
             session = self.join_opening() => session,
         }
     }
