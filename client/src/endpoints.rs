@@ -290,6 +290,14 @@ impl Endpoints {
         Choice::At(earliest.unwrap_or(now))
     }
 
+    /// Returns the other endpoints, in failover order.
+    pub(crate) fn alternatives_to(&self, endpoint: &Arc<Endpoint>) -> Vec<Arc<Endpoint>> {
+        let mut others = self.list.read().clone();
+        others.retain(|other| !Arc::ptr_eq(other, endpoint));
+        others.sort_by_key(|other| other.rank);
+        others
+    }
+
     /// Waits until an endpoint is out of backoff, and returns it. Cancel safe.
     pub(crate) async fn chosen(&self) -> Arc<Endpoint> {
         loop {

@@ -48,6 +48,8 @@ impl Client {
     ///
     /// All renewals share one keep-alive stream. If the stream breaks or times out, the client fails over and resends the
     /// pending renewals, until [`Options::request_timeout`](crate::Options::request_timeout) elapses.
+    /// A second call for a lease whose renewal is still pending also tries another endpoint, and
+    /// the client fails over if that one responds first.
     ///
     /// If you drop the future, the lease may or may not be renewed.
     ///

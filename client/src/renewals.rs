@@ -2,22 +2,34 @@
 //!
 //! A task opens the stream on demand and matches responses to the renewals of each lease in FIFO order. If the stream breaks
 //! or times out, the task fails over and resends the pending renewals, which are idempotent.
+//!
+//! A short lease would expire before that timeout. If a lease is renewed again while its previous
+//! renewal is still pending, the task therefore *hedges*: it also sends a renewal to another
+//! endpoint, and fails over if that one responds first. A shorter timeout would instead abandon a
+//! healthy member that is only waiting for an election.
 
-use std::collections::VecDeque;
-use std::pin::Pin;
+use std::collections::{BTreeSet, VecDeque};
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
+use futures_util::future::{Fuse, FusedFuture, FutureExt};
+use http::HeaderValue;
 use pb::lease_client::LeaseClient;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
+use crate::connection::Raw;
 use crate::core::Core;
+use crate::endpoints::Endpoint;
 use crate::retry::{self, Failure};
 use crate::{BootInstant, Error, Refusal};
+
+/// Delay of a hedge, so that renewals that merely coincide open no second connection.
+const HEDGE_DELAY: Duration = Duration::from_millis(100);
 
 /// A successful renewal of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,15 +96,10 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                 id: pending.request.id,
             });
         }
-        let opening = async move {
-            let mut client = LeaseClient::new(via);
-            let stream = UnboundedReceiverStream::new(receiver);
-            client
-                .lease_keep_alive(stream)
-                .await
-                .map(|responses| responses.into_inner())
-        };
-        let mut responses = Responses::Opening(Box::pin(opening));
+        let mut responses = Responses::open(via, receiver);
+        let mut hedging = pin!(Fuse::terminated());
+        // Leases renewed since their last response. Searching `pending` would take quadratic time.
+        let mut pending_ids: BTreeSet<i64> = pending.iter().map(|it| it.request.id).collect();
         let mut last_response = Instant::now();
         let end = loop {
             let silence = last_response + core.options.attempt_timeout;
@@ -100,8 +107,10 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                 response = responses.next() => match response {
                     Ok(response) => {
                         last_response = Instant::now();
+                        hedging.set(Fuse::terminated());
                         endpoint.record_response();
                         core.endpoints.prefer(&endpoint);
+                        pending_ids.remove(&response.id);
                         settle(&mut pending, &response);
                     }
                     Err(status) => break StreamEnd::Failed(status),
@@ -112,21 +121,33 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                             last_response = Instant::now();
                         }
                         let id = request.id;
+                        if !pending_ids.insert(id) && hedging.is_terminated() {
+                            hedging.set(hedge(&core, &endpoint, token.clone(), id).fuse());
+                        }
                         pending.push_back(Pending::new(request));
                         let _ = requests.send(pb::LeaseKeepAliveRequest { id });
                     }
                     None => return,
                 },
-                () = tokio::time::sleep_until(silence), if !pending.is_empty() => break StreamEnd::TimedOut,
+                hedged = tokio::time::timeout_at(silence, &mut hedging), if !pending.is_empty() => match hedged {
+                    Ok(Some((other, response))) => {
+                        // The overdue renewal was sent before the hedge, so its deadline is safe.
+                        settle(&mut pending, &response);
+                        core.endpoints.prefer(&other);
+                        break StreamEnd::TimedOut;
+                    }
+                    Ok(None) => {}
+                    Err(_) => break StreamEnd::TimedOut,
+                },
             }
         };
         match end {
             StreamEnd::TimedOut => {
-                let limit = core.options.attempt_timeout;
+                let waited = last_response.elapsed();
                 endpoint.timed_out(
                     peer,
                     format!(
-                        "{}: lease renewal timed out after {limit:?}",
+                        "{}: lease renewal timed out after {waited:.1?}",
                         endpoint.address
                     ),
                 );
@@ -158,12 +179,40 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
     }
 }
 
+/// Renews a lease at the endpoints other than `silent`, in turn, and returns the first response.
+async fn hedge(
+    core: &Core,
+    silent: &Arc<Endpoint>,
+    token: Option<HeaderValue>,
+    id: i64,
+) -> Option<(Arc<Endpoint>, pb::LeaseKeepAliveResponse)> {
+    tokio::time::sleep(HEDGE_DELAY).await;
+    for endpoint in core.endpoints.alternatives_to(silent) {
+        let Ok(connection) = endpoint.connection().await else {
+            continue;
+        };
+        let via = Raw {
+            connection,
+            token: token.clone(),
+            // The silent member may be the leader, so wait for its successor.
+            require_leader: false,
+        };
+        let (requests, receiver) = mpsc::unbounded_channel();
+        let _ = requests.send(pb::LeaseKeepAliveRequest { id });
+        if let Ok(response) = Responses::open(via, receiver).next().await {
+            endpoint.record_response();
+            return Some((endpoint, response));
+        }
+    }
+    None
+}
+
 enum StreamEnd {
     TimedOut,
     Failed(Status),
 }
 
-type Connected = Result<(Arc<crate::endpoints::Endpoint>, crate::connection::Raw), Error>;
+type Connected = Result<(Arc<Endpoint>, Raw), Error>;
 
 /// Waits for a connection while queueing new renewals. Returns `None` once all senders are dropped.
 async fn connect(
@@ -215,6 +264,14 @@ enum Responses {
 }
 
 impl Responses {
+    fn open(via: Raw, requests: mpsc::UnboundedReceiver<pb::LeaseKeepAliveRequest>) -> Self {
+        Self::Opening(Box::pin(async move {
+            let mut client = LeaseClient::new(via);
+            let opening = client.lease_keep_alive(UnboundedReceiverStream::new(requests));
+            Ok(opening.await?.into_inner())
+        }))
+    }
+
     /// Returns the next response. Cancel safe.
     async fn next(&mut self) -> Result<pb::LeaseKeepAliveResponse, Status> {
         loop {

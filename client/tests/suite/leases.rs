@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use baton_client::{BootInstant, Watch};
+use baton_client::{BootInstant, Client, Options, Watch};
 use baton_test_cluster::process::Program;
 use baton_test_cluster::proxy::Mode;
 use futures_util::future::try_join_all;
 
 use crate::{
-    SHORT_ATTEMPT, add_fallback, grant, in_use, on_both, short_attempt_client, single, three,
+    SHORT_ATTEMPT, add_fallback, grant, in_use, on_both, options, short_attempt_client, single,
+    three,
 };
 
 on_both!(
@@ -17,6 +18,7 @@ on_both!(
     a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt,
     renewals_and_watches_replace_an_unresponsive_connection,
     renewals_fail_over_when_their_member_is_killed,
+    an_overdue_renewal_fails_over_without_a_timeout,
 );
 
 async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
@@ -89,4 +91,23 @@ async fn renewals_and_watches_replace_an_unresponsive_connection(program: Progra
     assert!(client.renew(id).await.expect("renewal").is_some());
     direct.put(("k", "v")).await.expect("put");
     assert_eq!(watcher.next().await.expect("event").events.len(), 1);
+}
+
+async fn an_overdue_renewal_fails_over_without_a_timeout(program: Program) {
+    let (cluster, direct) = single(&program).await;
+    let id = grant(&direct).await;
+    let proxy = cluster.members[0].proxy();
+    let hour = Duration::from_secs(3600);
+    let options = Options {
+        attempt_timeout: hour,
+        keep_alive: hour,
+        ..options()
+    };
+    let client = Client::with_options([proxy.url()], options).expect("client");
+    assert!(client.renew(id).await.expect("renewal").is_some());
+    add_fallback(&client, &cluster.urls()[0]);
+    proxy.set(Mode::Mute);
+    let (overdue, next) = tokio::try_join!(client.renew(id), client.renew(id)).expect("renewals");
+    assert!(overdue.is_some() && next.is_some());
+    assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
 }
