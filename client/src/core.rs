@@ -221,7 +221,7 @@ impl Core {
         })
     }
 
-    async fn token_for(
+    pub(crate) async fn token_for(
         &self,
         connection: &Connection,
         timeout: Duration,

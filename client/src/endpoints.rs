@@ -84,6 +84,26 @@ impl Endpoint {
         opening.await
     }
 
+    /// Opens a connection that no other request uses. If the name has several addresses, successive
+    /// calls try them in turn, and the one in use last.
+    pub(crate) async fn second_connection(&self) -> Result<Connection, String> {
+        let try_last = |opened: &Result<Connection, String>| {
+            if let Some(peer) = opened.as_ref().ok().and_then(|it| it.peer) {
+                self.failed_peers.insert(peer);
+            }
+        };
+        let in_use = self.state.lock().opening.clone();
+        if let Some(opened) = in_use.as_ref().and_then(Shared::peek) {
+            try_last(opened);
+        }
+        let opened = self
+            .dialer
+            .open(self.address.clone(), &self.failed_peers)
+            .await;
+        try_last(&opened);
+        opened
+    }
+
     fn open(&self) -> Opening {
         let address = self.address.clone();
         let dialer = self.dialer.clone();
@@ -253,6 +273,14 @@ impl Endpoints {
         }
     }
 
+    /// Sends later requests to `endpoint`, over a connection that has just served one.
+    pub(crate) fn fail_over_to(&self, endpoint: &Arc<Endpoint>, connection: Connection) {
+        let opened = std::future::ready(Ok(connection)).boxed().shared();
+        endpoint.state.lock().opening = Some(opened);
+        endpoint.record_response();
+        self.prefer(endpoint);
+    }
+
     /// Records that `endpoint` shed a request, and prefers the next one. It gets no backoff, because it still serves urgent requests.
     pub(crate) fn overloaded(&self, endpoint: &Arc<Endpoint>, why: String) {
         endpoint.state.lock().last_failure = Some(why);
@@ -273,29 +301,26 @@ impl Endpoints {
     /// Picks an endpoint that is not in backoff: the preferred one, or else the one with the lowest rank.
     pub(crate) fn choose(&self) -> Choice {
         let now = Instant::now();
-        let list = self.list.read();
-        let preferred = self.preferred_of(&list);
+        let preferred = self.preferred();
         if preferred.backoff_until(now).is_none() {
             return Choice::Now(preferred);
         }
-        let mut by_rank: Vec<_> = list.iter().collect();
-        by_rank.sort_by_key(|endpoint| endpoint.rank);
         let mut earliest = None;
-        for endpoint in by_rank {
+        for endpoint in self.failover_order() {
             match endpoint.backoff_until(now) {
-                None => return Choice::Now(endpoint.clone()),
+                None => return Choice::Now(endpoint),
                 Some(until) => earliest = Some(earliest.map_or(until, |e: Instant| e.min(until))),
             }
         }
         Choice::At(earliest.unwrap_or(now))
     }
 
-    /// Returns the other endpoints, in failover order.
-    pub(crate) fn alternatives_to(&self, endpoint: &Arc<Endpoint>) -> Vec<Arc<Endpoint>> {
-        let mut others = self.list.read().clone();
-        others.retain(|other| !Arc::ptr_eq(other, endpoint));
-        others.sort_by_key(|other| other.rank);
-        others
+    /// Returns the endpoints by rank, with the preferred one last.
+    pub(crate) fn failover_order(&self) -> Vec<Arc<Endpoint>> {
+        let mut list = self.list.read().clone();
+        let preferred = self.preferred_of(&list);
+        list.sort_by_key(|endpoint| (Arc::ptr_eq(endpoint, &preferred), endpoint.rank));
+        list
     }
 
     /// Waits until an endpoint is out of backoff, and returns it. Cancel safe.

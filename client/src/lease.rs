@@ -48,16 +48,33 @@ impl Client {
     ///
     /// All renewals share one keep-alive stream. If the stream breaks or times out, the client fails over and resends the
     /// pending renewals, until [`Options::request_timeout`](crate::Options::request_timeout) elapses.
-    /// A second call for a lease whose renewal is still pending also tries another endpoint, and
-    /// the client fails over if that one responds first.
     ///
     /// If you drop the future, the lease may or may not be renewed.
     ///
     /// # Errors
     /// See [`Error`]. A renewal is always safe to retry.
     pub async fn renew(&self, id: i64) -> Result<Option<Renewal>, Error> {
+        self.renew_on_stream(id, None).await
+    }
+
+    /// Like [`renew`](Self::renew), but leaves a hung member before a lease of this `ttl` expires.
+    ///
+    /// If the stream is silent for a tenth of `ttl`, at most 1.5 s, the client also sends renewals
+    /// on new connections, with backoff. It fails over if one of those gets the first response.
+    ///
+    /// # Errors
+    /// See [`Error`]. A renewal is always safe to retry.
+    pub async fn renew_hedged(&self, id: i64, ttl: Duration) -> Result<Option<Renewal>, Error> {
+        self.renew_on_stream(id, Some(ttl)).await
+    }
+
+    async fn renew_on_stream(
+        &self,
+        id: i64,
+        ttl: Option<Duration>,
+    ) -> Result<Option<Renewal>, Error> {
         let (reply, replied) = oneshot::channel();
-        let _ = self.renewals().send(RenewalRequest { id, reply });
+        let _ = self.renewals().send(RenewalRequest { id, ttl, reply });
         let limit = self.shared.core.options.request_timeout;
         match tokio::time::timeout(limit, replied).await {
             Ok(Ok(result)) => result,

@@ -6,6 +6,7 @@ use baton_client::{BootInstant, Client, Options, Watch};
 use baton_test_cluster::process::Program;
 use baton_test_cluster::proxy::Mode;
 use futures_util::future::try_join_all;
+use tokio::net::TcpListener;
 
 use crate::{
     SHORT_ATTEMPT, add_fallback, grant, in_use, on_both, options, short_attempt_client, single,
@@ -18,7 +19,10 @@ on_both!(
     a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt,
     renewals_and_watches_replace_an_unresponsive_connection,
     renewals_fail_over_when_their_member_is_killed,
-    an_overdue_renewal_fails_over_without_a_timeout,
+    a_hedged_renewal_fails_over_without_a_timeout,
+    a_hedged_renewal_replaces_a_hung_connection_to_the_only_endpoint,
+    a_hedged_renewal_does_not_wait_for_hung_handshakes,
+    a_hedge_that_hangs_leaves_the_stream_in_place,
 );
 
 async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
@@ -93,21 +97,73 @@ async fn renewals_and_watches_replace_an_unresponsive_connection(program: Progra
     assert_eq!(watcher.next().await.expect("event").events.len(), 1);
 }
 
-async fn an_overdue_renewal_fails_over_without_a_timeout(program: Program) {
-    let (cluster, direct) = single(&program).await;
-    let id = grant(&direct).await;
-    let proxy = cluster.members[0].proxy();
+/// Returns a client that only a hedge can move to another connection.
+fn client_without_timeouts(endpoint: &str) -> Client {
     let hour = Duration::from_secs(3600);
     let options = Options {
         attempt_timeout: hour,
+        connect_timeout: hour,
         keep_alive: hour,
         ..options()
     };
-    let client = Client::with_options([proxy.url()], options).expect("client");
-    assert!(client.renew(id).await.expect("renewal").is_some());
+    Client::with_options([endpoint], options).expect("client")
+}
+
+async fn renew_hedged(client: &Client, id: i64) {
+    let renewal = client.renew_hedged(id, Duration::from_secs(1)).await;
+    assert!(renewal.expect("renewal").is_some());
+}
+
+async fn a_hedged_renewal_fails_over_without_a_timeout(program: Program) {
+    let (cluster, direct) = single(&program).await;
+    let proxy = cluster.members[0].proxy();
+    let client = client_without_timeouts(&proxy.url());
+    let id = grant(&direct).await;
+    renew_hedged(&client, id).await;
     add_fallback(&client, &cluster.urls()[0]);
-    proxy.set(Mode::Mute);
-    let (overdue, next) = tokio::try_join!(client.renew(id), client.renew(id)).expect("renewals");
-    assert!(overdue.is_some() && next.is_some());
+    proxy.set(Mode::Stall);
+    renew_hedged(&client, id).await;
     assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
+}
+
+async fn a_hedged_renewal_replaces_a_hung_connection_to_the_only_endpoint(program: Program) {
+    let (cluster, _) = single(&program).await;
+    let proxy = cluster.members[0].proxy();
+    let client = client_without_timeouts(&proxy.url());
+    let id = grant(&client).await;
+    proxy.set_existing(Mode::Stall);
+    renew_hedged(&client, id).await;
+    client.put(("k", "v")).await.expect("put");
+}
+
+async fn a_hedged_renewal_does_not_wait_for_hung_handshakes(program: Program) {
+    let (cluster, direct) = single(&program).await;
+    let id = grant(&direct).await;
+    let hung = TcpListener::bind("127.0.0.1:0").await.expect("listener");
+    let client = client_without_timeouts(&hung.local_addr().expect("address").to_string());
+    let add_member = async {
+        let stream_and_hedge = (hung.accept().await, hung.accept().await);
+        add_fallback(&client, &cluster.urls()[0]);
+        stream_and_hedge
+    };
+    let _ = tokio::join!(renew_hedged(&client, id), add_member);
+    assert_eq!(client.endpoint_in_use(), cluster.urls()[0]);
+}
+
+async fn a_hedge_that_hangs_leaves_the_stream_in_place(program: Program) {
+    let (cluster, _) = single(&program).await;
+    let proxy = cluster.members[0].proxy();
+    let client = client_without_timeouts(&proxy.url());
+    let id = grant(&client).await;
+    let hung = TcpListener::bind("127.0.0.1:0").await.expect("listener");
+    add_fallback(&client, &hung.local_addr().expect("address").to_string());
+    proxy.set_new(Mode::Cut);
+    proxy.set_existing(Mode::Stall);
+    let respond_late = async {
+        let hedge = hung.accept().await;
+        proxy.set_existing(Mode::Pass);
+        hedge
+    };
+    let _ = tokio::join!(renew_hedged(&client, id), respond_late);
+    assert_eq!(client.endpoint_in_use(), proxy.url());
 }

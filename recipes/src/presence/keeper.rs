@@ -201,7 +201,7 @@ impl<C: Content> Keeper<C> {
     }
 
     async fn renew(&mut self, lease: i64) -> Result<(), ClientError> {
-        match self.client.renew(lease).await? {
+        match self.client.renew_hedged(lease, self.granted_ttl).await? {
             Some(renewal) => {
                 self.renewed = renewal.sent;
                 self.repair_backoff = Backoff::new();

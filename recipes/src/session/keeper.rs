@@ -293,7 +293,7 @@ async fn renew(
 ) -> Result<Option<Renewal>, baton_client::Error> {
     let (client, ttl) = (&shared.client, shared.ttl);
     let Some(incarnation) = incarnation else {
-        return client.renew(shared.id.0).await;
+        return client.renew_hedged(shared.id.0, ttl).await;
     };
     match client.renew_session(shared.id.0).await {
         Ok((response, sent)) => {

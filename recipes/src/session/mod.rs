@@ -146,7 +146,7 @@ impl SessionBuilder {
         let incarnation = self.incarnation(id).await?;
         // A grant that has waited out an outage would leave the session little or no time.
         if BootInstant::now().since(sent) > renewal.ttl / 3 {
-            let renewed = self.client.renew(id.0).await?;
+            let renewed = self.client.renew_hedged(id.0, renewal.ttl).await?;
             renewal = renewed.ok_or(Error::Lost(LossReason::DeadlinePassed))?;
         }
         let client = self.client.clone();
