@@ -59,7 +59,7 @@ impl Lanes {
     /// that matters.
     ///
     /// Set `must_be_known` if an unnoticed commit would block other clients for as long as the session lives. A rejection is then
-    /// final only if no earlier attempt can have committed, and lease renewal pauses if resolving the outcome takes too long.
+    /// final only if no earlier attempt can have committed, and lease renewal pauses if resolving the outcome keeps failing.
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ended and the transaction certainly did not commit; [`Error::Client`] if the session ended

@@ -311,8 +311,8 @@ impl Claim {
         }
     }
 
-    /// Releases the claim, retrying for as long as the session lives. If the release is not confirmed within the session's margin,
-    /// renewals pause until it is, so that the claim expires with the session. Gives up at `lost`.
+    /// Releases the claim, retrying for as long as the session lives. While it keeps failing,
+    /// renewals pause, so that the claim expires with the session. Gives up at `lost`.
     pub(super) async fn release(&self, lost: Lost) -> Result<(), Error> {
         let inner = &self.queue.inner;
         let client = inner.session.client();

@@ -182,7 +182,7 @@ impl Queue {
         }))
     }
 
-    /// Returns what a call has done, and keeps its attempts from doing more. If that takes too long, the session is no longer
+    /// Returns what a call has done, and keeps its attempts from doing more. If that keeps failing, the session is no longer
     /// renewed, so that an unknown claim expires.
     async fn abandon(
         &self,

@@ -25,9 +25,13 @@ use crate::retry::{Backoff, is_transient};
 use crate::telemetry::count_transition;
 use crate::{Error, Name};
 
-/// Number of waiters that leave their queues at once. Thousands would make each other
-/// [overdue](Shared::until_settled), and so cost the session.
+/// Number of waiters that leave their queues at once, so that thousands do not delay the session's
+/// other requests.
 pub(super) const WITHDRAWALS_MAX: usize = 64;
+
+/// Failed attempts after which a request that [must settle](Shared::until_settled) is overdue. A
+/// time limit would let one slow attempt, such as at a hung member, cost the session's other holds.
+const OVERDUE_AFTER_FAILURES: u32 = 5;
 
 /// The state that a session's handles share with its tasks. It does not keep the session alive.
 pub(crate) struct Shared {
@@ -46,8 +50,8 @@ pub(crate) struct Shared {
     pub(super) abandoned: watch::Sender<Option<LossReason>>,
     /// Notified whenever a request has been [settled](Self::until_settled).
     pub(crate) settled: watch::Sender<()>,
-    /// Number of requests that were not [settled](Self::until_settled) within the margin. While there are any, the lease is not
-    /// renewed: losing the session is better than leaving an orphan key.
+    /// Number of requests that [keep failing to settle](Self::until_settled). While there are any,
+    /// the lease is not renewed: losing the session is better than leaving an orphan key.
     pub(super) overdue: watch::Sender<usize>,
     /// Number of [cleanups](Cleanup) in progress.
     pub(super) cleanups: watch::Sender<usize>,
@@ -340,8 +344,8 @@ impl Shared {
     }
 
     /// Retries a request whose outcome must become known, such as the deletion of an orphan key, on any error until the session
-    /// ends. Lease renewal pauses while the request takes longer than the margin, and as soon as it is denied permission: the key
-    /// blocks its queue, and then only lease expiry can delete it.
+    /// ends. Lease renewal pauses while the request keeps failing: the key blocks its queue, and
+    /// then only lease expiry can delete it.
     ///
     /// # Errors
     /// [`Error::Lost`] if the session ends first.
@@ -365,9 +369,14 @@ impl Shared {
     {
         let settled = async {
             let mut backoff = Backoff::new();
-            let mut denied = None;
+            let (mut failures, mut overdue) = (0u32, None);
             loop {
-                match request().await {
+                // A hung member must not block the waiters for longer than a crashed holder would.
+                let attempt = tokio::time::timeout(self.ttl, request()).await;
+                let timed_out = |_| baton_client::Error::Unknown {
+                    reason: format!("request timed out after {:?}", self.ttl),
+                };
+                match attempt.map_err(timed_out).and_then(|result| result) {
                     Ok(response) => {
                         self.settled.send_replace(());
                         return Ok(response);
@@ -376,12 +385,12 @@ impl Shared {
                         if let Some(reason) = self.lost().now().filter(|_| !is_transient(&error)) {
                             return Err(Error::Lost(reason));
                         }
-                        let refusal = error.refusal();
-                        if refusal.is_some_and(Refusal::is_lease_not_found) {
+                        if error.refusal().is_some_and(Refusal::is_lease_not_found) {
                             self.check_now();
                         }
-                        if refusal.is_some_and(Refusal::is_permission_denied) && denied.is_none() {
-                            denied = Some(Overdue::new(self));
+                        failures = failures.saturating_add(1);
+                        if failures >= OVERDUE_AFTER_FAILURES {
+                            overdue.get_or_insert_with(|| Overdue::new(self));
                         }
                         tracing::debug!(session = %self.id, "retrying a request with an unknown outcome: {error}");
                     }
@@ -389,17 +398,11 @@ impl Shared {
                 backoff.pause().await;
             }
         };
-        let late = async {
-            tokio::time::sleep(self.margin).await;
-            let _overdue = Overdue::new(self);
-            std::future::pending().await
-        };
         tokio::select! {
             biased;
             // Checked first: the keys of a detached session must not be deleted.
             reason = &mut lost => Err(Error::Lost(reason)),
             result = settled => result,
-            () = late => unreachable!("the future stays pending until it is dropped"),
         }
     }
 }

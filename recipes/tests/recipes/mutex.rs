@@ -349,7 +349,6 @@ on_both! {
         server.wait_for_count("m/", 0).await;
     }
 
-    /// The margin is longer than the test, so only the denial can pause the renewals.
     async fn a_session_whose_release_is_denied_is_not_renewed(server: Server) {
         let (proxy, session) = server.proxied_session(Duration::from_secs(3600)).await;
         let guard = session.mutex("m").lock().await.unwrap();

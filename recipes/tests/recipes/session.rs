@@ -3,9 +3,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use baton_client::{Client, Put};
+use baton_client::{Client, Options, Put};
 use baton_recipes::{Error, LossReason, Session, SessionId, SessionState};
 use baton_test_cluster::grpc_proxy::Action;
+use baton_test_cluster::proxy::Mode;
 use tokio::sync::watch;
 
 use crate::support::{Server, on_both, puts};
@@ -132,6 +133,17 @@ on_both! {
         assert!(session.is_alive());
         open.send_replace(true);
         state.wait_for(|state| matches!(state, SessionState::Safe { .. })).await.unwrap();
+    }
+
+    async fn a_release_at_a_hung_member_does_not_cost_the_session(server: Server) {
+        let proxy = server.cluster.members[0].proxy();
+        let options = Options { attempt_timeout: LONG_TTL, request_timeout: LONG_TTL, ..Options::default() };
+        let client = Client::with_options([proxy.url()], options).unwrap();
+        let session = Session::open(&client, Duration::from_secs(5)).await.unwrap();
+        let guard = session.mutex("m").lock().await.unwrap();
+        proxy.set_existing(Mode::Stall);
+        guard.release().await.unwrap();
+        assert!(session.is_alive());
     }
 
     async fn a_missed_deadline_revokes_the_lease_only_after_the_guards_are_dropped(server: Server) {
