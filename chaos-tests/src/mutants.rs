@@ -42,8 +42,8 @@ pub enum Mode {
 }
 
 use Workload::{
-    Election, Jobs, Lease, Lock, Maintenance, Members, Neighbour, Quota, Recipes, Register, Roles,
-    Sessions, Shards, Watch,
+    Election, Jobs, Lease, Lock, Members, Neighbour, Quota, Recipes, Register, Roles, Sessions,
+    Shards, Watch,
 };
 
 const LEADER: Target = Target::Leader;
@@ -140,12 +140,7 @@ trials! {
             (300, Fault::Terminate { target: ALL }),
         ]);
     "compare-ignored": Real, 3 members, [Register], caught by ["revisions", "linearizability"] in 2 runs;
-    "drop-tombstone": Real, 3 members, [Watch, Maintenance], caught by ["watch"] in 4 runs
-        under sequential(vec![
-            (6000, Fault::KillLoop { target: ALL, period_ms: 1500 }),
-            (100, Fault::Compact { behind: 0 }),
-            (100, Fault::RollingRestart),
-        ]);
+    "drop-tombstone": Simulation, as in restarts_after_compaction, caught by ["watch"] in 10 runs starting with 1;
     "watch-gap": Real, 3 members, [Watch], caught by ["watch"] in 2 runs
         under sequential(vec![(1000, Fault::Reset { target: ALL })]);
     "watch-duplicate": Real, 3 members, [Watch], caught by ["watch"] in 2 runs
@@ -164,12 +159,7 @@ trials! {
             (100, Fault::MoveLeader),
             (100, Fault::MoveLeader),
         ]);
-    "stale-expiry": Real, 3 members, [Lease], caught by ["lease"] in 6 runs
-        under sequential(vec![
-            (4000, Fault::Pause { target: LEADER }),
-            (4000, point(LEADER, "lease.expire", PointAction::Stall(3000))),
-            (4000, Fault::Pause { target: LEADER }),
-        ]);
+    "stale-expiry": Simulation, as in paused_leaders, caught by ["lease"] in 10 runs starting with 1;
     "late-expiry": Real, 3 members, [Lease], caught by ["lease"] in 2 runs;
     "keepalive-after-revoke": Real, 3 members, [Lease], caught by ["lease"] in 2 runs;
     "unordered-revoke": Real, 3 members, [Lease], caught by ["lease", "revisions", "hashes"] in 2 runs;
@@ -268,6 +258,30 @@ fn scenario(seed: u64, members: u64, workloads: &[Workload], faults: Vec<Planned
         gates: Vec::new(),
     };
     campaign::with_gates(plan)
+}
+
+/// Returns a plan with a light load, which makes many faults cheap to simulate.
+fn light_scenario(seed: u64, members: u64, workload: Workload, faults: Vec<(u64, Fault)>) -> Plan {
+    Plan {
+        workloads: vec![Load::new(workload, 6, 60)],
+        ..scenario(seed, members, &[workload], sequential(faults))
+    }
+}
+
+/// Restarts the member after each compaction. Until a restart, watches read the compact revision
+/// from the ring buffer of recent events, which hides what compaction removed from the MVCC store.
+fn restarts_after_compaction(seed: u64) -> Plan {
+    let round = [
+        (100, Fault::Compact { behind: 0 }),
+        (300, Fault::Kill { target: ALL }),
+    ];
+    light_scenario(seed, 1, Watch, vec![round; 10].concat())
+}
+
+/// Pauses each leader for longer than most TTLs, while its successor renews the leases.
+fn paused_leaders(seed: u64) -> Plan {
+    let pause = (3000, Fault::Pause { target: LEADER });
+    light_scenario(seed, 3, Lease, vec![pause; 4])
 }
 
 impl Trial {

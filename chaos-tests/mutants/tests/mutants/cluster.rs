@@ -328,13 +328,21 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
                 range_end: "big0".into(),
                 prev_kv: true,
             };
-            cluster.disks(id).hang_flusher(true);
+            // Stall every member. A leader that stalls alone transfers leadership, and its
+            // successor extends the lease.
+            let hang_flushers = |hangs: bool| {
+                for member in 1..=MEMBERS {
+                    cluster.disks(member).hang_flusher(hangs);
+                }
+            };
+            hang_flushers(true);
             let renew = async {
                 for _ in 0..4 {
                     tokio::time::sleep(ELECTION).await;
                     core.renew_local(&lessor, &[7], None).await;
                 }
-                cluster.disks(id).hang_flusher(false);
+                assert_eq!(cluster.leader(), id, "the leader changed");
+                hang_flushers(false);
             };
             let _ = tokio::join!(core.propose(INTERNAL_CALLER, delete), renew);
             tokio::time::sleep(ELECTION).await;
