@@ -36,7 +36,8 @@ impl TimeSlice {
         Self(Self::after(paused).0.max(Some(catch_up)))
     }
 
-    fn is_over(self) -> bool {
+    /// Returns whether the task must yield.
+    pub fn is_over(self) -> bool {
         self.0.is_none_or(|end| Instant::now() >= end)
     }
 

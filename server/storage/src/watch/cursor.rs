@@ -13,6 +13,7 @@ use super::hub::{Due, Registered, Watcher};
 use super::ring::{FindPair, Recorded, encode_event};
 use crate::base::chaos::{Point, reach};
 use crate::base::state_lock::StateLock;
+use crate::base::time_slice::TimeSlice;
 use crate::storage::compactor::{Pin, ReadPins};
 
 /// Maximum number of revisions per read of the ring, and per batch that [`Cursor::read`] returns.
@@ -25,7 +26,7 @@ const SCAN_REVISIONS: i64 = 1_000_000;
 const READ_MAX: usize = 16;
 /// Number of keys visited per acquisition of the state's lock.
 const SCAN_KEYS: usize = 512;
-/// Maximum number of retries when a snapshot replaces the state during a read.
+/// Maximum number of retries when a snapshot or a compaction removes values during a read.
 const TORN_MAX: u32 = 5;
 
 /// The data sources that a cursor reads from.
@@ -140,7 +141,7 @@ impl Cursor {
         while !self.is_caught_up() {
             let ring = source.history.ring();
             let read = if !self.backlog.is_empty() {
-                self.read_backlog(source)
+                self.read_backlog(source).await
             } else if let Some(recorded) = ring.read(self.next, self.to, REVISIONS_MAX) {
                 self.read_recorded(watcher, &recorded, source.history).await
             } else {
@@ -224,23 +225,25 @@ impl Cursor {
         None
     }
 
-    /// Reads the values of events found by a scan.
-    fn read_backlog(&mut self, source: Source<'_>) -> Option<Read> {
-        let first = self.backlog.front()?.rev.main;
-        let (compact_revision, _pin) = {
-            let state = source.state.read();
-            let compact_revision = state.compact_revision();
-            if first < compact_revision {
-                return Some(Read::Compacted { compact_revision });
-            }
-            (compact_revision, source.pins.pin(first - 1))
-        };
+    /// Reads the values of events found by a scan. It pins no revision, because a client that stops
+    /// reading could then hold back compaction. A value that is removed meanwhile tears the view.
+    async fn read_backlog(&mut self, source: Source<'_>) -> Option<Read> {
+        let compact_revision = source.state.read().compact_revision();
+        if self.backlog.front()?.rev.main < compact_revision {
+            return Some(Read::Compacted { compact_revision });
+        }
+        // A short replay, such as that of a lock's waiter, does not queue.
+        let takes_turns = self.backlog.len() > READ_MAX;
+        let mut turn = TimeSlice::default();
         let view = source.history.view();
         let mut batch = Batch::default();
         let mut read = 0;
         for event in &self.backlog {
             if event.rev.main != batch.last && batch.is_full() {
                 break;
+            }
+            if takes_turns && turn.is_over() {
+                turn = source.history.replay_turns.next().await;
             }
             read += 1;
             let kv = match event.kind {

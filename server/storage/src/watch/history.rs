@@ -10,6 +10,7 @@ use baton_state_machine::{Archive, EventKind, Rev};
 use bytes::Bytes;
 use prost::Message;
 
+use super::replay_turns::ReplayTurns;
 use super::ring::Ring;
 
 /// Reads one row of the revision table of the state store.
@@ -21,6 +22,7 @@ pub type ReadRow = Box<dyn Fn(&[u8]) -> io::Result<Option<Bytes>> + Send + Sync>
 pub struct History {
     ring: Arc<Ring>,
     read_row: ReadRow,
+    pub(super) replay_turns: ReplayTurns,
 }
 
 impl fmt::Debug for History {
@@ -32,7 +34,11 @@ impl fmt::Debug for History {
 impl History {
     /// Creates a history over `ring`, with `read_row` to read the state store's revision table.
     pub fn new(ring: Arc<Ring>, read_row: ReadRow) -> Self {
-        Self { ring, read_row }
+        Self {
+            ring,
+            read_row,
+            replay_turns: ReplayTurns::default(),
+        }
     }
 
     /// Returns the ring of recent revisions.

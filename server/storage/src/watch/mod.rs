@@ -15,6 +15,7 @@ pub(crate) mod cursor;
 pub(crate) mod history;
 pub(crate) mod hub;
 pub mod ranges;
+mod replay_turns;
 pub mod ring;
 mod tap;
 

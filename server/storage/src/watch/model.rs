@@ -14,6 +14,8 @@ use baton_state_machine::{
     ValueCacheLimits,
 };
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
 use rand::rngs::StdRng;
@@ -446,6 +448,80 @@ async fn the_model_detects_a_duplicate_batch() {
         detected += usize::from(run(seed, Planted::RepeatedBatch).await.is_err());
     }
     assert!(detected > 10, "detected in {detected} of 20 runs");
+}
+
+/// Returns a member whose ring has evicted most of the 100 revisions of one key.
+fn member_with_history() -> Member {
+    let mut member = Member::new(State::new());
+    for _ in 0..100 {
+        member.apply(Op::Put(PutRequest {
+            key: "k".into(),
+            ..PutRequest::default()
+        }));
+        member.hub.publish(&std::mem::take(&mut member.unpublished));
+        member.flush(1);
+    }
+    member
+}
+
+async fn replay(member: &Member) -> Read {
+    let spec = WatcherSpec {
+        keys: Watched::new("k".into(), Bytes::new()).unwrap(),
+        start_revision: 1,
+        no_put: false,
+        no_delete: false,
+    };
+    let revision = member.state.read().revision();
+    let watcher = member.hub.register(spec, revision, &Mailbox::new());
+    let source = Source {
+        state: &member.state,
+        history: &member.history,
+        pins: &member.pins,
+    };
+    Cursor::new(&watcher, true, -1).read(&watcher, source).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_tasks_run_between_any_two_replays() {
+    let member = member_with_history();
+    let mut replays = Box::pin(join_all((0..20).map(|_| replay(&member))));
+    let mut other_turns = 0;
+    while replays.as_mut().now_or_never().is_none() {
+        tokio::task::yield_now().await;
+        other_turns += 1;
+    }
+    assert!(other_turns >= 20, "{other_turns}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_compaction_during_a_replay_cancels_the_watcher() {
+    let member = member_with_history();
+    let mut waiting = Box::pin(replay(&member));
+    assert!(waiting.as_mut().now_or_never().is_none());
+    let compact = Command {
+        op: Some(Op::Compact(CompactionRequest {
+            revision: 101,
+            physical: false,
+        })),
+        ..Command::default()
+    };
+    drop(
+        member
+            .state
+            .write()
+            .apply_reading(1, &compact, &member.history, false),
+    );
+    member.rows.lock().clear();
+    let read = waiting.await;
+    assert!(
+        matches!(
+            read,
+            Read::Compacted {
+                compact_revision: 101
+            }
+        ),
+        "{read:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
