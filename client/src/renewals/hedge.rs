@@ -15,6 +15,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::responses::Responses;
+use crate::BootInstant;
 use crate::connection::{Connection, Raw};
 use crate::core::Core;
 use crate::endpoints::Endpoint;
@@ -23,8 +24,13 @@ use crate::retry::{self, Failure};
 const DELAY_MIN: Duration = Duration::from_millis(100);
 const DELAY_MAX: Duration = Duration::from_millis(1500);
 
-/// A new connection on which a renewal has succeeded.
-pub(super) type Winner = (Arc<Endpoint>, Connection);
+/// A renewal that has succeeded on a new connection.
+pub(super) struct Winner {
+    pub(super) endpoint: Arc<Endpoint>,
+    pub(super) connection: Connection,
+    pub(super) sent: BootInstant,
+    pub(super) response: pb::LeaseKeepAliveResponse,
+}
 
 /// The hedges since the last response of the stream.
 pub(super) struct Hedges<'a> {
@@ -73,8 +79,12 @@ impl<'a> Hedges<'a> {
     /// `pending_lease` returns a lease whose renewal a caller still waits for. Cancel safe.
     pub(super) async fn winner(&mut self, pending_lease: impl Fn() -> Option<i64>) -> Winner {
         while let Some(delay) = self.delay {
-            // Back off, because handshakes add to the load of a member that is merely slow.
-            let delay = delay.saturating_mul(1 << self.started.min(8));
+            // A load balancer may route a hedge to the hung member, so the second follows soon.
+            // Then back off, because handshakes add to the load of a member that is merely slow.
+            let delay = match self.started {
+                0 => delay,
+                started => (delay / 4).saturating_mul(1 << started.min(8)),
+            };
             let due = self.since + delay.min(DELAY_MAX);
             match timeout_at(due, self.running.next()).await {
                 Ok(Some(Some(winner))) => {
@@ -106,11 +116,15 @@ async fn hedge(core: &Core, earlier_hedges: usize, id: i64) -> Option<Winner> {
     endpoints.rotate_left(first);
     for endpoint in endpoints {
         if let Ok(connection) = endpoint.second_connection().await {
+            let sent = BootInstant::now();
             let renewal = renew(core, connection.clone(), id);
-            timeout(core.options.attempt_timeout, renewal)
-                .await
-                .ok()??;
-            return Some((endpoint, connection));
+            let response = timeout(core.options.attempt_timeout, renewal).await;
+            return Some(Winner {
+                endpoint,
+                connection,
+                sent,
+                response: response.ok()??,
+            });
         }
     }
     None

@@ -45,6 +45,7 @@ pub(crate) struct RenewalRequest {
 
 struct Pending {
     request: RenewalRequest,
+    requested: BootInstant,
     sent: BootInstant,
     reauthentications: u32,
 }
@@ -53,9 +54,11 @@ fn enqueue(pending: &mut VecDeque<Pending>, hedges: &mut Hedges<'_>, request: Re
     if let Some(ttl) = request.ttl {
         hedges.arm(ttl);
     }
+    let now = BootInstant::now();
     pending.push_back(Pending {
         request,
-        sent: BootInstant::now(),
+        requested: now,
+        sent: now,
         reauthentications: 0,
     });
 }
@@ -127,7 +130,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                     None => return,
                 },
                 () = tokio::time::sleep_until(silence), if !pending.is_empty() => break StreamEnd::TimedOut(None),
-                winner = hedges.winner(|| lease_to_hedge(&pending)) => break StreamEnd::TimedOut(Some(winner)),
+                winner = hedges.winner(|| lease_to_hedge(&pending)) => break StreamEnd::TimedOut(Some(Box::new(winner))),
             }
         };
         match end {
@@ -135,8 +138,8 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                 let (address, waited) = (&endpoint.address, last_response.elapsed());
                 let why = format!("{address}: lease renewal timed out after {waited:.1?}");
                 endpoint.timed_out(peer, why);
-                if let Some((endpoint, connection)) = winner {
-                    core.endpoints.fail_over_to(&endpoint, connection);
+                if let Some(winner) = winner {
+                    adopt(&core, &mut pending, *winner);
                 }
             }
             StreamEnd::Failed(status) => match retry::classify(&status) {
@@ -170,7 +173,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
 
 enum StreamEnd {
     /// The stream was silent for the attempt timeout, or until a hedge succeeded.
-    TimedOut(Option<Winner>),
+    TimedOut(Option<Box<Winner>>),
     Failed(Status),
 }
 
@@ -188,8 +191,8 @@ async fn connect(
     loop {
         tokio::select! {
             connected = &mut connected => return Some(connected),
-            (endpoint, connection) = hedges.winner(|| lease_to_hedge(pending)) => {
-                core.endpoints.fail_over_to(&endpoint, connection);
+            winner = hedges.winner(|| lease_to_hedge(pending)) => {
+                adopt(core, pending, winner);
                 connected.set(core.connected(true));
             }
             request = incoming.recv() => {
@@ -208,15 +211,29 @@ fn settle(pending: &mut VecDeque<Pending>, response: &pb::LeaseKeepAliveResponse
     let first = pending
         .iter()
         .position(|pending| pending.request.id == response.id);
-    let Some(pending) = first.and_then(|index| pending.remove(index)) else {
-        return;
-    };
-    let renewal = u64::try_from(response.ttl)
-        .ok()
-        .filter(|ttl| *ttl > 0)
-        .map(|ttl| Renewal {
-            sent: pending.sent,
-            ttl: Duration::from_secs(ttl),
-        });
-    let _ = pending.request.reply.send(Ok(renewal));
+    if let Some(pending) = first.and_then(|index| pending.remove(index)) {
+        reply(pending.request, pending.sent, response);
+    }
+}
+
+/// Fails over to the connection of a hedge, and completes the renewals that the hedge covers.
+/// Resending them instead could starve them on a slow cluster, where the next hedge may win again.
+fn adopt(core: &Core, pending: &mut VecDeque<Pending>, winner: Winner) {
+    core.endpoints
+        .fail_over_to(&winner.endpoint, winner.connection);
+    for renewal in std::mem::take(pending) {
+        if renewal.request.id == winner.response.id && renewal.requested <= winner.sent {
+            reply(renewal.request, winner.sent, &winner.response);
+        } else {
+            pending.push_back(renewal);
+        }
+    }
+}
+
+fn reply(request: RenewalRequest, sent: BootInstant, response: &pb::LeaseKeepAliveResponse) {
+    let seconds = u64::try_from(response.ttl).ok().filter(|ttl| *ttl > 0);
+    let renewal = seconds
+        .map(Duration::from_secs)
+        .map(|ttl| Renewal { sent, ttl });
+    let _ = request.reply.send(Ok(renewal));
 }

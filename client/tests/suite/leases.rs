@@ -1,8 +1,10 @@
 //! Leases and their renewal.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use baton_client::{BootInstant, Client, Options, Watch};
+use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use baton_test_cluster::process::Program;
 use baton_test_cluster::proxy::Mode;
 use futures_util::future::try_join_all;
@@ -23,6 +25,7 @@ on_both!(
     a_hedged_renewal_replaces_a_hung_connection_to_the_only_endpoint,
     a_hedged_renewal_does_not_wait_for_hung_handshakes,
     a_hedge_that_hangs_leaves_the_stream_in_place,
+    the_response_to_a_hedge_completes_the_renewal,
 );
 
 async fn five_hundred_leases_are_renewed_on_one_stream(program: Program) {
@@ -166,4 +169,16 @@ async fn a_hedge_that_hangs_leaves_the_stream_in_place(program: Program) {
     };
     let _ = tokio::join!(renew_hedged(&client, id), respond_late);
     assert_eq!(client.endpoint_in_use(), proxy.url());
+}
+
+async fn the_response_to_a_hedge_completes_the_renewal(program: Program) {
+    let (cluster, direct) = single(&program).await;
+    let id = grant(&direct).await;
+    let proxy = Proxy::start(&cluster.urls()[0]).await;
+    let calls = AtomicUsize::new(0);
+    proxy.rule(move |_, _| match calls.fetch_add(1, Ordering::Relaxed) {
+        1 => Action::Pass,
+        _ => Action::Delay(Duration::from_secs(3600)),
+    });
+    renew_hedged(&client_without_timeouts(proxy.address()), id).await;
 }
