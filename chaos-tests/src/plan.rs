@@ -38,6 +38,12 @@ impl Plan {
         self.server.users || self.has(Workload::Roles)
     }
 
+    /// Returns whether a fault closes the connections of clients that are still running.
+    pub fn resets_connections(&self) -> bool {
+        let mut faults = self.faults.iter();
+        faults.any(|planned| matches!(planned.fault, Fault::Reset { .. }))
+    }
+
     /// Returns whether the plan includes `workload`.
     pub fn has(&self, workload: Workload) -> bool {
         self.workloads.iter().any(|load| load.workload == workload)

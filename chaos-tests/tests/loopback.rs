@@ -53,6 +53,7 @@ async fn history(program: &Program, seconds: u64, workloads: &[(Workload, u32)])
         seed: 1,
         call_timeout: Duration::from_secs(2),
         pause: Duration::ZERO,
+        resets_connections: false,
         stop: stopped,
         witnessed: Witnessed::default(),
         machines: Machines::new(|_, _| Box::pin(async {})),

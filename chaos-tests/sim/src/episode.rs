@@ -129,6 +129,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
         seed: plan.seed,
         call_timeout: CALL_TIMEOUT,
         pause: Duration::from_millis(20),
+        resets_connections: plan.resets_connections(),
         stop: stopped,
         witnessed: Witnessed::default(),
         machines: cluster.control().machines(),

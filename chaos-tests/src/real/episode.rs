@@ -141,6 +141,7 @@ async fn drive(
         seed: plan.seed,
         call_timeout: CALL_TIMEOUT,
         pause: Duration::ZERO,
+        resets_connections: plan.resets_connections(),
         stop: stopped,
         witnessed: Witnessed::default(),
         machines: cluster.machines(),

@@ -119,6 +119,8 @@ pub struct Context {
     pub call_timeout: Duration,
     /// The longest pause between two operations of a client.
     pub pause: Duration,
+    /// Whether the network closes the connections of clients that are still running.
+    pub resets_connections: bool,
     /// Turns true when the workload must stop.
     pub stop: tokio::sync::watch::Receiver<bool>,
     /// Progress of the witnesses.

@@ -4,6 +4,8 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use baton_proto::etcdserverpb::LeaseRevokeRequest;
+use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::{Held, HoldRequest, HoldResponse};
@@ -100,13 +102,23 @@ impl Responses {
         Ok(response)
     }
 
-    /// Waits for the grant.
-    async fn held(mut self) -> Result<Call, Status> {
+    /// Waits for the grant. A hold that outlives its stream is released through `release_via`.
+    async fn held(mut self, release_via: Option<Connection>) -> Result<Call, Status> {
         loop {
             let response = self.next().await?;
             if let Some(Event::Held(held)) = response.event {
                 let (safe_tx, safe) = watch::channel(self.safe);
-                tokio::spawn(self.follow(safe_tx));
+                let revoke = LeaseRevokeRequest {
+                    id: response.session,
+                };
+                tokio::spawn(async move {
+                    self.follow(&safe_tx).await;
+                    if let Some(connection) = release_via {
+                        safe_tx.closed().await;
+                        let mut leases = LeaseClient::new(connection);
+                        let _ = timeout(ATTEMPT_TIMEOUT, leases.lease_revoke(revoke)).await;
+                    }
+                });
                 return Ok(Call {
                     held,
                     session: response.session,
@@ -117,7 +129,7 @@ impl Responses {
     }
 
     /// Publishes the hold's deadline until the hold is lost or released.
-    async fn follow(mut self, safe_tx: watch::Sender<Instant>) {
+    async fn follow(mut self, safe_tx: &watch::Sender<Instant>) {
         loop {
             tokio::select! {
                 biased;
@@ -145,9 +157,14 @@ impl Actor {
         let started_at = self.now();
         request.ttl_ms = self.rng.random_range(TTL_MS);
         let member = self.context.any_member(&mut self.rng);
+        // By default, a closed connection is a release, even if the holder has not noticed it.
+        request.keep_on_disconnect = self.context.resets_connections;
+        let release_via = request
+            .keep_on_disconnect
+            .then(|| life.process.line(member));
         let baton = life.process.baton(member);
         let responses = Responses::of(baton, request, self.context.call_timeout);
-        let held = async { responses.await?.held().await };
+        let held = async { responses.await?.held(release_via).await };
         match self.wait(name, held).await {
             Ok(call) => call,
             Err(status) => {
