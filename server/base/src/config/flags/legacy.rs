@@ -4,7 +4,7 @@ use super::Effect::{Ignored, OldNameOf, Refused};
 use super::{Flag, flag};
 use crate::config::value::Kind::{self, Bool, Duration, Text, Uint};
 
-const CHECKPOINT: &str = "every lease restarts its full TTL after a leader change";
+const CHECKPOINT: &str = "long leases that go unrenewed are always checkpointed";
 const GONE: &str = "the flag is obsolete, in etcd as well";
 
 pub(in crate::config) const LEGACY: &[Flag] = &[
