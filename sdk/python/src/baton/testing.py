@@ -7,6 +7,7 @@ import http.client
 import importlib.metadata
 import json
 import os
+import platform
 import shutil
 import subprocess
 import tempfile
@@ -48,9 +49,9 @@ def find_batond() -> str:
     if found := shutil.which("batond"):
         return found
     raise BatonError(
-        "cannot find batond: run `pip install --force-reinstall ./baton_sdk-*-manylinux*.whl` with "
-        "that file of a release (see Baton's docs/install.md), put batond on the PATH, or set "
-        "BATON_BATOND to its path"
+        "cannot find batond: run `pip install --force-reinstall "
+        f"./baton_sdk-*-manylinux*_{platform.machine()}.whl` with that file of a release (see Baton's "
+        "docs/install.md), put batond on the PATH, or set BATON_BATOND to its path"
     )
 
 
