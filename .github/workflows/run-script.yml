@@ -7,6 +7,9 @@ on:
       script:
         type: string
         required: true
+      stage:
+        type: string
+        default: ""
       timeout-minutes:
         type: number
         required: true
@@ -49,12 +52,12 @@ jobs:
           path: ~/.cache/baton-ci
           key: ${{ inputs.script }}-${{ github.run_id }}
           restore-keys: ${{ inputs.script }}-
-      - run: ${{ inputs.script }}
+      - run: ${{ inputs.script }} ${{ inputs.stage }}
         # A timeout of the job would skip the upload.
         timeout-minutes: ${{ inputs.timeout-minutes }}
       - if: failure()
         uses: actions/upload-artifact@v5
         with:
-          name: test-logs
+          name: test-logs${{ inputs.stage && '-' }}${{ inputs.stage }}
           path: target/test-logs
           if-no-files-found: ignore
