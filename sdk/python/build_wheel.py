@@ -16,6 +16,7 @@ from pathlib import Path
 
 PROGRAMS = ("batond", "batonctl")
 OPTIONAL_PROGRAM = "baton-chaos"
+NOTICES = "LICENSE-THIRD-PARTY"
 
 
 def add(wheel: zipfile.ZipFile, name: str, content: bytes, mode: int = 0o644) -> str:
@@ -38,6 +39,8 @@ def repack(pure: Path, binaries: Path, platform: str, output: Path, compression:
             for program in (*PROGRAMS, OPTIONAL_PROGRAM)
             if (binaries / program).is_file()
         ]
+        if (binaries / NOTICES).is_file():
+            record.append(add(wheel, f"{stem}.dist-info/licenses/{NOTICES}", (binaries / NOTICES).read_bytes()))
         for name in source.namelist():
             content = source.read(name)
             if name == f"{stem}.dist-info/WHEEL":
