@@ -83,7 +83,7 @@ fn a_cut_holds_both_ways_and_heals() {
         assert_eq!(open.arrived, open.sent);
 
         let pairs = between(&[FIRST], &[SECOND]);
-        let rule = Rule::install(&pairs, "", "drop").await.unwrap();
+        let rule = Rule::install(&pairs, "").await.unwrap();
         for (from, to) in pairs {
             assert_eq!(udp_probe::send(from, to, PING).await.unwrap().arrived, 0);
         }
@@ -98,6 +98,23 @@ fn a_cut_holds_both_ways_and_heals() {
         assert_eq!(open.arrived, open.sent);
         net::tear_down(2).await.unwrap();
         net::build(2).await.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
+fn overlapping_partitions_each_count_the_dropped_packets() {
+    let test = "overlapping_partitions_each_count_the_dropped_packets";
+    in_sandbox(test, &["ip", "nft"], |_| async {
+        net::build(2).await.unwrap();
+        let pairs = between(&[FIRST], &[SECOND]);
+        let earlier = Rule::install(&pairs, "").await.unwrap();
+        let later = Rule::install(&pairs, "").await.unwrap();
+        let seen = udp_probe::send(FIRST, SECOND, PING).await.unwrap();
+        assert_eq!(seen.arrived, 0);
+        for rule in [earlier, later] {
+            assert!(rule.hits().await.unwrap() > 0, "{rule:?}");
+        }
     });
 }
 

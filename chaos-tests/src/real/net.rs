@@ -130,6 +130,9 @@ async fn connect(
     }
 }
 
+/// Mark of a packet that a rule has selected for dropping.
+const DROPPED: u32 = 0xba71;
+
 /// An nftables rule with a counter.
 #[derive(Debug)]
 pub struct Rule {
@@ -141,23 +144,29 @@ pub struct Rule {
 const TABLE: &str = "chaos";
 
 impl Rule {
-    /// Applies `verdict` to packets that match one of the directed `pairs` and `condition`. Both are in nft syntax.
-    pub async fn install(pairs: &[(Party, Party)], condition: &str, verdict: &str) -> Result<Self> {
+    /// Drops the packets that match one of the directed `pairs` and `condition`, in nft syntax.
+    pub async fn install(pairs: &[(Party, Party)], condition: &str) -> Result<Self> {
         let pairs: Vec<String> = pairs
             .iter()
             .map(|(from, to)| format!("{} . {}", from.address(), to.address()))
             .collect();
         let table = table_name();
         let rule = format!(
-            "ip saddr . ip daddr {{ {} }} {condition} counter name hits {verdict}",
+            "ip saddr . ip daddr {{ {} }} {condition} counter name hits meta mark set {DROPPED}",
             pairs.join(", ")
         );
+        let drop_marked = format!("meta mark {DROPPED} drop");
         let mut script = format!("table bridge {table} {{\ncounter hits {{ }}\n");
         // Peer packets are forwarded, while clients are on the bridge itself.
         for hook in ["forward", "input", "output"] {
-            script.push_str(&format!(
-                "chain at_{hook} {{\ntype filter hook {hook} priority 0; policy accept;\n{rule}\n}}\n"
-            ));
+            // All rules count before any drops, so overlapping rules do not hide each other's hits.
+            // Both steps precede the shaper, which gets its packets at priority 0.
+            for (step, priority, rule) in [("count", -200, &rule), ("drop", -199, &drop_marked)] {
+                script.push_str(&format!(
+                    "chain {hook}_{step} {{\n\
+                     type filter hook {hook} priority {priority}; policy accept;\n{rule}\n}}\n"
+                ));
+            }
         }
         script.push_str("}\n");
         run_with("nft", &["-f", "-"], &script).await?;

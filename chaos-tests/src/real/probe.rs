@@ -88,7 +88,7 @@ async fn on_a_network(what: impl Future<Output = Result<()>>) -> Result<()> {
 }
 
 async fn cuts() -> Result<()> {
-    let rule = Rule::install(&between(&[FIRST], &[SECOND]), "", "drop").await?;
+    let rule = Rule::install(&between(&[FIRST], &[SECOND]), "").await?;
     let seen = udp_probe::send(FIRST, SECOND, PING).await?;
     ensure!(
         seen.arrived == 0 && rule.hits().await? > 0,

@@ -71,7 +71,7 @@ pub(super) async fn wipe_isolated(injection: &mut Injection, target: Target) -> 
     let pairs = between(&parties(&injection.members), &everybody);
     let _network = injection.on_the_network();
     injection.installing();
-    let rule = Rule::install(&pairs, "", "drop").await?;
+    let rule = Rule::install(&pairs, "").await?;
     for node in &nodes {
         restart_empty(node).await?;
     }

@@ -298,7 +298,7 @@ async fn cut_off(injection: &Injection, nodes: &[Arc<Node>]) -> Result<(Rule, Ne
     pairs.extend(between(&parties(&inside), &parties(&inside)));
     pairs.sort_unstable();
     pairs.dedup();
-    Ok((Rule::install(&pairs, "", "drop").await?, network))
+    Ok((Rule::install(&pairs, "").await?, network))
 }
 
 /// Starts isolated members and appends each result to `said`. Returns whether any refused to start.

@@ -80,7 +80,7 @@ pub(super) async fn loss(injection: &mut Injection, percent: u32) -> FaultResult
     pairs.dedup();
     let network = injection.on_the_network();
     injection.installing();
-    let rule = Rule::install(&pairs, &some(percent), "drop").await?;
+    let rule = Rule::install(&pairs, &some(percent)).await?;
     let seen = udp_probe::send(from, to, many(percent)).await?;
     let hits = rule.hits().await?;
     let lost = seen.sent - seen.arrived;

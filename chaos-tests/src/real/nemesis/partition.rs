@@ -68,7 +68,7 @@ pub(super) async fn drop_inbound(injection: &mut Injection, target: Target) -> F
     injection.installing();
     let [first, other] = PEER_PORTS;
     let to_them = format!("tcp dport {{ {first}, {other} }}");
-    let rule = Rule::install(&inbound, &to_them, "drop").await?;
+    let rule = Rule::install(&inbound, &to_them).await?;
     let met = || async { rule.hits().await.ok().filter(|hits| *hits > 0) };
     let hits = until(FIRST_HIT_TIMEOUT, met).await.unwrap_or_default();
     injection.proved_if(
@@ -158,7 +158,7 @@ pub(super) async fn flap(injection: &mut Injection, target: Target, period_ms: u
     need("nft")?;
     let network = injection.on_the_network();
     injection.installing();
-    let first = Rule::install(&pairs, "", "drop").await?;
+    let first = Rule::install(&pairs, "").await?;
     prove(injection, &pairs, &first, "flapping partition").await?;
     let mut rule = Some(first);
     let mut cuts = 1;
@@ -167,7 +167,7 @@ pub(super) async fn flap(injection: &mut Injection, target: Target, period_ms: u
         match rule.take() {
             Some(rule) => rule.remove().await?,
             None => {
-                rule = Some(Rule::install(&pairs, "", "drop").await?);
+                rule = Some(Rule::install(&pairs, "").await?);
                 cuts += 1;
             }
         }
@@ -200,7 +200,7 @@ pub(super) async fn swizzle(injection: &mut Injection) -> FaultResult {
     let mut pairs = Vec::new();
     for member in &all {
         let alone = between(&parties(&[*member]), &parties(&injection.everybody()));
-        let rule = Rule::install(&alone, "", "drop").await?;
+        let rule = Rule::install(&alone, "").await?;
         if rules.is_empty() {
             let text = "the members are isolated one by one";
             prove(injection, &alone, &rule, text).await?;
@@ -244,7 +244,7 @@ async fn hold(injection: &mut Injection, pairs: Vec<(Party, Party)>, text: Strin
     need("nft")?;
     let network = injection.on_the_network();
     injection.installing();
-    let rule = Rule::install(&pairs, "", "drop").await?;
+    let rule = Rule::install(&pairs, "").await?;
     prove(injection, &pairs, &rule, &text).await?;
     injection.hold().await;
     injection.healing();
