@@ -399,10 +399,19 @@ impl Node {
         }
         self.kill().await;
         if self.data.exists() {
-            fs::remove_dir_all(&self.data)?;
+            self.erase_data()?;
         }
         self.joined.store(true, Ordering::SeqCst);
         self.start()?;
+        Ok(())
+    }
+
+    /// Deletes the data directory durably, so that a power cut cannot bring the old member back.
+    pub fn erase_data(&self) -> Result<()> {
+        fs::remove_dir_all(&self.data)?;
+        if let Some(parent) = self.data.parent() {
+            fs::File::open(parent)?.sync_all()?;
+        }
         Ok(())
     }
 

@@ -3,7 +3,6 @@
 //! The nemesis only starts and stops processes and sets the expected size. Each fault lasts until the cluster has all its voters
 //! again. Unlike in `wipe.rs`, the workloads can reach the wiped members, which must never form a cluster of their own.
 
-use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -143,7 +142,7 @@ fn all_except(injection: &Injection, node: &Node) -> Vec<Arc<Node>> {
 
 async fn restart_empty(node: &Node) -> FaultResult {
     node.kill().await;
-    fs::remove_dir_all(node.data())?;
+    node.erase_data()?;
     node.record(MemberEvent::Retired);
     node.start()?;
     Ok(())
