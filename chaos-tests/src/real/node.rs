@@ -406,11 +406,17 @@ impl Node {
         Ok(())
     }
 
-    /// Deletes the data directory durably, so that a power cut cannot bring the old member back.
+    /// Deletes the data directory durably.
     pub fn erase_data(&self) -> Result<()> {
         fs::remove_dir_all(&self.data)?;
-        if let Some(parent) = self.data.parent() {
-            fs::File::open(parent)?.sync_all()?;
+        self.sync_data()
+    }
+
+    /// Syncs the harness's changes to the data directory, so that a power cut cannot undo them.
+    pub fn sync_data(&self) -> Result<()> {
+        // Only a private disk can lose power.
+        if let Some(disk) = &self.disk {
+            rustix::fs::syncfs(File::open(disk.path())?)?;
         }
         Ok(())
     }

@@ -279,9 +279,7 @@ async fn copy(from: &Path, to: &Path) -> Result<()> {
 async fn restore(saved: &Path, node: &Node) -> Result<()> {
     fs::remove_dir_all(node.data())?;
     copy(saved, node.data()).await?;
-    // A later power cut must not lose data that the member had synced.
-    let data = node.data().to_string_lossy();
-    run("sync", &["--file-system", &data]).await?;
+    node.sync_data()?;
     fs::remove_dir_all(saved)?;
     Ok(())
 }

@@ -162,6 +162,7 @@ pub(super) async fn await_start(injection: &Injection, node: &Node) {
 pub(super) fn set_aside(nodes: &[Arc<Node>]) -> FaultResult {
     for node in nodes {
         fs::rename(node.data(), saved(node))?;
+        node.sync_data()?;
     }
     Ok(())
 }
@@ -173,6 +174,7 @@ pub(super) fn restore(nodes: &[Arc<Node>]) -> FaultResult {
             fs::remove_dir_all(node.data())?;
         }
         fs::rename(saved(node), node.data())?;
+        node.sync_data()?;
     }
     Ok(())
 }
