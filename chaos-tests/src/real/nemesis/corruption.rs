@@ -67,6 +67,7 @@ pub(super) async fn files(
     for node in &nodes {
         copy(node.data(), &saved(injection, node)).await?;
         let done = harm.apply(node.data(), kind, &mut injection.rng)?;
+        node.sync_data()?;
         said.push(format!("m{}: {done}", node.member));
     }
     let cut_off = cut_off(injection, &nodes).await?;
