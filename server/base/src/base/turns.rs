@@ -12,7 +12,7 @@ thread_local! {
 }
 
 /// Waits until a TLS handshake may begin. More than one per pass would make the renewals of established sessions time out in a large
-/// failover. Busy writers make a pass long, so they [give way](after_handshakes) instead.
+/// failover. Jobs and bulk work make a pass long, so they [give way](after_handshakes) instead.
 pub async fn for_handshake() {
     let _turn = HANDSHAKES.with(Arc::clone).lock_owned().await;
     tokio::task::yield_now().await;

@@ -5,6 +5,9 @@
 //! that no other work has arrived yet. Growth is therefore slow, and a step with an acquisition
 //! limits the window to the work that, by the cost model, fits into the target.
 //!
+//! A window bounds concurrency, not CPU time: a few requests at a time can saturate the cores.
+//! A delay that remains at the minimum window therefore [paces](Load::pacing) the queued work.
+//!
 //! The delay excludes the latency of the disks and the network, which the lowest latency shows. That
 //! baseline can rise, for example with a more distant leader. It is measured again only after
 //! the window has often been at its minimum, where other work cannot inflate it.
@@ -12,8 +15,8 @@
 use std::time::Duration;
 
 use super::limits::{
-    CALIBRATION_STEPS, COST_PER_MS, DELAY_TARGET, GROWTH_PERCENT, TTL_DIVISOR, WINDOW_MAX,
-    WINDOW_MIN,
+    CALIBRATION_STEPS, COST_PER_MS, DELAY_TARGET, GROWTH_PERCENT, INTERVAL, TTL_DIVISOR,
+    WINDOW_MAX, WINDOW_MIN,
 };
 
 /// A request that has ended.
@@ -51,6 +54,15 @@ impl Load {
     /// Returns the window as a share of its maximum.
     pub fn window_share(self) -> f64 {
         self.window as f64 / WINDOW_MAX as f64
+    }
+
+    /// Returns the time for which queued work holds its permit before it runs. The next step may
+    /// find no delay, so that is at most one interval.
+    pub(super) fn pacing(self) -> Duration {
+        match self.window {
+            WINDOW_MIN => self.delay.saturating_sub(DELAY_TARGET).min(INTERVAL),
+            _ => Duration::ZERO,
+        }
     }
 }
 
@@ -207,6 +219,26 @@ mod tests {
                 assert!(load.delay < DELAY_TARGET + MS, "{load:?}");
                 assert!(load.window.abs_diff(loads[0].window) < 10, "{loads:?}");
             }
+        }
+    }
+
+    #[test]
+    fn a_delay_that_a_narrower_window_removes_causes_no_pacing() {
+        for mut member in members() {
+            let loads = member.run(50, u64::MAX);
+            assert!(loads.iter().all(|it| it.pacing().is_zero()), "{loads:?}");
+        }
+    }
+
+    #[test]
+    fn pacing_follows_the_delay_that_remains_at_the_minimum_window() {
+        for mut member in members() {
+            let pacing = [7000, 40, 0].map(|delay| {
+                let took = 2 * member.commit + delay * MS;
+                member.controller.record(Sample::Acquisition, took);
+                member.controller.step().pacing()
+            });
+            assert_eq!(pacing, [INTERVAL, 40 * MS - DELAY_TARGET, Duration::ZERO]);
         }
     }
 

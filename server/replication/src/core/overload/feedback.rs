@@ -22,7 +22,7 @@ pub(super) struct Feedback {
 }
 
 impl Feedback {
-    fn worst(&self) -> Load {
+    pub(super) fn worst(&self) -> Load {
         let peers = self.peers.values();
         peers.fold(self.controller.load(), |worst, (load, _)| Load {
             delay: worst.delay.max(load.delay),
@@ -118,6 +118,37 @@ impl Core {
             delay.set(own.delay);
             window.set(worst.window_share());
             sleep(INTERVAL).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Overload;
+    use super::*;
+    use crate::base::fair_semaphore::Flow;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_delay_on_a_peer_paces_jobs_and_bulk_work_but_no_lock() {
+        let overload = Overload::new(Duration::MAX);
+        let (delay, window) = (10 * INTERVAL, WINDOW_MIN);
+        let report = (Load { delay, window }, Instant::now());
+        overload.feedback.lock().peers.insert(2, report);
+        let flow = Flow {
+            user: "",
+            connection: 1,
+        };
+        for (pool, expected) in [
+            (&overload.acquisitions, Duration::ZERO),
+            (&overload.releases, Duration::ZERO),
+            (&overload.jobs, INTERVAL),
+            (&overload.bulk_writes, INTERVAL),
+            (&overload.medium_reads, INTERVAL),
+            (&overload.large_reads, INTERVAL),
+        ] {
+            let queued = Instant::now();
+            overload.queue(pool, flow, 1).await.unwrap();
+            assert_eq!(queued.elapsed(), expected, "{}", pool.name);
         }
     }
 }

@@ -21,10 +21,11 @@ use std::time::Duration;
 use baton_proto::log::Caller;
 use metrics::{Gauge, counter, gauge};
 use parking_lot::Mutex;
+use tokio::time::sleep;
 
 use crate::base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
 use crate::base::log_throttle::LogThrottle;
-use crate::base::{core_thread, memory};
+use crate::base::{core_thread, memory, turns};
 use limits::{
     ACQUISITION_WINDOW, BUFFER_BYTES, MEMORY_DIVISOR, QUEUED_READS, READ_SEATS_MIN, READ_WAIT,
     READ_WAIT_AT_HEAD, RESPONSE_BYTES_PER_COST, WINDOW_MAX, WRITE_WAIT,
@@ -146,7 +147,17 @@ impl Overload {
         // The core thread has room for few calls, and lock calls need it more.
         core_thread::leave().await;
         let acquired = pool.semaphore.acquire(flow, demand).await;
-        acquired.map_err(|Shed| self.shed(pool.name, pool.class, flow.user))
+        let permit = acquired.map_err(|Shed| self.shed(pool.name, pool.class, flow.user))?;
+        if matches!(pool.class, Class::Jobs | Class::Bulk) {
+            // Waiting with the permit also holds back the rest of the queue.
+            let pacing = self.feedback.lock().worst().pacing();
+            if !pacing.is_zero() {
+                sleep(pacing).await;
+            }
+            // A session that fails over needs a handshake before it can renew.
+            turns::after_handshakes().await;
+        }
+        Ok(permit)
     }
 
     /// Records that a request was shed because of `limit`.

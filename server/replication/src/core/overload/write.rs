@@ -13,7 +13,6 @@ use super::controller::Sample;
 use super::limits::{BACKLOG_ENTRIES, BULK_FLUSH_BYTES, HEAVY_RELEASE, WAITER_BYTES};
 use super::{Class, Pool, WriteTicket, flow_of, response_budget};
 use crate::base::fair_semaphore::{Demand, Permit, Shed};
-use crate::base::turns;
 use crate::core::{Core, ProposeError};
 
 impl WriteTicket {
@@ -145,10 +144,6 @@ impl Core {
             permit = overload.queue(pool, flow_of(caller), demand) => permit?,
             () = self.until_stalled(), if demand.is_patient => return Err(ProposeError::Timeout),
         };
-        if matches!(pool.class, Class::Jobs | Class::Bulk) {
-            // A session that fails over needs a handshake before it can renew.
-            turns::after_handshakes().await;
-        }
         let room = self.flusher_room(pool.class);
         match timeout(self.identity().request_timeout, room).await {
             Ok(()) => Ok(permit),
