@@ -128,7 +128,8 @@ pub(super) const OWN: &[Flag] = &[
         "0",
         Uint,
         Honored,
-        "Maximum number of threads that serve client requests. 0 means one per CPU core.",
+        "Maximum number of threads that serve client requests, plus half as many for connections \
+         that overload the member with bulk work. 0 means one per CPU core.",
     ),
     flag(
         "memory-limit-bytes",

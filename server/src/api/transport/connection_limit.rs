@@ -20,6 +20,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use super::Threads;
 use super::drain_pace::{self, DrainPace};
 use crate::base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
 use crate::base::congestion::Congestion;
@@ -143,7 +144,8 @@ impl ConnectionLimiter {
             return Err(TooFewFiles { limit, needed });
         }
         let limiter = Self::within(limit);
-        client_capacity::set_connections_max(limiter.shared.clients_end - needed / 3);
+        let in_use = BASE + PER_THREAD * Threads::total_for(threads) as u64;
+        client_capacity::set_connections_max(limiter.shared.clients_end.saturating_sub(in_use));
         Ok(limiter)
     }
 

@@ -28,21 +28,28 @@ struct Thread {
 }
 
 impl Threads {
-    /// Starts `count` RPC threads (at least one) and associates them with the calling thread, which must be the core thread.
+    /// Returns the number of RPC threads for `count` general ones. The rest serve bulk connections.
+    pub(super) fn total_for(count: usize) -> usize {
+        count + count / 2
+    }
+
+    /// Starts `count` general RPC threads (at least one) and the bulk threads, and associates them
+    /// with the calling thread, which must be the core thread.
     ///
     /// # Errors
     /// A thread or a runtime cannot be created.
     pub fn start(count: usize) -> io::Result<Self> {
         let count = count.max(1);
-        let end = Arc::new(Barrier::new(count));
-        let threads = (0..count)
+        let total = Self::total_for(count);
+        let end = Arc::new(Barrier::new(total));
+        let threads = (0..total)
             .map(|number| Thread::start(number, Arc::clone(&end)))
             .collect::<io::Result<Vec<_>>>()?;
         let handles = threads.iter().map(|thread| thread.runtime.clone());
         let handles: Vec<_> = handles.collect();
         core_thread::set_rpc_threads(handles.clone());
         Ok(Self {
-            runtimes: Runtimes::new(handles),
+            runtimes: Runtimes::new(handles, count),
             threads,
         })
     }

@@ -5,7 +5,8 @@
 //! is saturated. A connection migrates together with its calls.
 //!
 //! A connection whose calls [queue as bulk work](core_thread::note_excess) keeps its thread busy, and a busy thread also waits
-//! longest for a CPU. While other connections are active too, each of the two kinds therefore gets half of the RPC threads.
+//! longest for a CPU. While other connections are active too, it therefore moves to a *bulk thread*.
+//! Those threads are additional, because sessions need all of the general ones in a failover.
 
 pub(super) mod offload;
 
@@ -56,9 +57,12 @@ pub struct Runtimes(Arc<Inner>);
 struct Inner {
     /// The core runtime, if it may serve connections.
     core: Option<Handle>,
+    /// The general threads, followed by the bulk threads.
     threads: Vec<Handle>,
+    /// Number of general threads.
+    general: usize,
     next: AtomicUsize,
-    /// Number of RPC threads in use. 0 means that eligible connections run on the core thread.
+    /// Number of general threads in use. 0 means that eligible connections run on the core thread.
     active_threads: AtomicUsize,
     started_at: Instant,
     /// Time of the last saturation, in milliseconds since `started_at`.
@@ -78,15 +82,16 @@ struct ThreadId(usize);
 const CORE: ThreadId = ThreadId(0);
 
 impl Runtimes {
-    pub(super) fn new(threads: Vec<Handle>) -> Self {
-        Self::with(None, threads)
+    pub(super) fn new(threads: Vec<Handle>, general: usize) -> Self {
+        Self::with(None, threads, general)
     }
 
-    fn with(core: Option<Handle>, threads: Vec<Handle>) -> Self {
+    fn with(core: Option<Handle>, threads: Vec<Handle>, general: usize) -> Self {
         Self(Arc::new(Inner {
             active_threads: AtomicUsize::new(usize::from(core.is_none())),
             core,
             threads,
+            general,
             next: AtomicUsize::new(0),
             started_at: Instant::now(),
             saturated_at: AtomicU64::new(0),
@@ -98,7 +103,7 @@ impl Runtimes {
 
     /// Serves everything on a single runtime.
     pub fn one(handle: Handle) -> Self {
-        Self::new(vec![handle])
+        Self::new(vec![handle], 1)
     }
 
     fn is_one(&self) -> bool {
@@ -108,13 +113,13 @@ impl Runtimes {
     /// Returns the same RPC threads, plus `core` for brief calls.
     #[must_use]
     pub fn and_core(&self, core: Handle) -> Self {
-        Self::with(Some(core), self.0.threads.clone())
+        Self::with(Some(core), self.0.threads.clone(), self.0.general)
     }
 
-    /// Returns the next RPC runtime, round-robin.
+    /// Returns the runtime of the next general thread, round-robin.
     pub fn next(&self) -> &Handle {
         let turn = self.0.next.fetch_add(1, Ordering::Relaxed);
-        &self.0.threads[turn % self.0.threads.len()]
+        &self.0.threads[turn % self.0.general]
     }
 
     fn at(&self, ThreadId(thread_id): ThreadId) -> &Handle {
@@ -141,7 +146,7 @@ impl Runtimes {
 
     /// Adjusts the number of threads in use, given whether thread `thread_id` is saturated and the process's CPU utilization.
     fn rescale(&self, thread_id: ThreadId, is_saturated: bool, process: u64) {
-        let Inner { core, threads, .. } = &*self.0;
+        let Inner { core, general, .. } = &*self.0;
         let before = self.0.active_threads.load(Ordering::Relaxed);
         let now = self.now();
         let fewer = (before / 2).max(usize::from(core.is_none()));
@@ -149,9 +154,7 @@ impl Runtimes {
             self.0.saturated_at.store(now, Ordering::Relaxed);
             match thread_id {
                 CORE => before.max(1),
-                ThreadId(_) if threads.len() > before.max(1) => {
-                    threads.len().min(before.max(1) * 2)
-                }
+                ThreadId(_) if *general > before.max(1) => (before.max(1) * 2).min(*general),
                 ThreadId(_) => return,
             }
         } else if now
@@ -285,13 +288,13 @@ impl Placement {
     /// Returns the connection's RPC thread if the threads are divided between bulk and other connections.
     fn divided_thread(&self) -> Option<ThreadId> {
         let (inner, now) = (&self.runtimes.0, self.runtimes.now_if_bulk()?);
-        let half = inner.threads.len() / 2;
-        if half == 0 || now >= inner.ordinary_until.load(Ordering::Relaxed) {
+        let bulk = inner.threads.len() - inner.general;
+        if bulk == 0 || now >= inner.ordinary_until.load(Ordering::Relaxed) {
             return None;
         }
         Some(match self.is_bulk_at(now) {
-            true => ThreadId(1 + half + self.number % (inner.threads.len() - half)),
-            false => ThreadId(1 + self.number % half),
+            true => ThreadId(1 + inner.general + self.number % bulk),
+            false => ThreadId(1 + self.number % inner.general),
         })
     }
 
@@ -517,7 +520,7 @@ mod tests {
         }
     }
 
-    /// Starts two RPC threads, with the test's thread as the core thread.
+    /// Starts two general threads and a bulk thread, with the test's thread as the core thread.
     fn runtimes() -> (Threads, Runtimes) {
         let threads = Threads::start(2).unwrap();
         let runtimes = threads.runtimes().and_core(Handle::current());
@@ -569,7 +572,7 @@ mod tests {
         bulk.expect(false);
         assert_eq!(placed(), [1, 2, 1]);
         second.expect(true);
-        assert_eq!(placed(), [1, 1, 2]);
+        assert_eq!(placed(), [1, 2, 3]);
         tokio::time::advance(Duration::from_millis(BULK_MS)).await;
         assert_eq!(placed(), [1, 2, 1]);
         threads.stop();
@@ -639,8 +642,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_thread_count_follows_the_load() {
-        let threads: Vec<_> = (0..8).map(|_| Handle::current()).collect();
-        let runtimes = Runtimes::new(threads).and_core(Handle::current());
+        let threads: Vec<_> = (0..12).map(|_| Handle::current()).collect();
+        let runtimes = Runtimes::new(threads, 8).and_core(Handle::current());
         let active_threads = |thread_id, is_saturated, process| {
             runtimes.rescale(ThreadId(thread_id), is_saturated, process);
             runtimes.0.active_threads.load(Ordering::Relaxed)
