@@ -76,6 +76,8 @@ thread_local! {
     static VISIT: Cell<Visit> = Cell::default();
     /// On the core thread, the runtimes of the RPC threads.
     static RPC_THREADS: RefCell<Vec<Handle>> = const { RefCell::new(Vec::new()) };
+    /// On the core thread, the number of RPC threads that are not reserved for bulk connections.
+    static GENERAL_THREADS: Cell<usize> = const { Cell::new(0) };
     static LOCKED: RefCell<Locked> = const {
         RefCell::new(Locked {
             times: 0,
@@ -183,13 +185,15 @@ pub fn runtime() -> io::Result<Runtime> {
 }
 
 /// Declares the RPC threads that belong to the calling thread, which is the core thread.
-pub fn set_rpc_threads(runtimes: Vec<Handle>) {
+/// `general` of them serve any connection.
+pub fn set_rpc_threads(runtimes: Vec<Handle>, general: usize) {
+    GENERAL_THREADS.set(general);
     RPC_THREADS.set(runtimes);
 }
 
-/// Returns the number of RPC threads that belong to the calling thread.
-pub fn rpc_thread_count() -> usize {
-    RPC_THREADS.with_borrow(Vec::len)
+/// Returns the number of general RPC threads that belong to the calling thread.
+pub fn general_thread_count() -> usize {
+    GENERAL_THREADS.get()
 }
 
 /// Records that a socket was registered with a runtime, or that a task moved to another thread. Either can give work to a thread

@@ -128,8 +128,8 @@ pub(super) const OWN: &[Flag] = &[
         "0",
         Uint,
         Honored,
-        "Maximum number of threads that serve client requests, plus half as many for connections \
-         that overload the member with bulk work. 0 means one per CPU core.",
+        "Maximum number of general threads for client requests. 0 means one per CPU core. \
+         Up to half as many additional threads serve connections with queued bulk work.",
     ),
     flag(
         "memory-limit-bytes",

@@ -28,28 +28,23 @@ struct Thread {
 }
 
 impl Threads {
-    /// Returns the number of RPC threads for `count` general ones. The rest serve bulk connections.
-    pub(super) fn total_for(count: usize) -> usize {
-        count + count / 2
-    }
-
-    /// Starts `count` general RPC threads (at least one) and the bulk threads, and associates them
-    /// with the calling thread, which must be the core thread.
+    /// Starts `general` RPC threads (at least one) and `bulk` more for bulk connections. Associates
+    /// them with the calling thread, which must be the core thread.
     ///
     /// # Errors
     /// A thread or a runtime cannot be created.
-    pub fn start(count: usize) -> io::Result<Self> {
-        let count = count.max(1);
-        let total = Self::total_for(count);
+    pub fn start(general: usize, bulk: usize) -> io::Result<Self> {
+        let general = general.max(1);
+        let total = general + bulk;
         let end = Arc::new(Barrier::new(total));
         let threads = (0..total)
             .map(|number| Thread::start(number, Arc::clone(&end)))
             .collect::<io::Result<Vec<_>>>()?;
         let handles = threads.iter().map(|thread| thread.runtime.clone());
         let handles: Vec<_> = handles.collect();
-        core_thread::set_rpc_threads(handles.clone());
+        core_thread::set_rpc_threads(handles.clone(), general);
         Ok(Self {
-            runtimes: Runtimes::new(handles, count),
+            runtimes: Runtimes::new(handles, general),
             threads,
         })
     }

@@ -6,7 +6,7 @@
 //! limits the window to the work that, by the cost model, fits into the target.
 //!
 //! A window bounds concurrency, not CPU time: a few requests at a time can saturate the cores.
-//! A delay that remains at the minimum window therefore [paces](Load::pacing) the queued work.
+//! A delay that remains at the minimum window therefore [paces](Load::pacing) queued bulk work.
 //!
 //! The delay excludes the latency of the disks and the network, which the lowest latency shows. That
 //! baseline can rise, for example with a more distant leader. It is measured again only after
@@ -56,8 +56,8 @@ impl Load {
         self.window as f64 / WINDOW_MAX as f64
     }
 
-    /// Returns the time for which queued work holds its permit before it runs. The next step may
-    /// find no delay, so that is at most one interval.
+    /// Returns the time for which queued bulk work holds its permit before it runs. The limit of
+    /// one interval keeps that work moving however long the delay is.
     pub(super) fn pacing(self) -> Duration {
         match self.window {
             WINDOW_MIN => self.delay.saturating_sub(DELAY_TARGET).min(INTERVAL),

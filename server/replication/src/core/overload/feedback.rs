@@ -129,7 +129,7 @@ mod tests {
     use crate::base::fair_semaphore::Flow;
 
     #[tokio::test(start_paused = true)]
-    async fn a_delay_on_a_peer_paces_jobs_and_bulk_work_but_no_lock() {
+    async fn a_delay_on_a_peer_paces_only_bulk_work() {
         let overload = Overload::new(Duration::MAX);
         let (delay, window) = (10 * INTERVAL, WINDOW_MIN);
         let report = (Load { delay, window }, Instant::now());
@@ -141,7 +141,7 @@ mod tests {
         for (pool, expected) in [
             (&overload.acquisitions, Duration::ZERO),
             (&overload.releases, Duration::ZERO),
-            (&overload.jobs, INTERVAL),
+            (&overload.jobs, Duration::ZERO),
             (&overload.bulk_writes, INTERVAL),
             (&overload.medium_reads, INTERVAL),
             (&overload.large_reads, INTERVAL),

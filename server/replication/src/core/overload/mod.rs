@@ -106,7 +106,7 @@ impl Overload {
             wait: READ_WAIT,
             wait_at_head: READ_WAIT_AT_HEAD,
         };
-        let seats = core_thread::rpc_thread_count().max(READ_SEATS_MIN) as u64;
+        let seats = core_thread::general_thread_count().max(READ_SEATS_MIN) as u64;
         let budget = response_budget(WINDOW_MAX);
         let bulk = Class::Bulk;
         Self {
@@ -148,12 +148,15 @@ impl Overload {
         core_thread::leave().await;
         let acquired = pool.semaphore.acquire(flow, demand).await;
         let permit = acquired.map_err(|Shed| self.shed(pool.name, pool.class, flow.user))?;
-        if matches!(pool.class, Class::Jobs | Class::Bulk) {
-            // Waiting with the permit also holds back the rest of the queue.
+        // Queue work is not paced, because a late outcome or extension costs a worker its claim.
+        if pool.class == Class::Bulk {
             let pacing = self.feedback.lock().worst().pacing();
             if !pacing.is_zero() {
+                // Waiting with the permit also holds back the rest of the queue.
                 sleep(pacing).await;
             }
+        }
+        if matches!(pool.class, Class::Jobs | Class::Bulk) {
             // A session that fails over needs a handshake before it can renew.
             turns::after_handshakes().await;
         }

@@ -5,8 +5,8 @@
 //! is saturated. A connection migrates together with its calls.
 //!
 //! A connection whose calls [queue as bulk work](core_thread::note_excess) keeps its thread busy, and a busy thread also waits
-//! longest for a CPU. While other connections are active too, it therefore moves to a *bulk thread*.
-//! Those threads are additional, because sessions need all of the general ones in a failover.
+//! longest for a CPU. While other connections are active too, such a connection therefore moves to
+//! a *bulk thread*. Those are additional, because sessions need every general thread in a failover.
 
 pub(super) mod offload;
 
@@ -522,7 +522,7 @@ mod tests {
 
     /// Starts two general threads and a bulk thread, with the test's thread as the core thread.
     fn runtimes() -> (Threads, Runtimes) {
-        let threads = Threads::start(2).unwrap();
+        let threads = Threads::start(2, 1).unwrap();
         let runtimes = threads.runtimes().and_core(Handle::current());
         (threads, runtimes)
     }
@@ -609,7 +609,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_offloaded_call_does_not_block_its_thread_and_returns_to_it() {
-        let threads = Threads::start(1).unwrap();
+        let threads = Threads::start(1, 0).unwrap();
         let placement = Placement::new(threads.runtimes());
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let (unblock, blocked) = std::sync::mpsc::channel::<()>();
@@ -629,7 +629,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_pause_delays_only_pausable_work_on_an_rpc_thread() {
-        let threads = Threads::start(1).unwrap();
+        let threads = Threads::start(1, 0).unwrap();
         let runtime = threads.runtimes().next();
         let paused = core_thread::pause_readers().await;
         let reader = runtime.spawn(core_thread::pausable(async {}));
