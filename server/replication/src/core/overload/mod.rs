@@ -150,6 +150,7 @@ impl Overload {
         let permit = acquired.map_err(|Shed| self.shed(pool.name, pool.class, flow.user))?;
         // Queue work is not paced, because a late outcome or extension costs a worker its claim.
         if pool.class == Class::Bulk {
+            // A member without sessions measures no delay, but its work still loads the others.
             let pacing = self.feedback.lock().worst().pacing();
             if !pacing.is_zero() {
                 // Waiting with the permit also holds back the rest of the queue.
