@@ -124,20 +124,32 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Overload;
+    use super::super::{Overload, Pool};
     use super::*;
-    use crate::base::fair_semaphore::Flow;
+    use crate::base::fair_semaphore::{Demand, Flow};
 
-    #[tokio::test(start_paused = true)]
-    async fn a_delay_on_a_peer_paces_only_bulk_work() {
+    /// Returns the pools of a member whose peer reports a long delay.
+    fn delayed() -> Overload {
         let overload = Overload::new(Duration::MAX);
         let (delay, window) = (10 * INTERVAL, WINDOW_MIN);
         let report = (Load { delay, window }, Instant::now());
         overload.feedback.lock().peers.insert(2, report);
+        overload
+    }
+
+    async fn pause(overload: &Overload, pool: &Pool, demand: Demand) -> Duration {
         let flow = Flow {
             user: "",
             connection: 1,
         };
+        let queued = Instant::now();
+        overload.queue(pool, flow, demand).await.unwrap();
+        queued.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_delay_on_a_peer_paces_only_bulk_work() {
+        let overload = delayed();
         for (pool, expected) in [
             (&overload.acquisitions, Duration::ZERO),
             (&overload.releases, Duration::ZERO),
@@ -146,9 +158,19 @@ mod tests {
             (&overload.medium_reads, INTERVAL),
             (&overload.large_reads, INTERVAL),
         ] {
-            let queued = Instant::now();
-            overload.queue(pool, flow, 1).await.unwrap();
-            assert_eq!(queued.elapsed(), expected, "{}", pool.name);
+            let paused = pause(&overload, pool, Demand::from(1)).await;
+            assert_eq!(paused, expected, "{}", pool.name);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_bulk_write_to_a_job_queue_is_not_paced() {
+        let overload = delayed();
+        let demand = Demand {
+            is_patient: true,
+            ..Demand::from(1)
+        };
+        let paused = pause(&overload, &overload.bulk_writes, demand).await;
+        assert_eq!(paused, Duration::ZERO);
     }
 }

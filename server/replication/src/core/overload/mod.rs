@@ -146,10 +146,12 @@ impl Overload {
         }
         // The core thread has room for few calls, and lock calls need it more.
         core_thread::leave().await;
+        let demand = demand.into();
         let acquired = pool.semaphore.acquire(flow, demand).await;
         let permit = acquired.map_err(|Shed| self.shed(pool.name, pool.class, flow.user))?;
-        // Queue work is not paced, because a late outcome or extension costs a worker its claim.
-        if pool.class == Class::Bulk {
+        // Writes to job queues are patient. Even a bulk one can carry an outcome, whose delay could
+        // cost a worker its claim.
+        if pool.class == Class::Bulk && !demand.is_patient {
             // A member without sessions measures no delay, but its work still loads the others.
             let pacing = self.feedback.lock().worst().pacing();
             if !pacing.is_zero() {
