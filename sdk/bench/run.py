@@ -76,10 +76,13 @@ def run_verified(label: str, client: subprocess.Popen[str], leader: str, cycles:
     return batch
 
 
-def measure(name: str, leaders: dict[str, str], options: argparse.Namespace) -> dict[str, Rounds]:
+def measure(name: str, options: argparse.Namespace) -> dict[str, Rounds]:
     """Returns the rounds of each system. A client serves all rounds from one process, and so warms up once."""
     language = LANGUAGES[name]
     with ExitStack() as stack:
+        # New clusters, because an earlier client's session would take a revision when it expires.
+        programs = {"baton": options.batond, "etcd": options.etcd}
+        leaders = {system: start_cluster(stack, program).url for system, program in programs.items()}
         clients = {}
         for system, leader in leaders.items():
             command = [*language.command, system, leader, f"bench/{name}"]
@@ -135,12 +138,7 @@ def main() -> None:
     options = parser.parse_args()
     names = options.language or list(LANGUAGES)
     require_built(names)
-
-    with ExitStack() as stack:
-        programs = {"baton": options.batond, "etcd": options.etcd}
-        leaders = {system: start_cluster(stack, program).url for system, program in programs.items()}
-        results = {name: measure(name, leaders, options) for name in names}
-    report(results, options)
+    report({name: measure(name, options) for name in names}, options)
 
 
 if __name__ == "__main__":
