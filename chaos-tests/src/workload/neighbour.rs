@@ -1,8 +1,8 @@
 //! A noisy neighbour: one client sends transactions that take seconds to apply, while holders renew their leases on time.
 //!
 //! A transaction compares the values of a range many times, then deletes the range with `prev_kv`. The client adjusts the
-//! number of comparisons until a transaction takes longer than a lease's TTL, so the load is equally heavy in any build and on
-//! any machine.
+//! number of comparisons, and then the size of the range, until a transaction takes longer than a
+//! lease's TTL. The load is therefore equally heavy in any build and on any machine.
 
 use std::time::Duration;
 
@@ -31,11 +31,13 @@ const TTL: Duration = Duration::from_secs(3);
 const TARGET: Duration = Duration::from_millis(4500);
 
 /// Transactions that fill the range. Their 12 MiB exceed the server's buffer of recent revisions and its block cache.
-const BATCHES: u32 = 12;
+const BATCHES_MIN: u32 = 12;
+const BATCHES_MAX: u32 = 96;
 
-/// Comparisons per nested transaction, and the maximum in all: `--max-txn-ops` is 128, shared between the two levels.
+/// Comparisons per nested transaction, and the maximum in all. With the default `--max-txn-ops`,
+/// the two levels share 128 operations, and the whole request has at most 1,024.
 const COMPARES_NESTED: usize = 64;
-const COMPARES_MAX: u32 = 63 * 64;
+const COMPARES_MAX: u32 = 15 * 64;
 
 /// Time after the end of the load in which the neighbour keeps trying, if none of its requests was heavy yet.
 const OVERTIME: Duration = Duration::from_secs(25);
@@ -99,10 +101,10 @@ async fn hold(mut context: Context, number: u32) {
 async fn make_noise(context: &Context) {
     let mut rng = context.rng(NEIGHBOUR);
     let mut client = context.client(NEIGHBOUR, 1);
-    let (mut filled, mut compares) = (0, 1);
+    let (mut filled, mut batches, mut compares) = (0, BATCHES_MIN, 1);
     let (mut is_calibrated, mut was_heavy) = (false, false);
     while !(context.stopped() && was_heavy) {
-        let is_filling = filled < BATCHES;
+        let is_filling = filled < batches;
         let request = match is_filling {
             true => bulk::puts(
                 context,
@@ -127,7 +129,9 @@ async fn make_noise(context: &Context) {
             was_heavy |= took > TTL;
             // The duration of a short request is mostly overhead, and a poor basis for extrapolation.
             let factor = TARGET.div_duration_f64(took).min(8.0);
-            compares = ((f64::from(compares) * factor) as u32).clamp(1, COMPARES_MAX);
+            let needed = (f64::from(compares) * factor) as u32;
+            compares = needed.clamp(1, COMPARES_MAX);
+            batches = (batches * needed / COMPARES_MAX).clamp(batches, BATCHES_MAX);
             is_calibrated = factor < 8.0 || compares == COMPARES_MAX;
         }
         if deleted || compared.is_none() || took > TTL {
