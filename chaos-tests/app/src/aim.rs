@@ -6,12 +6,14 @@ use std::collections::{BTreeMap, VecDeque};
 
 use anyhow::Result;
 
-use crate::history::{GroupName, History, Hold, Kind, MILLISECOND, Nanos, SECOND};
+use crate::fault_kind::FaultKind;
+use crate::history::{GroupName, History, Hold, IDLE_MAX, Kind, MILLISECOND, Nanos, SECOND};
 use crate::observer::{Observer, POLL_INTERVAL};
 use crate::options::{Options, SHORT_TTL};
-use crate::plan::{FaultKind, Plan};
+use crate::plan::Plan;
 use crate::sweep::Sweep;
-use crate::trace::{Catch, Trace};
+use crate::target::{Target, is_suitable};
+use crate::trace::Trace;
 
 /// Number of recent holds from which a group's typical hold time is taken.
 const SAMPLES: usize = 64;
@@ -21,8 +23,6 @@ const TURN_TIMEOUT: Nanos = 3 * SECOND;
 const ACTIVE_FOR: Nanos = 10 * SECOND;
 /// Time without a hold from which a group counts as periodic.
 const IDLE_MIN: Nanos = 2 * SECOND;
-/// The longest time between two units of work that is waited for.
-pub const IDLE_MAX: Nanos = 15 * SECOND;
 /// Number of turns that a fault costs a group of long-lived keys without contention, which are probably registrations.
 const REGISTRATION_TURNS: usize = 4;
 /// Number of misses after which a fault switches between aiming by time and at a message. Very short holds need the latter.
@@ -42,52 +42,11 @@ struct Group {
     since: Nanos,
 }
 
-/// A fault that is due now.
-pub struct Target {
-    pub kind: FaultKind,
-    pub hold: usize,
-    group: GroupName,
-    pub replica: u8,
-    /// The median hold time. `None` if no hold has been released yet, as in an election.
-    pub typical: Option<Nanos>,
-    pub fraction: f64,
-    /// Whether the hold spans many units of work, as a leadership does.
-    pub is_long_lived: bool,
-    /// The longest known time between two units of work.
-    pub idle_time: Nanos,
-    is_at_message: bool,
-    /// Set if the holder waits at a breakpoint, for as long as the trace exists.
-    pub catch: Option<Catch>,
-}
-
-impl Target {
-    /// Whether a hold can take the place of the targeted one.
-    pub fn includes(&self, history: &History, index: usize) -> bool {
-        let is_similar = history.holds[index].resource == history.holds[self.hold].resource
-            || history.group_of_hold(index) == self.group;
-        is_similar && is_suitable(history, &history.holds[index])
-    }
-}
-
 pub struct Aim<'a> {
     options: &'a Options,
     plan: &'a Plan,
     groups: BTreeMap<GroupName, Group>,
     holds_seen: usize,
-}
-
-/// Whether a fault has already affected the claimed job. Repeated faults would use up its attempts.
-pub fn is_redelivery(history: &History, hold: &Hold) -> bool {
-    hold.job.is_some_and(|job| {
-        history.jobs[job]
-            .claims
-            .iter()
-            .any(|it| history.holds[*it].is_disturbed)
-    })
-}
-
-fn is_suitable(history: &History, hold: &Hold) -> bool {
-    hold.replica.is_some() && !hold.is_orphaned && !is_redelivery(history, hold)
 }
 
 /// Whether a fault is now aimed by the method that its step does not name.

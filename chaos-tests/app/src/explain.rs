@@ -7,11 +7,13 @@ use anyhow::{Result, bail, ensure};
 use chaos_tests::progress::say;
 use tokio::time::Instant;
 
+use crate::fault_kind::FaultKind;
 use crate::history::{History, SECOND};
 use crate::options::Options;
-use crate::plan::{FaultKind, Plan, SingleFault};
+use crate::plan::Plan;
 use crate::report::command_line;
 use crate::run::{self, Findings, Scope};
+use crate::single_fault::SingleFault;
 
 /// Duration of a rerun, in seconds.
 const SHORT_RUN: u64 = 10;

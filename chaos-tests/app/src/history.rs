@@ -6,9 +6,8 @@ use std::fmt;
 pub use chaos_tests::history::Nanos;
 use serde::Serialize;
 
-use crate::aim::IDLE_MAX;
 use crate::events::Event;
-use crate::plan::FaultKind;
+use crate::fault_kind::FaultKind;
 use crate::position::Position;
 
 /// One millisecond.
@@ -17,6 +16,8 @@ pub const MILLISECOND: Nanos = 1_000_000;
 pub const SECOND: Nanos = 1000 * MILLISECOND;
 /// A hold time that suggests a leadership.
 pub(crate) const LONG_LIVED: Nanos = 2 * SECOND;
+/// The longest time between two units of work that is waited for.
+pub(crate) const IDLE_MAX: Nanos = 15 * SECOND;
 /// Maximum number of locks in a directory that are tested separately. More are probably named after entities.
 const SIBLINGS_MAX: usize = 8;
 /// Maximum number of names in a message.

@@ -7,15 +7,15 @@ use baton_dev_cluster::Cluster;
 use baton_dev_cluster::proxy::Mode;
 use rustix::process::Signal;
 
-use crate::aim::{IDLE_MAX, Target};
 use crate::events::Phase;
-use crate::history::{Fault, History, Hold, Kind, MILLISECOND, Nanos, SECOND};
-use crate::observer::Observer;
-use crate::options::Options;
-use crate::plan::FaultKind::{
+use crate::fault_kind::FaultKind::{
     CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
 };
+use crate::history::{Fault, History, Hold, IDLE_MAX, Kind, MILLISECOND, Nanos, SECOND};
+use crate::observer::Observer;
+use crate::options::Options;
 use crate::process_tree::{self, ProcessTree};
+use crate::target::Target;
 use crate::trace::Trace;
 
 /// Time for a release that the victim has already sent to be committed.

@@ -5,8 +5,9 @@ use std::path::PathBuf;
 
 use clap::{Args, value_parser};
 
-use crate::plan::{FaultKind, SingleFault};
+use crate::fault_kind::FaultKind;
 use crate::service::{self, REPLICAS_MAX, Service};
+use crate::single_fault::SingleFault;
 
 const SECONDS_MAX: u64 = 86_400;
 /// A TTL up to this many seconds is waited for even if it exceeds `--seconds`. etcd's default is 60.

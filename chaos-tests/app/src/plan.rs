@@ -1,52 +1,22 @@
 //! The fault plan. The seed fixes the order of the faults and their timing within a hold. The victim is whichever replica holds.
 
 use chaos_tests::seed;
-use clap::ValueEnum;
 use rand::Rng;
 use rand::seq::SliceRandom;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
-use self::FaultKind::{
-    CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
+use crate::fault_kind::FaultKind::{
+    self, CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
 };
 use crate::history::{GroupName, History, Kind};
 use crate::options::Options;
 use crate::position::{Destination, Position, Stream};
+use crate::single_fault::SingleFault;
 
 /// Number of rounds after which a plan repeats.
 const ROUNDS: usize = 8;
 /// Steps of this size spread any number of points evenly over the unit interval.
 const GOLDEN_RATIO: f64 = 0.618_034;
-
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ValueEnum)]
-#[serde(rename_all = "kebab-case")]
-pub enum FaultKind {
-    /// Stops a holder until its lease has expired and its successor has worked.
-    Pause,
-    /// Cuts a holder off from the cluster for the same time.
-    CutOff,
-    /// Sends SIGKILL to a holder, or to a producer around a push.
-    Kill,
-    /// Lets a worker finish a job, discards the acknowledgement, and kills the worker.
-    KillBeforeAck,
-    /// Kills a worker just after its acknowledgement, before it sends anything else.
-    KillAfterAck,
-    /// Drops the responses to a holder, and then closes its connections.
-    DropResponse,
-    /// Sends SIGTERM to a holder, as a deployment does.
-    Terminate,
-    /// Kills and restarts the Raft leader.
-    Member,
-}
-
-impl FaultKind {
-    /// Returns the name on the command line.
-    pub fn name(self) -> String {
-        let value = self.to_possible_value().expect("no variant is skipped");
-        value.get_name().to_owned()
-    }
-}
 
 /// A planned fault.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]
@@ -64,22 +34,6 @@ impl Step {
     pub(crate) fn fraction_after(self, misses: u32) -> f64 {
         (self.fraction + GOLDEN_RATIO * f64::from(misses)).fract()
     }
-}
-
-/// The value of `--only`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct SingleFault {
-    /// The fault.
-    pub kind: FaultKind,
-    /// The name of the targeted group. Empty if the target is a producer.
-    pub on: String,
-    /// The position.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub before: Option<Position>,
-    /// Without a position, the age of the hold, as a percentage of the typical hold time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub percent: Option<u8>,
 }
 
 /// The faults that each resource gets, in order.

@@ -9,13 +9,14 @@ use baton_dev_cluster::proxy::Mode;
 use rustix::process::Signal;
 use tokio::sync::mpsc::unbounded_channel;
 
-use crate::aim::is_redelivery;
+use crate::fault_kind::FaultKind;
 use crate::history::{Fault, History, MILLISECOND, Nanos, SECOND};
 use crate::message::Message;
 use crate::nemesis;
 use crate::observer::{Observer, POLL_INTERVAL};
-use crate::plan::{FaultKind, Plan};
+use crate::plan::Plan;
 use crate::position::{Destination, Position, Stream};
+use crate::target::is_redelivery;
 
 /// Time for which a push is awaited.
 const TIMEOUT: Nanos = 6 * SECOND;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::fault_kind::FaultKind;
 use crate::history::Nanos;
-use crate::plan::FaultKind;
 use crate::position::{Destination, Position, Stream};
 
 /// Number of recent holds from which the positions are taken.

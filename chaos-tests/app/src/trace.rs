@@ -9,7 +9,6 @@ use std::time::Duration;
 use anyhow::Result;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
-use crate::aim::Target;
 use crate::breakpoint::Breakpoint;
 use crate::history::{History, JobState, MILLISECOND, Nanos, SECOND};
 use crate::message::Message;
@@ -17,6 +16,7 @@ use crate::observer::{Observer, POLL_INTERVAL};
 use crate::position::{Destination, Position};
 use crate::statement::Statement;
 use crate::sweep::{Connection, Sample, Sweep};
+use crate::target::{Catch, Target};
 
 /// Time that a trace may take, in addition to `HOLDS` typical holds and the group's idle time.
 const TIMEOUT: Nanos = 6 * SECOND;
@@ -30,14 +30,6 @@ const SKIPS: usize = 6;
 const OVERTAKING: Nanos = 100 * MILLISECOND;
 /// Number of such delays in one trace. Their sum must stay well below a TTL.
 const DELAYS_MAX: usize = 8;
-
-/// The place at which a trace has caught a holder.
-pub struct Catch {
-    pub hold: usize,
-    pub position: Option<Position>,
-    /// See [`Fault::unwritten_since`](crate::history::Fault::unwritten_since).
-    pub unwritten_since: Option<Nanos>,
-}
 
 /// Withholds the messages of all replicas until they are examined, or the trace is dropped.
 pub struct Trace {

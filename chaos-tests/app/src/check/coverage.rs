@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use chaos_tests::verdict::Judgement;
 
 use super::checker::COVERAGE;
+use crate::fault_kind::FaultKind;
 use crate::history::{Fault, GroupName, History, Hold, Kind, LONG_LIVED, Resource, names};
-use crate::plan::{FaultKind, Plan};
+use crate::plan::Plan;
 use crate::position::{Position, Stream};
 
 fn holds<'a>(history: &'a History, group: &'a [&Resource]) -> impl Iterator<Item = &'a Hold> {

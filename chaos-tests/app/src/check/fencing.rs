@@ -11,8 +11,8 @@ use chaos_tests::verdict::{Judgement, Violation};
 use super::checker::{OVERLAP, STALE};
 use super::effect::{self, Effect};
 use crate::events::Phase;
+use crate::fault_kind::FaultKind;
 use crate::history::{Fault, History, Kind, Nanos, SECOND, names};
-use crate::plan::FaultKind;
 
 /// Maximum running time between a write and its report.
 const REPORT_DELAY: Nanos = 2 * SECOND;

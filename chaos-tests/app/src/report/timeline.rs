@@ -10,8 +10,8 @@ use chaos_tests::verdict::Verdict;
 use maud::{Markup, html};
 
 use crate::events::Phase;
+use crate::fault_kind::FaultKind;
 use crate::history::{Fault, History, Hold, Nanos};
-use crate::plan::FaultKind;
 
 const TOP: f64 = 28.0;
 const LANE: f64 = 54.0;

@@ -1,8 +1,8 @@
 //! Builds histories from key changes, as the observer does. Replica N has lease N.
 
+use baton_chaos::fault_kind::FaultKind;
 use baton_chaos::history::{Fault, History, Line, MILLISECOND, SECOND};
 use baton_chaos::keyspace::Keyspace;
-use baton_chaos::plan::FaultKind;
 use baton_chaos::{check, events};
 use baton_client::mvccpb::{Event, KeyValue};
 use chaos_tests::verdict::Verdict;
