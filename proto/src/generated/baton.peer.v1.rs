@@ -87,15 +87,18 @@ pub struct AppendRequest {
     #[prost(bool, tag = "5")]
     pub unanswered: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AppendResponse {
-    /// With `matched`, the receiver's last durable entry, which may not be in the sender's log. Valid only if no other append is in
-    /// flight. Since version 2.
+    /// Unused. Releases up to 0.1.4 report their last durable entry here.
     #[prost(message, optional, tag = "4")]
     pub holds: ::core::option::Option<super::super::log::v1::LogId>,
     /// Advertises that this member omits the responses to `unanswered` requests.
     #[prost(bool, tag = "5")]
     pub leaves_out: bool,
+    /// With `conflict`, a summary of the receiver's log. Without it, the leader searches for the last
+    /// matching entry, at one round trip per probe.
+    #[prost(message, optional, tag = "6")]
+    pub conflict_hint: ::core::option::Option<ConflictHint>,
     #[prost(oneof = "append_response::Result", tags = "1, 2, 3")]
     pub result: ::core::option::Option<append_response::Result>,
 }
@@ -113,6 +116,12 @@ pub mod append_response {
         #[prost(message, tag = "3")]
         HigherVote(super::super::super::log::v1::Vote),
     }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ConflictHint {
+    /// The last committed entry, then the last entry of each recent term. Empty if the log is empty.
+    #[prost(message, repeated, tag = "1")]
+    pub log_ids: ::prost::alloc::vec::Vec<super::super::log::v1::LogId>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Matched {

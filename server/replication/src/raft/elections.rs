@@ -35,7 +35,7 @@ impl Raft {
     /// Runs the heartbeat and election timers until Raft shuts down.
     pub(super) async fn run_timers(self, peers: Peers) {
         let mut rng = SmallRng::seed_from_u64(self.seed ^ 0xc10c);
-        let mut changed = self.inner.server_metrics();
+        let mut changed = self.changes.clone();
         let mut ended = peers.ended();
         loop {
             let view = self.view();
@@ -264,13 +264,12 @@ impl Raft {
 
     /// Adopts a peer's vote, as if its candidate had requested it from this member.
     async fn adopt_vote(&self, vote: Vote) -> bool {
-        let mut request = VoteRequest::new(
+        let request = VoteRequest::new(
             Vote::new(vote.leader_id.term, vote.leader_id.voted_for),
             self.last_log_id(),
         );
-        request.leadership_transfer = true;
-        let response = self.inner.vote(request).await;
-        response.is_ok_and(|response| response.vote_granted)
+        let response = self.vote_despite_lease(request).await;
+        response.is_some_and(|response| response.vote_granted)
     }
 
     /// Returns the ID of the last log entry, which may not be durable yet.

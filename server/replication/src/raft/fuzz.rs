@@ -23,13 +23,15 @@ pub fn frame(input: &[u8]) {
         frame::Kind::Appended(sent) => {
             let read = |sent| append_result(sent).map(|result| append_result_to_proto(&result));
             if let Some(once) = read(sent) {
-                assert_eq!(read(once), Some(once));
+                assert_eq!(read(once.clone()), Some(once));
             }
         }
         frame::Kind::Call(sent) => {
-            let Some(call::Question::Vote(sent)) = sent.question else {
+            let Some(call::Question::Vote(mut sent)) = sent.question else {
                 return;
             };
+            // Not passed to openraft.
+            sent.leadership_transfer = false;
             if let Some(read) = vote_request(&sent) {
                 assert_eq!(vote_request_to_proto(&read), sent);
             }
@@ -52,7 +54,7 @@ pub fn frame(input: &[u8]) {
 mod tests {
     use baton_proto::log::{Entry, LogId, Membership, Node, Vote, entry, membership};
     use baton_proto::peer::{AppendRequest, AppendResponse, Call, Reply, append_response};
-    use baton_proto::peer::{VoteRequest, VoteResponse};
+    use baton_proto::peer::{ConflictHint, VoteRequest, VoteResponse};
     use baton_test_cluster::inputs::inputs;
 
     use super::*;
@@ -96,8 +98,10 @@ mod tests {
             }),
             frame::Kind::Appended(AppendResponse {
                 result: id.map(append_response::Result::Conflict),
-                holds: id,
-                leaves_out: true,
+                conflict_hint: Some(ConflictHint {
+                    log_ids: id.into_iter().collect(),
+                }),
+                ..AppendResponse::default()
             }),
             frame::Kind::Call(Call {
                 id: 1,

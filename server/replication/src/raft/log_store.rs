@@ -5,6 +5,7 @@ use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 
 use futures_util::{Stream, TryStreamExt, stream};
+use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use tokio::sync::oneshot;
 
@@ -38,7 +39,8 @@ impl LogStore {
         self.hides_committed = true;
     }
 
-    fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    /// Returns the entries in `from..to`, limited to `bytes_max` but at least one.
+    pub(super) fn read(&self, from: u64, to: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         self.log
             .entries(from, to, bytes_max)?
             .into_iter()
@@ -60,6 +62,13 @@ impl LogStore {
         rx.await
             .unwrap_or_else(|_| Err(io::Error::other("the WAL is closed")))
     }
+}
+
+fn without_command(mut entry: Entry) -> Entry {
+    if matches!(entry.payload, EntryPayload::Normal(_)) {
+        entry.payload = EntryPayload::Blank;
+    }
+    entry
 }
 
 fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
@@ -85,22 +94,24 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, end, usize::MAX)
     }
 
-    /// Streams the entries to apply in pieces. After a snapshot is installed, the range covers everything committed since.
+    /// Streams the entries to apply, without their commands. openraft collects the whole range in
+    /// memory, and that can be the whole log, so the state machine reads the commands itself.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
     ) -> impl Stream<Item = io::Result<Entry>> + Send {
-        let log = self.clone();
-        let pieces = stream::try_unfold(indexes(&range), move |Range { start, end }| {
-            let piece = match start < end {
-                true => log.read(start, end, CHUNK_BYTES),
-                false => Ok(Vec::new()),
-            };
-            let next = |piece: Vec<Entry>| {
-                let last = piece.last()?.log_id.index;
-                Some((stream::iter(piece.into_iter().map(Ok)), last + 1..end))
-            };
-            std::future::ready(piece.map(next))
+        let (log, range) = (&*self, indexes(&range));
+        let pieces = stream::try_unfold(range.start, move |start| async move {
+            if start >= range.end {
+                return Ok(None);
+            }
+            if start > range.start {
+                tokio::task::yield_now().await;
+            }
+            let piece = log.read(start, range.end, CHUNK_BYTES)?;
+            let next = piece.last().map(|entry| entry.log_id.index + 1);
+            let piece = stream::iter(piece.into_iter().map(without_command).map(Ok));
+            io::Result::Ok(next.map(|next| (piece, next)))
         });
         pieces.try_flatten()
     }
@@ -200,7 +211,7 @@ mod tests {
     use crate::storage::wal::{Driver, LogOptions};
 
     #[tokio::test]
-    async fn a_chunked_read_returns_every_entry() {
+    async fn the_entries_to_apply_are_complete_but_hold_no_commands() {
         let driver = Driver::Task {
             sync: Box::new(|| Box::pin(std::future::ready(()))),
         };
@@ -208,15 +219,15 @@ mod tests {
         let mut store = LogStore::new(log);
         let entries = (0..5).map(|index| Entry {
             log_id: log_id(log::LogId { term: 1, index }),
-            payload: openraft::EntryPayload::Normal(EncodedCommand(vec![0; CHUNK_BYTES].into())),
+            payload: EntryPayload::Normal(EncodedCommand(vec![0; CHUNK_BYTES].into())),
         });
         let entries = entries.map(entry_to_wal).collect();
         LogStore::durable(|done| store.log.append(entries, done))
             .await
             .unwrap();
         let read = store.entries_stream(1..4).await;
-        let indexes = read.map_ok(|entry| entry.log_id.index);
-        let indexes: Vec<u64> = indexes.try_collect().await.unwrap();
-        assert_eq!(indexes, [1, 2, 3]);
+        let read = read.map_ok(|entry| (entry.log_id.index, entry.payload));
+        let read: Vec<_> = read.try_collect().await.unwrap();
+        assert_eq!(read, [1, 2, 3].map(|index| (index, EntryPayload::Blank)));
     }
 }

@@ -1,8 +1,9 @@
-//! Raft consensus. This is the only module that uses openraft, which is pinned to an alpha release.
+//! Raft consensus. This is the only module that uses openraft.
 //!
 //! The rest of the server sees only [`Raft`]. Commands go in as bytes bound to a term, and committed entries come out at the apply
 //! loop, which also responds to the proposer.
 
+mod changes;
 mod committed;
 mod elections;
 #[cfg(any(test, fuzzing))]
@@ -33,11 +34,10 @@ use baton_proto::peer::{
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
-use futures_util::{FutureExt, Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt, TryFutureExt};
 use openraft::async_runtime::watch::WatchReceiver;
-use openraft::errors::Fatal;
 use openraft::metrics::RaftDataMetrics;
-use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
+use openraft::raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest};
 use openraft::{Config, Instant, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
@@ -54,9 +54,8 @@ use snapshot::{Received, Snapshot, SnapshotData};
 use state_machine::StateMachine;
 use timers::{RESPONSE_TIMEOUTS, Timers, TransferGuard};
 use types::{
-    AppendResult, EncodedCommand, FnResponder, PeerNode, Term, TypeConfig, VoteRequest,
-    VoteResponse, append, append_result_to_proto, log_id, vote, vote_request,
-    vote_response_to_proto, vote_to_proto,
+    EncodedCommand, FnResponder, PeerNode, Term, TypeConfig, VoteRequest, VoteResponse, append,
+    append_result_to_proto, log_id, vote, vote_request, vote_response_to_proto, vote_to_proto,
 };
 
 /// Delay before a member with a full disk rejects a snapshot. The leader retries at once.
@@ -147,6 +146,7 @@ pub struct Raft {
     seed: u64,
     apply_loop: Arc<ApplyLoop>,
     log: WeakLog,
+    changes: changes::Changes,
     /// See [`log_limit`].
     span_ends: watch::Receiver<u64>,
     span_bytes_min: u64,
@@ -164,6 +164,7 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
         cluster_name: "baton".into(),
         // `Timers` schedules heartbeats and elections, so these settings only bound the responses to heartbeats and votes.
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: response_timeout,
         election_timeout_min: 2 * response_timeout,
         election_timeout_max: 2 * response_timeout + 1,
@@ -198,8 +199,9 @@ fn start_openraft(
     network: Network,
     log_store: LogStore,
     state_machine: StateMachine,
-) -> BoxFuture<'static, Result<openraft::Raft<TypeConfig, StateMachine>, Fatal<TypeConfig>>> {
-    openraft::Raft::new(member_id, config, network, log_store, state_machine).boxed()
+) -> BoxFuture<'static, io::Result<openraft::Raft<TypeConfig, StateMachine>>> {
+    let started = openraft::Raft::new(member_id, config, network, log_store, state_machine);
+    started.map_err(io::Error::other).boxed()
 }
 
 impl Raft {
@@ -233,6 +235,7 @@ impl Raft {
         });
         let state_machine = StateMachine {
             snapshots,
+            log: LogStore::new(log.clone()),
             apply_loop: Arc::clone(&apply_loop),
             sending: Arc::clone(&sending),
             postponed_since: None,
@@ -257,8 +260,9 @@ impl Raft {
             log_store.hide_committed();
         }
         let start = start_openraft(member_id, config, network, log_store, state_machine);
-        let inner = seeded(seed, start).await.map_err(io::Error::other)?;
+        let inner = seeded(seed, start).await?;
         Ok(Self {
+            changes: changes::follow(inner.server_metrics()),
             inner,
             member_id,
             heartbeat_interval,
@@ -536,8 +540,8 @@ impl Raft {
 
     /// Calls `changed` whenever the leader, the term or the membership may have changed, until Raft shuts down.
     pub async fn on_change(&self, mut changed: impl FnMut()) {
-        let mut metrics = self.inner.server_metrics();
-        while metrics.changed().await.is_ok() {
+        let mut changes = self.changes.clone();
+        while changes.changed().await.is_ok() {
             changed();
         }
     }
@@ -571,7 +575,8 @@ impl Raft {
     pub async fn handle_rpc(&self, call: &Call) -> Option<Reply> {
         let reply = match call.question.as_ref()? {
             call::Question::Vote(request) => {
-                let response = seeded(self.seed ^ call.id, self.vote(vote_request(request)?));
+                let response = self.vote(vote_request(request)?, request.leadership_transfer);
+                let response = seeded(self.seed ^ call.id, response);
                 reply::Answer::Vote(vote_response_to_proto(&response.await?))
             }
             call::Question::PreVote(request) => {
@@ -595,21 +600,27 @@ impl Raft {
     }
 
     /// Handles a vote request. Rejects it while a leader is alive, unless that leader initiated the election as a transfer.
-    async fn vote(&self, mut request: VoteRequest) -> Option<VoteResponse> {
-        if !request.leadership_transfer && self.timers.has_leader(&self.view()) {
+    async fn vote(&self, request: VoteRequest, is_transfer: bool) -> Option<VoteResponse> {
+        if !is_transfer && self.timers.has_leader(&self.view()) {
             return Some(self.vote_reply(false));
         }
         if !self.wins_tie(&request) {
             self.timers.record_rival(request.vote.leader_id.term.0);
         }
-        // Bypass openraft's own leader lease check, because `Timers` has already decided.
-        request.leadership_transfer = true;
         let started = tokio::time::Instant::now();
-        let response = self.inner.vote(request).await.ok()?;
+        let response = self.vote_despite_lease(request).await?;
         if response.vote_granted {
             self.timers.record_vote(started.elapsed());
         }
         Some(response)
+    }
+
+    /// Passes a vote request to openraft, whose leader lease must not overrule [`Timers`]. openraft
+    /// ignores the lease for a transfer from the leader that this member follows.
+    async fn vote_despite_lease(&self, mut request: VoteRequest) -> Option<VoteResponse> {
+        let followed = self.inner.with_raft_state(|state| *state.vote_ref());
+        request.leadership_transfer_from = Some(followed.await.ok()?);
+        self.inner.vote(request).await.ok()
     }
 
     /// Handles a pre-vote request.
@@ -639,38 +650,20 @@ impl Raft {
     }
 
     /// Handles a heartbeat. Its `prev_log_id` is the last entry that this member acknowledged to the leader.
-    ///
-    /// openraft responds only once all earlier writes are durable. A heartbeat need not wait for the disk: it only confirms that
-    /// this member follows the leader, and any candidate that the member votes for later is elected later.
+    /// The response therefore does not wait for later entries to become durable.
     async fn handle_heartbeat(&self, request: AppendRequest) -> Option<AppendResponse> {
         let request = append(request)?;
-        let prev = request.prev_log_id;
-        let last = request.entries.last().map(|e| e.log_id).or(prev);
-        let is_heartbeat = request.entries.is_empty();
-        let vote = request.vote;
-        self.timers.record_leader_contact(vote.leader_id.term.0);
-        let mut pending = std::pin::pin!(self.inner.append_entries(request));
-        // openraft handles messages in order, so this check runs after the append. A rejection may wait for the disk too.
-        let follows = self
-            .inner
-            .with_raft_state(move |state| *state.vote_ref() == vote);
-        let response = tokio::select! {
-            biased;
-            response = &mut pending => Some(response),
-            Ok(true) = follows, if is_heartbeat => pending.now_or_never(),
-        };
-        let result: AppendResult = match response.transpose().ok()? {
-            None => Ok(prev),
-            Some(openraft::raft::AppendEntriesResponse::Conflict) => {
-                let index = prev?.index;
-                self.fail_as_stale(format!(
-                    "the Raft log has lost entry {index}, which this member had acknowledged: the disk lost fsynced data, or \
-                     the data directory was replaced with an older copy. This member must not rejoin under its current ID"
-                ));
-                return None;
-            }
-            Some(response) => response.into_stream_result(prev, last),
-        };
+        self.timers
+            .record_leader_contact(request.vote.leader_id.term.0);
+        let result = self.inner.append_entries(request).await.ok()?;
+        if let Err(AppendError::Conflict { log_id, .. }) = result {
+            let index = log_id.index;
+            self.fail_as_stale(format!(
+                "the Raft log has lost entry {index}, which this member had acknowledged: the disk lost fsynced data, or \
+                 the data directory was replaced with an older copy. This member must not rejoin under its current ID"
+            ));
+            return None;
+        }
         Some(append_result_to_proto(&result))
     }
 
@@ -725,11 +718,6 @@ impl Raft {
             }
             let mut response = append_result_to_proto(&result);
             response.leaves_out = true;
-            if accepted {
-                let log = self.log.upgrade();
-                let holds = log.and_then(|log| log.last_durable());
-                response.holds = holds.map(|id| types::log_id_to_proto(types::log_id_from_wal(id)));
-            }
             let kind = Some(frame::Kind::Appended(response));
             if tx.send(Frame { kind }).await.is_err() || !accepted {
                 return;
@@ -773,8 +761,7 @@ impl Raft {
         installed
     }
 
-    /// Installs a snapshot and waits until everything that it covers is durable here. That includes entries that this member had
-    /// already received but not synced.
+    /// Installs a snapshot and waits until everything that it covers is durable here.
     async fn install(
         &self,
         received: Received,
@@ -786,19 +773,10 @@ impl Raft {
             meta,
             staged,
         } = received;
-        let last = meta.last_log_id;
-        let installed = if last.is_some_and(|last| has_entry(&log, &last)) {
-            // Skip the installation: openraft would assume that the log ends at the snapshot, although it has later entries.
-            let vote = self.inner.metrics().borrow_watched().vote;
-            openraft::raft::SnapshotResponse::new(vote)
-        } else {
-            self.restore_commit_index(leader, &log).await?;
-            let snapshot = self.prepare(meta, staged).await?;
-            let installed = self.inner.install_full_snapshot(leader, snapshot).await;
-            installed.map_err(io::Error::other)?
-        };
-        LogStore::new(log).flushed().await?;
-        Ok(installed)
+        self.restore_commit_index(leader, &log).await?;
+        let snapshot = self.prepare(meta, staged).await?;
+        let installed = self.inner.install_full_snapshot(leader, snapshot).await;
+        installed.map_err(io::Error::other)
     }
 
     /// Tells openraft the commit index in the WAL, which [`start`](Self::start) may have hidden.
@@ -815,7 +793,7 @@ impl Raft {
                 entries: Vec::new(),
                 leader_commit: committed,
             });
-            appended.await.map_err(io::Error::other)?;
+            let _ = appended.await.map_err(io::Error::other)?;
         }
         Ok(())
     }

@@ -18,18 +18,17 @@ use openraft::network::{
     RaftNetworkFactory,
 };
 use openraft::raft::{
-    SnapshotResponse, StreamAppendError, TransferLeaderRequest, TransferLeaderResponse,
+    AppendError, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
 };
 use parking_lot::Mutex;
 use tokio::sync::{RwLock, watch};
 use tokio::time::Instant;
 
-use super::has_entry;
 use super::snapshot::{self, SnapshotData};
 use super::timers::Timers;
 use super::types::{
     AppendRequest, AppendResult, LogId, PeerNode, TypeConfig, Vote, VoteRequest, VoteResponse,
-    append_result, append_to_proto, log_id, vote, vote_request_to_proto, vote_response,
+    append_result, append_to_proto, vote, vote_request_to_proto, vote_response,
 };
 use crate::base::memory;
 use crate::peer::{CallError, Direction, PeerStream, Peers, Transfer};
@@ -90,10 +89,8 @@ impl RaftNetworkFactory<TypeConfig> for Network {
         let appends = Appends::Streamed {
             stream: Mutex::new(None),
             in_flight: 0,
-            retry_at: None,
             lag_growth_max: self.lag_growth_max,
             acknowledged: None,
-            holds: None,
             leaves_out: false,
         };
         self.connect(target, node, appends)
@@ -111,14 +108,10 @@ enum Appends {
         /// Never locked. The mutex exists only because openraft requires `Sync` connections, and a stream is not `Sync`.
         stream: Mutex<Option<PeerStream>>,
         in_flight: usize,
-        /// Earliest time to retry an unreachable member. openraft's own backoff has no effect while proposals keep arriving.
-        retry_at: Option<Instant>,
         /// See [`Network::lag_growth_max`].
         lag_growth_max: u64,
         /// The last entry that the member acknowledged.
         acknowledged: Option<LogId>,
-        /// See [`Session::holds`].
-        holds: Option<LogId>,
         /// See [`Session::leaves_out`].
         leaves_out: bool,
     },
@@ -205,12 +198,8 @@ struct Session<'s, S> {
     stream: &'s mut Option<PeerStream>,
     in_flight: &'s mut usize,
     acknowledged: &'s mut Option<LogId>,
-    /// An entry of this leader's log up to which the member's log is durable. openraft makes a new leader search for the last
-    /// matching entry, at one round trip per probe. Probes up to this entry are answered locally.
-    holds: &'s mut Option<LogId>,
     /// Whether the member can omit the response to a request that only updates the commit index.
     leaves_out: &'s mut bool,
-    log: &'s WeakLog,
     input: Option<S>,
     /// Whether the member has acknowledged new entries in this session.
     made_progress: bool,
@@ -241,9 +230,6 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                         continue;
                     };
                     self.committed = request.leader_commit.map(|id| id.index);
-                    if let Some(known) = self.known(&request) {
-                        return Some(Ok(Ok(Some(known))));
-                    }
                     let is_idle = *self.in_flight == 0;
                     let is_commit_only = request.entries.is_empty()
                         && (!is_idle || request.prev_log_id <= *self.acknowledged);
@@ -277,7 +263,6 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                 Some(Frame {
                     kind: Some(frame::Kind::Appended(response)),
                 }) => {
-                    *self.holds = response.holds.filter(|_| *self.in_flight == 1).map(log_id);
                     *self.leaves_out = response.leaves_out;
                     append_result(response)
                 }
@@ -305,7 +290,7 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                 _ => *self.stream = None,
             }
             // openraft assumes that a log never reverts. The member stops itself on the next heartbeat.
-            if let Some(Err(StreamAppendError::Conflict(at))) = result
+            if let Some(Err(AppendError::Conflict { log_id: at, .. })) = result
                 && Some(at) <= *self.acknowledged
             {
                 return Some(Err(broken(
@@ -314,21 +299,6 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
             }
             return Some(result.ok_or_else(|| broken("the append stream broke")));
         }
-    }
-}
-
-impl<S> Session<'_, S> {
-    /// Returns the last entry of `request` if the member is known to have it. Returns `None` once an entry of this term is
-    /// committed, because a response also counts as proof that the member is alive.
-    fn known(&self, request: &AppendRequest) -> Option<LogId> {
-        let is_established =
-            request.leader_commit.map(|id| id.leader_id.term) == Some(request.vote.leader_id.term);
-        let last = request.entries.last()?.log_id;
-        let holds = self.holds.filter(|holds| last <= *holds)?;
-        if is_established || *self.in_flight > 0 {
-            return None;
-        }
-        has_entry(&self.log.upgrade()?, &holds).then_some(last)
     }
 }
 
@@ -373,10 +343,8 @@ impl NetStreamAppend<TypeConfig> for Connection {
             let Appends::Streamed {
                 stream,
                 in_flight,
-                retry_at,
                 lag_growth_max,
                 acknowledged,
-                holds,
                 leaves_out,
             } = &mut self.appends
             else {
@@ -389,20 +357,10 @@ impl NetStreamAppend<TypeConfig> for Connection {
                 *in_flight = 0;
             }
             if stream.is_none() {
-                if let Some(at) = retry_at.take() {
-                    tokio::time::sleep_until(at).await;
-                }
-                match self.peers.open(self.target, Purpose::Append).await {
-                    Ok(opened) => {
-                        *stream = Some(opened);
-                        *holds = None;
-                        *leaves_out = false;
-                    }
-                    Err(error) => {
-                        *retry_at = Some(Instant::now() + RETRY_INTERVAL);
-                        return Err(rpc_error(error));
-                    }
-                }
+                // openraft backs off at once only from an unreachable member.
+                let opened = self.peers.open(self.target, Purpose::Append).await;
+                *stream = Some(opened.map_err(unreachable)?);
+                *leaves_out = false;
             }
             let peers = self.peers.clone();
             let input = input.inspect(move |_| peers.append_sent());
@@ -410,9 +368,7 @@ impl NetStreamAppend<TypeConfig> for Connection {
                 stream,
                 in_flight,
                 acknowledged,
-                holds,
                 leaves_out,
-                log: &self.log,
                 input: Some(input),
                 made_progress: false,
                 awaited_since: Instant::now(),
@@ -422,15 +378,18 @@ impl NetStreamAppend<TypeConfig> for Connection {
             };
             // Boxed, because it moves with every request.
             let session = Box::new(session);
-            let state = (session, &mut self.purge_index);
-            let responses = futures_util::stream::unfold(state, |(mut session, purges)| async {
+            let state = Some((session, &mut self.purge_index));
+            let responses = futures_util::stream::unfold(state, |state| async {
+                let (mut session, purges) = state?;
                 let acknowledged = session.acknowledged.map_or(0, |id| id.index);
                 let item = tokio::select! {
                     biased;
                     () = purged_beyond(purges, acknowledged) => Err(broken("the peer lags by more than the Raft log retains")),
                     item = session.next() => item?,
                 };
-                Some((item, (session, purges)))
+                // openraft reads a closed session to its end, so an error must not repeat.
+                let state = item.is_ok().then_some((session, purges));
+                Some((item, state))
             });
             Ok(responses.boxed())
         }

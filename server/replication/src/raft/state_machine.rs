@@ -10,6 +10,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::{RwLock, watch};
 
 use super::log_limit::{Spans, Taken};
+use super::log_store::LogStore;
 use super::snapshot::{Snapshot, SnapshotData};
 use super::types::{
     EncodedCommand, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id, log_id_to_proto,
@@ -31,6 +32,8 @@ const POSTPONED_SPANS: u64 = 2;
 /// Adapts the [`ApplyLoop`] to openraft.
 pub struct StateMachine {
     pub apply_loop: Arc<ApplyLoop>,
+    /// The source of the commands, which are not in the entries that openraft passes.
+    pub(super) log: LogStore,
     /// Read-locked while a snapshot is being sent to a member.
     pub sending: Arc<RwLock<()>>,
     /// Bytes of commands applied since a due snapshot was postponed.
@@ -88,14 +91,20 @@ impl StateMachine {
     {
         let mut batches = entries.ready_chunks(BATCH_ENTRIES_MAX);
         while let Some(batch) = batches.next().await {
-            let mut applying = Vec::with_capacity(batch.len());
+            let count = batch.len();
             let mut responders = Vec::new();
             let (mut command_bytes, mut last_index) = (0, 0);
             for item in batch {
                 let (entry, responder) = item?;
                 responders.extend(responder);
+                last_index = entry.log_id.index;
+            }
+            let end = last_index + 1;
+            let entries = self.log.read(end - count as u64, end, usize::MAX)?;
+            assert_eq!(entries.len(), count, "the WAL has every committed entry");
+            let mut applying = Vec::with_capacity(count);
+            for entry in entries {
                 let id = log_id_to_proto(entry.log_id);
-                last_index = id.index;
                 let payload = match entry.payload {
                     EntryPayload::Blank => Payload::Blank,
                     EntryPayload::Normal(EncodedCommand(bytes)) => {

@@ -7,8 +7,8 @@ use baton_proto::{log, peer};
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
-use openraft::raft::StreamAppendError;
 use openraft::raft::responder::Responder;
+use openraft::raft::{AppendError, ConflictHint};
 use openraft::vote::RaftTerm;
 use prost::Message;
 
@@ -97,7 +97,9 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = Term;
     type LeaderId = leader_id_std::LeaderId<Term, u64>;
     type Vote = openraft::impls::Vote<Self::LeaderId>;
-    type Payload = EntryPayload<EncodedCommand, u64, PeerNode>;
+    type Membership = Membership;
+    type MembershipEdit = openraft::impls::ChangeMembers<u64, PeerNode>;
+    type Payload = EntryPayload<EncodedCommand, Membership>;
     type Entry = openraft::impls::Entry<
         <Self::LeaderId as openraft::vote::RaftLeaderId>::Committed,
         Self::Payload,
@@ -307,7 +309,7 @@ fn entry(e: log::Entry) -> Option<Entry> {
 }
 
 pub type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub type AppendResult = openraft::raft::StreamAppendResult<TypeConfig>;
+pub type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 
 pub fn append_to_proto(request: AppendRequest) -> peer::AppendRequest {
     peer::AppendRequest {
@@ -335,27 +337,39 @@ pub fn append(request: peer::AppendRequest) -> Option<AppendRequest> {
 
 pub fn append_result_to_proto(result: &AppendResult) -> peer::AppendResponse {
     use peer::append_response::Result as Wire;
+    let mut conflict_hint = None;
     let result = match result {
         Ok(last) => Wire::Matched(peer::Matched {
             last: last.map(log_id_to_proto),
         }),
-        Err(StreamAppendError::Conflict(at)) => Wire::Conflict(log_id_to_proto(*at)),
-        Err(StreamAppendError::HigherVote(v)) => Wire::HigherVote(vote_to_proto(v)),
+        Err(AppendError::Conflict { log_id, hint }) => {
+            conflict_hint = hint.as_ref().map(|hint| peer::ConflictHint {
+                log_ids: hint.log_ids.iter().copied().map(log_id_to_proto).collect(),
+            });
+            Wire::Conflict(log_id_to_proto(*log_id))
+        }
+        Err(AppendError::HigherVote(v)) => Wire::HigherVote(vote_to_proto(v)),
     };
     peer::AppendResponse {
         result: Some(result),
-        holds: None,
-        leaves_out: false,
+        conflict_hint,
+        ..peer::AppendResponse::default()
     }
 }
 
 /// Returns `None` if the result is missing.
 pub fn append_result(response: peer::AppendResponse) -> Option<AppendResult> {
     use peer::append_response::Result as Wire;
+    let hint = |hint: peer::ConflictHint| {
+        ConflictHint::new(hint.log_ids.into_iter().map(log_id).collect())
+    };
     Some(match response.result? {
         Wire::Matched(m) => Ok(m.last.map(log_id)),
-        Wire::Conflict(at) => Err(StreamAppendError::Conflict(log_id(at))),
-        Wire::HigherVote(v) => Err(StreamAppendError::HigherVote(vote(&v))),
+        Wire::Conflict(at) => Err(AppendError::Conflict {
+            log_id: log_id(at),
+            hint: response.conflict_hint.map(hint),
+        }),
+        Wire::HigherVote(v) => Err(AppendError::HigherVote(vote(&v))),
     })
 }
 
@@ -366,15 +380,14 @@ pub fn vote_request_to_proto(r: &VoteRequest) -> peer::VoteRequest {
     peer::VoteRequest {
         vote: Some(vote_to_proto(&r.vote)),
         last_log_id: r.last_log_id.map(log_id_to_proto),
-        leadership_transfer: r.leadership_transfer,
+        leadership_transfer: r.leadership_transfer_from.is_some(),
     }
 }
 
-/// Returns `None` if the vote is missing.
+/// Returns `None` if the vote is missing. Omits the transfer flag, which the caller evaluates.
 pub fn vote_request(r: &peer::VoteRequest) -> Option<VoteRequest> {
-    let mut request = VoteRequest::new(vote(r.vote.as_ref()?), r.last_log_id.map(log_id));
-    request.leadership_transfer = r.leadership_transfer;
-    Some(request)
+    let vote = vote(r.vote.as_ref()?);
+    Some(VoteRequest::new(vote, r.last_log_id.map(log_id)))
 }
 
 pub fn vote_response_to_proto(r: &VoteResponse) -> peer::VoteResponse {
