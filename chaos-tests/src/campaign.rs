@@ -4,7 +4,7 @@ pub mod autopilot;
 pub mod operational;
 pub mod operator;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use crate::check::faults;

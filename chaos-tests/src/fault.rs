@@ -4,7 +4,7 @@
 use std::any::Any;
 use std::ops::RangeInclusive;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use serde::{Deserialize, Serialize};

@@ -3,7 +3,7 @@
 //! Each plan uses a weighted subset of the workloads and faults. Many runs that each stress a few features find more bugs than
 //! runs that use every feature a little (swarm testing; Groce et al., ISSTA 2012).
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 

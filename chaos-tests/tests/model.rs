@@ -12,7 +12,7 @@ use chaos_tests::model::{Model, Refusal};
 use chaos_tests::seed;
 use chaos_tests::workload::generator::Draw;
 use pb::request_op::Request as Op;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 /// Default number of requests. `BATON_MODEL_REQUESTS` overrides it.

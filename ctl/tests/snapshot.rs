@@ -23,7 +23,7 @@ use baton_test_cluster::process::{Cluster, Program, poll_again};
 use bytes::Bytes;
 use pb::auth_client::AuthClient;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::support::{
     LIMIT, LONG_TIMEOUT, Tool, baton, etcd, lenient, lose_disk, restore, save, single,

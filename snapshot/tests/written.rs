@@ -5,7 +5,7 @@ use std::path::Path;
 
 use baton_snapshot::{Arriving, Contents, Database, Layout, Summary, Writer, bucket};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Buckets and their rows.
 type Rows = Vec<(&'static str, Vec<(Vec<u8>, Vec<u8>)>)>;

@@ -1,7 +1,7 @@
 //! The fault plan. The seed fixes the order of the faults and their timing within a hold. The victim is whichever replica holds.
 
 use chaos_tests::seed;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use serde::Serialize;
 

@@ -2,7 +2,7 @@
 
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 /// Bytes that matter to parsers: numeric extremes, separators and quotes.
 const BYTES: &[u8] = b"\0\x01\x7f\x80\xff 09-+.,:;=/@%\"'\\[](){}\n";

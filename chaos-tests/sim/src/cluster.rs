@@ -16,7 +16,7 @@ use chaos_tests::plan::Plan;
 use chaos_tests::seed;
 use chaos_tests::workload::machines::{MachineAction, Machines};
 use parking_lot::{Mutex, MutexGuard};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;

@@ -19,7 +19,7 @@ use chaos_tests::verdict::{Judgement, Verdict, Violation};
 use chaos_tests::workload::witness::{Witnessed, Witnesses};
 use chaos_tests::workload::{self, Context, final_reads, members, users};
 use futures_util::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -6,7 +6,7 @@ use chaos_tests::fault::{Draw, Fault, SIMULATED, Target};
 use chaos_tests::generate::{draw_members, draw_quotas, draw_sessions, draw_shards, draw_users};
 use chaos_tests::plan::{DiskKind, Gate, Load, Plan, PlannedFault, Server, Workload};
 use chaos_tests::seed;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 

@@ -14,7 +14,7 @@ use chaos_tests::plan::{Fault, Plan, PlannedFault, PointAction, Target};
 use chaos_tests::seed;
 use chaos_tests::workload::witness::Witnessed;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use tokio::task::JoinSet;

@@ -1,6 +1,6 @@
 //! The runs of clusters with autopilot.
 
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::{load, operational, with_gates};

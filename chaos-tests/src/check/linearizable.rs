@@ -382,7 +382,7 @@ impl View<'_> {
 
 #[cfg(test)]
 mod tests {
-    use rand::Rng;
+    use rand::RngExt;
 
     use super::*;
     use crate::history::Error;

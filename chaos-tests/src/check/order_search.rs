@@ -330,7 +330,7 @@ fn mark(pick: Pick) -> u128 {
 
 #[cfg(test)]
 mod tests {
-    use rand::Rng;
+    use rand::RngExt;
     use rand::rngs::SmallRng;
 
     use super::*;

@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb::request_op::Request as Op;
 use baton_proto::etcdserverpb::response_op::Response as OpResponse;
 use baton_proto::mvccpb::KeyValue;
 use bytes::Bytes;
-use rand::RngCore;
+use rand::Rng;
 
 use super::{Outcome, Record, Request, Response, WatchEvent};
 use crate::seed;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use nfq::{Message, Queue, Verdict};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::oneshot;
 

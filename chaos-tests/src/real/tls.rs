@@ -9,7 +9,6 @@ use baton_test_cluster::certificates::{Authority, Identity};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
-use tokio_rustls::rustls::crypto::ring;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
@@ -40,7 +39,7 @@ impl Certificates {
         let client = authority.certify("client", &[])?;
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(authority.certificate())?)?;
-        let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let mut config = ClientConfig::builder_with_provider(Arc::new(baton_trust::provider()))
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)
             .with_client_auth_cert(

@@ -2,7 +2,7 @@
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::{Event, KeyValue};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tonic::Code;
 

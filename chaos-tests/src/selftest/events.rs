@@ -1,7 +1,7 @@
 //! History mutations of the event log: lost, duplicated, torn and phantom writes.
 
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 

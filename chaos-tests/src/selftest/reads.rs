@@ -1,7 +1,7 @@
 //! History mutations of historical reads and final reads.
 
 use baton_proto::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::edit::{change_response, draw, floor};

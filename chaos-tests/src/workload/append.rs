@@ -11,7 +11,7 @@ use bytes::Bytes;
 use pb::compare::{CompareResult, TargetUnion};
 use pb::request_op::Request as Op;
 use pb::response_op::Response as OpResponse;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::SliceRandom;
 use tokio::task::JoinSet;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use futures_util::future::join_all;
 use pb::request_op::Request as Op;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::{Context, kv_ops};

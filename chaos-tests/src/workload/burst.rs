@@ -5,7 +5,7 @@
 use baton_proto::etcdserverpb::StatusRequest;
 use baton_proto::etcdserverpb::request_op::Request::RequestPut;
 use futures_util::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{Context, kv_ops};

@@ -13,7 +13,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::event::EventType::Delete;
 use bytes::Bytes;
 use pb::request_op::Request as Op;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::Context;

@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v3electionpb as service;
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 use tokio::task::JoinSet;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::request_op::Request as Op;
 use baton_proto::v3lockpb as service;
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use tokio::task::JoinSet;
 
 use super::Context;

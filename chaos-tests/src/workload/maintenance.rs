@@ -3,7 +3,7 @@
 
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

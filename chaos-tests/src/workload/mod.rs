@@ -35,7 +35,7 @@ pub mod witness;
 
 use std::time::Duration;
 
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 

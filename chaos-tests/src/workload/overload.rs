@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use pb::kv_client::KvClient;
 use pb::watch_client::WatchClient;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;

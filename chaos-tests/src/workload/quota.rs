@@ -7,7 +7,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::request_op::Request as Op;
 use baton_proto::v1;
 use futures_util::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 
 use super::Context;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

@@ -85,7 +85,7 @@ async fn tls_proxy(server: &str, authority: &Ca, names: &[&str], ask_client: boo
 async fn tls_proxy_with(server: &str, identity: Identity, clients: Option<Vec<u8>>) -> String {
     use tokio_rustls::rustls::pki_types::CertificateDer;
     use tokio_rustls::rustls::pki_types::pem::PemObject;
-    let provider = Arc::new(tokio_rustls::rustls::crypto::ring::default_provider());
+    let provider = Arc::new(baton_trust::provider());
     let chain = CertificateDer::from_pem_slice(&identity.certificates).expect("certificate");
     let key = PrivateKeyDer::from_pem_slice(&identity.key).expect("key");
     let builder = ServerConfig::builder_with_provider(provider.clone())

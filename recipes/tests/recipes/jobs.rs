@@ -9,7 +9,7 @@ use baton_client::{Get, Outcome, Put};
 use baton_recipes::{Error, Job, LossReason, NewJob, Queue};
 use baton_test_cluster::grpc_proxy::Action;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::watch;
 
 use crate::queue_support::{ROOT, WAIT_QUEUE, claims, is_queue_call, is_server_path, store_policy};

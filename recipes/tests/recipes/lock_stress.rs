@@ -8,7 +8,7 @@ use std::time::Duration;
 use baton_recipes::{Acquire, Hold, Session};
 use parking_lot::Mutex as Lock;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
 use crate::mutex_stress::{attempt_count, disturb_creates};

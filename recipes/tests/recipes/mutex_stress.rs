@@ -10,7 +10,7 @@ use baton_recipes::Session;
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use parking_lot::Mutex as Lock;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 
 use crate::support::{Server, is_timeout, on_both, puts};

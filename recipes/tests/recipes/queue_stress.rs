@@ -11,7 +11,7 @@ use baton_test_cluster::grpc_proxy::Action;
 use baton_test_cluster::process::poll_again;
 use parking_lot::Mutex;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::mutex_stress::attempt_count;
 use crate::support::{Server, on_both};

@@ -461,7 +461,7 @@ mod tests {
     use bytes::Bytes;
     use rand::rngs::StdRng;
     use rand::seq::IndexedRandom;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
     use crate::archive::NoArchive;

@@ -8,7 +8,7 @@ use pb::compare::TargetUnion;
 use pb::request_op::Request as Op;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::request::Request;
 

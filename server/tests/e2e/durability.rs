@@ -13,7 +13,7 @@ use batond::storage::wal::{Driver, Log, LogOptions};
 use batond::storage::{DataDir, Identity, inspect};
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use tokio::sync::mpsc::{self, UnboundedReceiver};
 use tonic::Status;
 

@@ -20,7 +20,7 @@ use prost_reflect::{
 };
 use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tonic::transport::{Channel, Endpoint};
@@ -317,7 +317,7 @@ async fn no_request_aborts_the_server_or_its_restart() {
     while Instant::now() < end {
         rounds += 1;
         generator.set_up(&channel, &methods).await;
-        for method in methods.choose_multiple(&mut generator.rng, methods.len()) {
+        for method in methods.sample(&mut generator.rng, methods.len()) {
             // An RPC without fields has nothing to vary, and some are expensive.
             if rounds % 20 != 1 && method.input().fields().len() == 0 {
                 continue;

@@ -8,7 +8,7 @@ use baton_test_cluster::client::Client;
 use futures_util::StreamExt;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::hold::{Call, push, request_for, until_leases_are, with_ttl};
 use crate::support::Fixture;

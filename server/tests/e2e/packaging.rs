@@ -233,7 +233,7 @@ fn the_container_refuses_conflicts_between_explicit_settings() {
 
 #[test]
 fn the_members_on_kubernetes_have_valid_flags() {
-    let documents: Vec<Value> = serde_saphyr::from_multiple(KUBERNETES).expect("YAML");
+    let documents: Vec<Value> = serde_saphyr::from_str_multiple(KUBERNETES).expect("YAML");
     let set = documents
         .iter()
         .find(|document| document["kind"] == "StatefulSet");

@@ -5,7 +5,7 @@ use std::process::Command;
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use baton_test_cluster::programs::{etcd, tool};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 

@@ -9,7 +9,7 @@ use baton_test_cluster::process::Member;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::time::Instant;
 
 use crate::baton;

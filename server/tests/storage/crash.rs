@@ -10,7 +10,7 @@ use batond::storage::SimDisk;
 use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote};
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 #[derive(Clone, Debug)]
 enum Call {

@@ -8,7 +8,7 @@ use batond::storage::wal::{
 use batond::storage::{Disk, SimDisk};
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::helpers::{append, entry, id, open, wait};
 

@@ -9,7 +9,7 @@ use batond::storage::{FjallStore, MemStore, StateError, StateStore};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use rand::rngs::StdRng;
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 
 use crate::rows::{block_on, key, keys, put, remove};
 

@@ -18,6 +18,10 @@ pub(crate) const KEY_TYPES: &str =
     "ECDSA with P-256, P-384 or P-521, Ed25519, or RSA with 1024 to 8192 bits";
 
 /// Returns rustls's ring provider, extended by the key types and signature algorithms that Go has and ring lacks.
+#[allow(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but needs no other build tools"
+)]
 pub fn provider() -> CryptoProvider {
     CryptoProvider {
         signature_verification_algorithms: verify::ALGORITHMS,

@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use batond::node::sim::CopyKind;
 use chaos_tests::fault::Incident;
 use chaos_tests::history::{Member, MemberEvent, Nanos};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::SliceRandom;
 
 use super::Operator;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result};
 use batond::node::sim::SimHost;
 use chaos_tests::history::Member;
-use rand::Rng;
+use rand::RngExt;
 
 use super::Operator;
 use super::incidents::EXPOSURE_MS;

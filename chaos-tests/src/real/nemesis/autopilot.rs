@@ -12,7 +12,7 @@ use baton_proto::v1::ResizeClusterRequest;
 use baton_proto::v1::baton_client::BatonClient;
 use futures_util::future::join_all;
 use pb::cluster_client::ClusterClient;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::timeout;
 
 use super::admin::{CALL_TIMEOUT, NEMESIS, client};

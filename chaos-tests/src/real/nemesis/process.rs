@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use rand::Rng;
+use rand::RngExt;
 use rustix::process::Signal;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use baton_client::Get;
 use baton_recipes::{Barrier, EnterError, Error};
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout, timeout_at};

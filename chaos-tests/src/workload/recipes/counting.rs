@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_client::Outcome;
 use baton_proto::v1::{ArriveAtLatchRequest, CountRequest, ResetLatchRequest, WaitAtLatchRequest};
 use baton_recipes::{CountdownLatch, Error, Grant};
-use rand::Rng;
+use rand::RngExt;
 
 use super::rpc::{NoResponse, method};
 use super::{Actor, Done, Incarnation};

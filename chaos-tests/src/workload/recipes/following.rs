@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use baton_client::{Put, Txn};
 use baton_recipes::{Config, Error, Group, Instance, Membership, Registration, Service};
-use rand::Rng;
+use rand::RngExt;
 use serde::Deserialize;
 use tokio::time::Instant;
 

@@ -8,7 +8,7 @@ use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::etcdserverpb::request_op::Request as Op;
 use baton_proto::v1::hold_request::What as Wanted;
 use baton_proto::v1::{AddGuardRequest, HoldRequest};
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Request, Status};
 

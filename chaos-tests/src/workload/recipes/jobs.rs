@@ -11,7 +11,7 @@ use baton_proto::v1::{
     TakeJobsRequest, job_result, new_job, push_job_request,
 };
 use baton_recipes::{Error, Failed, NewJob, Queue};
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::Instant;
 
 use super::rpc::{NoResponse, method};

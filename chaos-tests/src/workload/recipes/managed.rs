@@ -5,7 +5,7 @@
 use baton_proto::v1::job_result::Content;
 use baton_proto::v1::schedule::Missed;
 use baton_proto::v1::{self as rpc, JobState, QueuePolicy};
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::Instant;
 
 use super::rpc::method;

@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use baton_client::Error as ClientError;
 use baton_recipes::{Error, Session};
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::task::JoinSet;
 use tokio::time::Instant;

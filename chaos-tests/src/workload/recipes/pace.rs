@@ -3,7 +3,7 @@
 use std::time::{Duration, UNIX_EPOCH};
 
 use baton_recipes::{Missed, RateLimiter, Schedule};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::IndexedRandom;
 
 use super::{Actor, Done, Incarnation};

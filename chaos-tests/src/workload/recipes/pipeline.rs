@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use baton_proto::v1::{self as rpc, OnDuplicate, QueuePolicy, job_output, job_result, new_job};
-use rand::Rng;
+use rand::RngExt;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, sleep};
 

@@ -9,7 +9,7 @@ use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_response::Event;
 use baton_proto::v1::{Held, HoldRequest, HoldResponse};
-use rand::Rng;
+use rand::RngExt;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
 use tonic::metadata::MetadataValue;

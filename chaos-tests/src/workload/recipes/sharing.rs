@@ -3,7 +3,7 @@
 use baton_proto::v1::HoldRequest;
 use baton_proto::v1::hold_request::What as Wanted;
 use baton_recipes::{Error, Grant, LossReason, SessionId};
-use rand::Rng;
+use rand::RngExt;
 use rand::seq::{IndexedRandom, IteratorRandom};
 
 use super::rpc::Call;
@@ -102,7 +102,7 @@ impl Actor {
                 Ok(())
             }
             _ => {
-                let names = LOCKS.choose_multiple(&mut self.rng, 2).copied();
+                let names = LOCKS.sample(&mut self.rng, 2).copied();
                 let names: Vec<&str> = names.collect();
                 let wanted = if self.carelessly { 1 } else { names.len() };
                 let lock = session.multi_lock(&names[..wanted]);
@@ -154,7 +154,7 @@ impl Actor {
 
     /// Acquires the same holds by RPC.
     pub(super) async fn hold_by_call(&mut self, life: &Incarnation) {
-        let names = LOCKS.choose_multiple(&mut self.rng, 2).copied();
+        let names = LOCKS.sample(&mut self.rng, 2).copied();
         let mut names: Vec<String> = names.map(str::to_owned).collect();
         let mut request = HoldRequest::default();
         let mut share = Share::Alone;

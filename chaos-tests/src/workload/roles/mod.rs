@@ -12,7 +12,7 @@ use baton_proto::authpb::permission::Type;
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use pb::request_op::Request as Op;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use rand::Rng;
+use rand::RngExt;
 
 use super::ROLES;
 use crate::client::{Client, Tokens, Users};

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use baton_proto::etcdserverpb as pb;
 use bytes::Bytes;
 use pb::watch_create_request::FilterType;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom;
 

@@ -63,7 +63,7 @@ fn quotas(weights: &[u32], shards: &[Current]) -> Vec<usize> {
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -45,7 +45,7 @@ pub(super) fn documents(
         // A token such as `123e4567` is an infinite float.
         non_finite_float_policy: NonFiniteFloatPolicy::PassThrough,
     };
-    serde_saphyr::from_multiple_with_options(source, options).map_err(|error| error.to_string())
+    serde_saphyr::from_str_multiple_with_options(source, options).map_err(|error| error.to_string())
 }
 
 /// Returns a scalar as `source` spells it, without any quotes.
@@ -96,6 +96,14 @@ impl<'de> Visitor<'de> for ValueVisitor {
     }
 
     fn visit_u64<E>(self, number: u64) -> Result<Value, E> {
+        Ok(Value::Number(number.to_string()))
+    }
+
+    fn visit_i128<E>(self, number: i128) -> Result<Value, E> {
+        Ok(Value::Number(number.to_string()))
+    }
+
+    fn visit_u128<E>(self, number: u128) -> Result<Value, E> {
         Ok(Value::Number(number.to_string()))
     }
 

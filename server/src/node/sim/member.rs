@@ -10,7 +10,7 @@ use std::time::Duration;
 use baton_state_machine::ValueCacheLimits;
 use futures_util::FutureExt;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 

@@ -25,7 +25,7 @@ use futures_util::{FutureExt, StreamExt};
 use parking_lot::Mutex;
 use prost::Message;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;

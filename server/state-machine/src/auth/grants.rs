@@ -211,7 +211,7 @@ fn cover<'a>(all: impl Iterator<Item = &'a Spans> + Clone, range: &KeyRange) -> 
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

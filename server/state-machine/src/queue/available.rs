@@ -252,7 +252,7 @@ mod tests {
     use baton_recipes_core::txn;
     use bytes::Bytes;
     use rand::rngs::StdRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
     use crate::State;

@@ -10,7 +10,7 @@ use baton_recipes_core::wait_queue::keys;
 use baton_state_machine::{KeyRange, Response};
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::world::{World, grant};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use baton_proto::log::{QuotaLimits, QuotaSubject, RemoveQuota, SetQuota};
 use baton_state_machine::{ApplyError, QUOTAS_MAX, State, Usage};
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::world::{
     IntoOp, World, bytes, command, delete, delete_range, expire, grant, ignoring_value, leased,

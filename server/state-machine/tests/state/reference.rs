@@ -22,7 +22,7 @@ use bytes::Bytes;
 use prost::Message;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::world::{IntoOp, Request, World, compact, everything, expire, grant, revoke, when};
 

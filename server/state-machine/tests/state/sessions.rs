@@ -17,7 +17,7 @@ use baton_recipes_core::wait_queue::{Entry, Position, keys};
 use baton_state_machine::{ApplyError, Response};
 use bytes::Bytes;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::auth::{allow, caller, with_auth_enabled};
 use crate::world::{Request, World, bytes, delete_range, grant, revoke};

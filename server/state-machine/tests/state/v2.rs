@@ -4,7 +4,7 @@ use baton_proto::log::{V2Action, V2Change, V2Expire};
 use baton_state_machine::v2::Listing;
 use baton_state_machine::{Effect, Response, State};
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use crate::world::{World, bytes, command};
 

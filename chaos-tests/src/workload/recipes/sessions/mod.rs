@@ -18,7 +18,7 @@ use baton_proto::v1::release_request::Of;
 use futures_util::future::join_all;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
@@ -134,7 +134,7 @@ impl Wanted {
             _ => {
                 let count = if kind == 4 { 2 } else { 1 };
                 let names = LOCKS.map(str::to_owned).into_iter();
-                let names = names.choose_multiple(rng, count);
+                let names = names.sample(rng, count);
                 request.also = names[1..].to_vec();
                 request.read = kind >= 8;
                 share = if request.read { Share::Read } else { share };

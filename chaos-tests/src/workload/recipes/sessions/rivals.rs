@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::v3lockpb::LockRequest;
 use baton_proto::v3lockpb::lock_client::LockClient;
 use baton_recipes::Session;
-use rand::Rng;
+use rand::RngExt;
 use tokio::time::timeout;
 
 use super::super::sharing::LOCKS;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use baton_proto::v1::error::Reason;
 use parking_lot::Mutex;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use tokio::sync::watch;
 use tokio::task::JoinSet;

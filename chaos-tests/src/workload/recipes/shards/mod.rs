@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use baton_proto::v1::error::Reason;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 use tokio::time::sleep;

@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use baton_proto::v1 as pb;
-use rand::Rng;
+use rand::RngExt;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 use tokio::time::{Instant, sleep, timeout};

@@ -9,7 +9,7 @@ use baton_proto::v1::acquire_request::What;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;

@@ -3,7 +3,7 @@
 use baton_test_cluster::inputs::inputs;
 use pem::Pem;
 use rand::rngs::SmallRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use rcgen::{CertificateParams, KeyPair, PublicKeyData, SignatureAlgorithm};
 use tempfile::TempDir;
 

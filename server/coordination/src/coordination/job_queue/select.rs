@@ -8,7 +8,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::Policy;
 use baton_state_machine::State;
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 use tokio::task::consume_budget;
 use tokio::time::{Instant, sleep_until};
 

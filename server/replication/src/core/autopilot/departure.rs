@@ -209,7 +209,7 @@ impl Core {
 mod tests {
     use rand::rngs::SmallRng;
     use rand::seq::{IndexedRandom, SliceRandom};
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! The isolation budget, with workers that follow the SDKs' protocol in simulated time.
 
 use rand::rngs::StdRng;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::*;
 use crate::world::{Request, command};

@@ -18,7 +18,7 @@ use baton_state_machine::{KeyRange, Response, State};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::{NOW, end, job, keys, push, step, texts, world};
 use crate::world::{World, put};
@@ -399,7 +399,7 @@ fn a_purge_removes_exactly_the_jobs_in_its_states() {
         let mut rng = StdRng::seed_from_u64(seed);
         let store = Store::random(&mut rng);
         let count = rng.random_range(1..=5);
-        let states: Vec<_> = STATES.choose_multiple(&mut rng, count).copied().collect();
+        let states: Vec<_> = STATES.sample(&mut rng, count).copied().collect();
         let mut kept = store.states();
         let before = kept.len();
         kept.retain(|_, state| !states.contains(state));

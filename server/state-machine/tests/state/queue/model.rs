@@ -6,7 +6,7 @@ use baton_proto::log::command::Op;
 use baton_recipes_core::job_queue::JobMetadata;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use super::oracle::Oracle;
 use super::*;

@@ -393,7 +393,7 @@ mod tests {
     #[test]
     fn a_large_lease_is_authorized_as_the_state_machine_does_it() {
         use permission::Type;
-        use rand::{Rng, SeedableRng};
+        use rand::{RngExt, SeedableRng};
 
         let (mut state, view) = with_large_lease();
         let mut random = rand::rngs::SmallRng::seed_from_u64(1);

@@ -127,7 +127,7 @@ fn end_of_files(table: &Keyspace, last: Option<&Bytes>, bytes: u64) -> Option<By
 #[cfg(test)]
 mod tests {
     use rand::rngs::SmallRng;
-    use rand::{Rng, SeedableRng};
+    use rand::{RngExt, SeedableRng};
 
     use super::super::{FjallStore, Rewriting};
     use super::*;

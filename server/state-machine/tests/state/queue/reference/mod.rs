@@ -14,7 +14,7 @@ use baton_recipes_core::job_queue::{
 use baton_state_machine::{Applied, ApplyError, EventKind};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
-use rand::{Rng, SeedableRng};
+use rand::{RngExt, SeedableRng};
 
 use self::model::{Job, Model};
 use super::*;
