@@ -2,9 +2,3 @@
 
 pub mod api;
 pub mod node;
-
-pub use batond_base::{auth, base, config, telemetry, tls};
-pub use batond_coordination::{coordination, rpc};
-use batond_replication::maintenance;
-pub use batond_replication::{core, peer, raft};
-pub use batond_storage::{apply, storage, watch};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use batond::api::grpc::AuthInterceptor;
 use batond::api::transport::handle_grpc;
-use batond::auth::ClientCertificate;
-use batond::telemetry::metrics::Calls;
+use batond_base::auth::ClientCertificate;
+use batond_base::telemetry::metrics::Calls;
 use chaos_tests::client::{Dial, Stream};
 use chaos_tests::history::Member;
 use hyper::Request;

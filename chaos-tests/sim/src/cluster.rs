@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use baton_proto::etcdserverpb as pb;
-use batond::config::{self, Action, Config};
 use batond::node::sim::{SimHost, SimNet, Volumes, runtime};
+use batond_base::config::{self, Action, Config};
 use chaos_tests::history::{Member, MemberEvent, MemberStep, Record, Recorder};
 use chaos_tests::plan::Plan;
 use chaos_tests::seed;
@@ -248,7 +248,7 @@ impl Cluster {
             points: Failpoints::default(),
             now: Arc::new(AtomicU64::new(0)),
         };
-        batond::base::clock::simulate(Arc::clone(&world.now));
+        batond_base::base::clock::simulate(Arc::clone(&world.now));
         world.points.take_over();
         let mutant = plan.server.mutant.as_deref();
         let lies = mutant == Some(LYING_DISK);

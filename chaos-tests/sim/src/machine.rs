@@ -11,12 +11,12 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use batond::api::grpc::Services;
-use batond::config::Config;
-use batond::core::Core;
 use batond::node::sim::{self, Disks, SimHost, SimNet, runtime};
 use batond::node::{Node, NodeOptions};
-use batond::rpc::Limits;
-use batond::storage::wal::Log;
+use batond_base::config::Config;
+use batond_coordination::rpc::Limits;
+use batond_replication::core::Core;
+use batond_storage::storage::wal::Log;
 use chaos_tests::history::Member;
 use chaos_tests::seed;
 use futures_util::FutureExt;

@@ -3,7 +3,3 @@
 
 pub mod coordination;
 pub mod rpc;
-
-use batond_base::{auth, base, config, telemetry};
-use batond_replication::{core, peer};
-use batond_storage::{apply, storage, watch};

@@ -5,6 +5,3 @@ pub mod core;
 pub mod maintenance;
 pub mod peer;
 pub mod raft;
-
-use batond_base::{auth, base, config, telemetry, tls};
-use batond_storage::{apply, storage, watch};

@@ -2,11 +2,10 @@
 //!
 //! Such a member may lack its cluster's ID, its users and recent writes, so it serves only the calls that diagnose an outage.
 
+use batond_coordination::rpc::error::RpcError;
+use batond_replication::core::Core;
 use tokio::sync::watch;
 use tokio::time::timeout;
-
-use crate::core::Core;
-use crate::rpc::error::RpcError;
 
 /// Election timeouts for which a request waits for a member that is about to serve.
 const WAIT_TIMEOUTS: u32 = 3;

@@ -11,10 +11,9 @@ use std::time::Duration;
 use baton_client::{Identity, Tls};
 use baton_dev_cluster::Options;
 use baton_dev_cluster::member::Program;
+use batond_base::config::{DevCluster, Url};
 use rustix::process::{Pid, getppid};
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::config::{DevCluster, Url};
 
 /// Interval between checks of the parent process.
 const PARENT_INTERVAL: Duration = Duration::from_millis(100);

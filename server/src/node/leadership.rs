@@ -5,16 +5,15 @@ use std::sync::Arc;
 use baton_proto::log::Expire;
 use baton_proto::log::command::Op;
 use baton_state_machine::{State, cost};
+use batond_base::base::chaos::{Point, reach};
+use batond_base::base::core_thread::pausable;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, Leadership, ProposeError};
+use batond_storage::apply::activity::Activity;
+use batond_storage::apply::lessor::Lessor;
+use batond_storage::storage::FAILED_DISK_HELP;
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
-
-use crate::apply::activity::Activity;
-use crate::apply::lessor::Lessor;
-use crate::base::chaos::{Point, reach};
-use crate::base::core_thread::pausable;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, Leadership, ProposeError};
-use crate::storage::FAILED_DISK_HELP;
 
 /// Number of leases that a new leader loads between yields. No heartbeat is sent during a batch.
 const LEASE_BATCH: usize = 4096;

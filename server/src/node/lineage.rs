@@ -8,16 +8,16 @@ use baton_proto::log::Command;
 use baton_proto::log::command::Op;
 use baton_proto::peer::Hello;
 use baton_state_machine::State;
+use batond_base::base::incarnation::Incarnation;
+use batond_replication::core::{Core, Identity};
+use batond_replication::peer::{Lineage, LineageConflict};
+use batond_storage::storage::REPLACE_MEMBER_HELP;
+use batond_storage::storage::autopilot_files::Marker;
+use batond_storage::storage::wal::{Log, Payload};
 use prost::Message;
 
 use super::NodeOptions;
 use super::recovery::Recovered;
-use crate::base::incarnation::Incarnation;
-use crate::core::{Core, Identity};
-use crate::peer::{Lineage, LineageConflict};
-use crate::storage::REPLACE_MEMBER_HELP;
-use crate::storage::autopilot_files::Marker;
-use crate::storage::wal::{Log, Payload};
 
 pub(super) const TWIN_HELP: &str = "See docs/recovery.md#a-member-has-lost-its-data";
 

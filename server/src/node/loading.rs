@@ -9,16 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_state_machine::OlderHistory;
+use batond_base::base::core_thread::{self, Paused};
+use batond_base::base::time_slice::TimeSlice;
+use batond_base::base::turns;
+use batond_replication::core::Core;
+use batond_storage::apply::apply_loop::ApplyLoop;
+use batond_storage::storage::load;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
-
-use crate::apply::apply_loop::ApplyLoop;
-use crate::base::core_thread::{self, Paused};
-use crate::base::time_slice::TimeSlice;
-use crate::base::turns;
-use crate::core::Core;
-use crate::storage::load;
 
 /// Time after the member is ready in which it leaves the CPU to catching up and to its returning clients.
 const HISTORY_DELAY: Duration = Duration::from_secs(1);

@@ -13,20 +13,22 @@ use baton_proto::peer::{
     ReadIndexResponse, Refused, Reply, SettleResponse, TookPartResponse, call, frame, refused,
     reply,
 };
+use batond_base::base::chaos::{Point, reach};
+use batond_base::base::core_thread::pausable;
+use batond_base::base::log_throttle::LogThrottle;
+use batond_replication::core::{Core, Shared};
+use batond_replication::maintenance::corruption_check::{kv_hash, monitor};
+use batond_replication::peer::{
+    Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer,
+};
+use batond_replication::raft::{self, ChangeMembersError, Proposed, ReadRequester};
+use batond_storage::apply::lessor::Lessor;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::lineage;
-use crate::apply::lessor::Lessor;
-use crate::base::chaos::{Point, reach};
-use crate::base::core_thread::pausable;
-use crate::base::log_throttle::LogThrottle;
-use crate::core::{Core, Shared};
-use crate::maintenance::corruption_check::{kv_hash, monitor};
-use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
-use crate::raft::{self, ChangeMembersError, Proposed, ReadRequester};
 
 /// How long a membership query waits for quorum. The caller's own timeout is not much longer.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);

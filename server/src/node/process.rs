@@ -12,6 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_cli_common::sanitize::sanitized;
+use batond_base::base::core_thread::{self, pausable};
+use batond_base::base::{memory, platform};
+use batond_base::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
+use batond_base::telemetry::logging::{self, Logging};
+use batond_base::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, record_features};
+use batond_base::tls::Tls;
+use batond_coordination::coordination::inspect::monitoring::ProcessInfo;
+use batond_coordination::rpc::Limits;
+use batond_replication::core::Core;
+use batond_replication::maintenance::corruption_check::kv_hash;
+use batond_storage::storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -31,18 +42,7 @@ use crate::api::transport::{
 };
 use crate::api::ui;
 use crate::api::v2::{self, V2};
-use crate::base::core_thread::{self, pausable};
-use crate::base::{memory, platform};
-use crate::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
-use crate::coordination::inspect::monitoring::ProcessInfo;
-use crate::core::Core;
-use crate::maintenance::corruption_check::kv_hash;
 use crate::node::{REMOVED_MEMBER_ERROR, REMOVED_MEMBER_HELP};
-use crate::rpc::Limits;
-use crate::storage::autopilot_files::Marker;
-use crate::telemetry::logging::{self, Logging};
-use crate::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, record_features};
-use crate::tls::Tls;
 
 /// Interval for returning freed memory to the OS.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
@@ -136,7 +136,7 @@ fn inspect(args: &[String]) -> ExitCode {
     let (Some(shows_entries), [dir]) = (shows_entries, &dirs[..]) else {
         return usage_error("inspect takes a data directory and an optional --entries flag");
     };
-    let found = crate::storage::inspect(Path::new(dir), shows_entries);
+    let found = batond_storage::storage::inspect(Path::new(dir), shows_entries);
     let printed = print(&format!("{found:#}\n"));
     let is_damaged = ["identity", "log", "state"].map(|part| !found[part]["error"].is_null());
     if is_damaged.contains(&true) {
@@ -184,7 +184,7 @@ fn serve(config: Config, built: &str) -> ExitCode {
     };
     abort_on_panic();
     #[cfg(feature = "chaos")]
-    if let Err(error) = crate::base::chaos::start() {
+    if let Err(error) = batond_base::base::chaos::start() {
         return usage_error(&error);
     }
     for warning in &config.warnings {
@@ -235,7 +235,7 @@ impl Process {
     fn clean_up(&self) {
         if let Some(dev) = &self.dev {
             // A merge that is still running fails without its files, which no longer matters.
-            crate::telemetry::store_log::stop();
+            batond_base::telemetry::store_log::stop();
             dev.remove_data();
         }
     }

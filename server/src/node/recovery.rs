@@ -7,16 +7,16 @@ use std::time::Duration;
 use baton_proto::log::{self, StoredMembership};
 use baton_proto::peer::{FetchSnapshot, Frame, Purpose, frame};
 use baton_state_machine::{Loading, State, Table, ValueCacheLimits};
+use batond_replication::peer::Peers;
+use batond_replication::raft;
+use batond_storage::storage::load::invalid;
+use batond_storage::storage::salvage::Salvage;
+use batond_storage::storage::wal::{Log, LogId};
+use batond_storage::storage::{self, LOST_STATE_HELP, StateStore};
 use tokio::sync::oneshot;
 
 use super::NodeOptions;
 use super::lineage::is_state_foreign;
-use crate::peer::Peers;
-use crate::raft;
-use crate::storage::load::invalid;
-use crate::storage::salvage::Salvage;
-use crate::storage::wal::{Log, LogId};
-use crate::storage::{self, LOST_STATE_HELP, StateStore};
 
 /// Number of rows to read ahead: about a megabyte.
 const READ_AHEAD_ROWS: usize = 4096;

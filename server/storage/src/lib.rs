@@ -4,5 +4,3 @@
 pub mod apply;
 pub mod storage;
 pub mod watch;
-
-use batond_base::{base, config, telemetry};

@@ -584,7 +584,7 @@ async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quo
         let client = member.client();
         assert_eq!(value(&client, "k").await.unwrap(), "v");
         assert_eq!(client.revision().await.unwrap(), revision);
-        let id = batond::config::member_id(&[member.peer_url()], "baton-test", None);
+        let id = batond_base::config::member_id(&[member.peer_url()], "baton-test", None);
         assert_eq!(id_of(&client).await, id);
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use baton_test_cluster::certificates::Authority;
 use baton_test_cluster::process::{Cluster, Program};
 use baton_test_cluster::programs::etcd;
-use batond::config::{self, Action, Config};
+use batond_base::config::{self, Action, Config};
 use serde_json::Value;
 
 use crate::baton;

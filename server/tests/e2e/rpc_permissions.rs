@@ -9,7 +9,7 @@ use baton_proto::etcdserverpb::request_op::Request as Operation;
 use baton_proto::etcdserverpb::{self as pb, RequestOp};
 use baton_proto::{DESCRIPTORS, v1, v3electionpb, v3lockpb};
 use baton_test_cluster::watcher::create_request;
-use batond::auth::{Jwt, JwtOptions};
+use batond_base::auth::{Jwt, JwtOptions};
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;

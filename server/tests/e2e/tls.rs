@@ -6,8 +6,8 @@ use std::sync::Arc;
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::etcdctl::Etcdctl;
 use baton_test_cluster::process::{Cluster, free_port, poll_again};
-use batond::config::{self, Action};
-use batond::tls::Tls;
+use batond_base::config::{self, Action};
+use batond_base::tls::Tls;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 

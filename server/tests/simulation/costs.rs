@@ -20,7 +20,7 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_status::State;
 use batond::api::grpc::AuthInterceptor;
 use batond::node::sim::runtime;
-use batond::raft::seeded;
+use batond_replication::raft::seeded;
 use futures_util::future::join_all;
 use futures_util::{StreamExt, stream};
 use tokio::runtime::Runtime;

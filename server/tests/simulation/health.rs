@@ -8,7 +8,7 @@ use baton_proto::v1::problem::Kind;
 use baton_proto::v1::{
     GetOverviewRequest, OpenSessionRequest, RenewSessionRequest, WatchSessionRequest,
 };
-use batond::core::Core;
+use batond_replication::core::Core;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, LeaseLeasesRequest};
 use batond::api::grpc::AuthInterceptor;
-use batond::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, put_request, serve, successor, with_seeds};

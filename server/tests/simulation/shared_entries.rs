@@ -1,6 +1,6 @@
 //! Proposals that share Raft entries.
 
-use batond::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use futures_util::future::join_all;
 
 use crate::sim_cluster::{MEMBERS, put_request, with_seeds};

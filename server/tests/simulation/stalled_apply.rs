@@ -6,8 +6,8 @@ use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, PutRequest,
 };
-use batond::core::Core;
-use batond::core::proposal::{INTERNAL_CALLER, Proposal};
+use batond_replication::core::Core;
+use batond_replication::core::proposal::{INTERNAL_CALLER, Proposal};
 use futures_util::{FutureExt, stream};
 use tokio::time::{sleep, timeout};
 

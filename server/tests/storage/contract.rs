@@ -8,7 +8,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use baton_state_machine::{RowChange, Table};
-use batond::storage::{AllRows, FjallStore, MemStore, SCAN_BYTES, Snapshot, StateStore, one_page};
+use batond_storage::storage::{
+    AllRows, FjallStore, MemStore, SCAN_BYTES, Snapshot, StateStore, one_page,
+};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 

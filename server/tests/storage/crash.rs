@@ -6,8 +6,10 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use batond::node::sim::runtime;
-use batond::storage::SimDisk;
-use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote};
+use batond_storage::storage::SimDisk;
+use batond_storage::storage::wal::{
+    Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote,
+};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -1,4 +1,4 @@
 //! Fuzzes the server's flag value parsers.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &str| batond::config::fuzz::values(input));
+libfuzzer_sys::fuzz_target!(|input: &str| batond_base::config::fuzz::values(input));

@@ -1,4 +1,4 @@
 //! Fuzzes JWT claim parsing.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| batond::auth::fuzz::claims(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| batond_base::auth::fuzz::claims(input));

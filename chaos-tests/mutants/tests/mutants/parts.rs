@@ -14,11 +14,11 @@ use baton_proto::log::{AddGuard, Caller, Command, Expire, QuotaLimits, QuotaSubj
 use baton_state_machine::{
     Applied, CompactCursor, Effect, KeyRange, Response, RowChange, State, Table,
 };
-use batond::apply::lessor::Lessor;
-use batond::auth::{Auth, AuthOptions, Tokens, UnindexedToken};
-use batond::base::state_lock::StateLock;
-use batond::storage::SimDisk;
-use batond::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
+use batond_base::auth::{Auth, AuthOptions, Tokens, UnindexedToken};
+use batond_base::base::state_lock::StateLock;
+use batond_storage::apply::lessor::Lessor;
+use batond_storage::storage::SimDisk;
+use batond_storage::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 use crate::{is_broken_by, with_paused_clock};

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
-use batond::core::Core;
 use batond::node::sim::{CopyKind, SimHost, SimNet, Volumes};
+use batond_replication::core::Core;
 use chaos_tests::history::{Member, MemberEvent, MemberStep, Record, Recorder};
 use chaos_tests::plan::Plan;
 use tokio::time::{Instant, timeout};

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use baton_test_cluster::certificates::{Authority, Identity};
 
-use crate::config::{self, Action, Config};
-use crate::tls::Tls;
+use super::Tls;
+use super::config::{self, Action, Config};
 
 /// Loads a configuration from flags.
 pub(super) fn configured(flags: &[String]) -> Config {

@@ -6,11 +6,11 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::config::{FOLLOW_BYTES_MAX, FOLLOW_KEYS_MAX, setting};
 use baton_recipes_core::txn;
 use baton_state_machine::KeyRange;
+use batond_replication::core::scan;
 use tokio::time::timeout;
 
 use super::common::ChangeListener;
 use super::{Coordinator, KEEPALIVE_INTERVAL, Responses};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Streams snapshots until the client disconnects.

@@ -4,11 +4,11 @@ use baton_proto::log::{AddToCounter, Caller};
 use baton_proto::v1 as pb;
 use baton_recipes_core::counter;
 use baton_recipes_core::priority::Priority;
+use batond_base::base::feature_level::WITH_COUNTER_ADDITIONS;
+use batond_replication::core::admission::pair_cost;
 
 use super::common::dedup::with_note;
 use super::{Coordinator, check_segment, read};
-use crate::base::feature_level::WITH_COUNTER_ADDITIONS;
-use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 
 /// Length of the longest `i64` in decimal.

@@ -11,16 +11,16 @@ use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::rate_limiter;
 use baton_recipes_core::txn::{self, delete, if_modified, nested, response, when};
 use baton_recipes_core::wait_queue::keys::{RELEASE_REQUESTS, TAKEN_OVER, waiter_directory};
+use batond_base::base::background::join_loops;
+use batond_base::base::feature_level::WITH_MARKER_EXPIRY;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep};
 
 use super::Coordinator;
 use super::common::leader_task::while_leader;
 use super::locks::wait_queue::keys_under;
-use crate::base::background::join_loops;
-use crate::base::feature_level::WITH_MARKER_EXPIRY;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);

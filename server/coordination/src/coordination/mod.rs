@@ -25,14 +25,14 @@ use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::name::{self, Interface, Recipe};
+use batond_base::base::background::join_loops;
+use batond_base::base::feature_level;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use crate::base::background::join_loops;
-use crate::base::feature_level;
-use crate::core::{Core, scan};
 use crate::rpc::Context;
 use crate::rpc::error::RpcError;
 use crate::rpc::validate::{check_unreserved, wait_queue_name};

@@ -7,13 +7,13 @@ use baton_proto::v1::complete_once_request::Content;
 use baton_proto::v1::hold_request::What;
 use baton_recipes_core::{name, run_once};
 use baton_state_machine::{KeyRange, Remembered, Response};
+use batond_replication::core::scan;
 use bytes::Bytes;
 
 use super::common::ChangeListener;
 use super::common::events::Events;
 use super::locks::wait_queue::first_created;
 use super::{Coordinator, read};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Validates a task's name and returns the name of its lock.

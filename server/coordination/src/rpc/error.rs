@@ -10,13 +10,13 @@ use baton_proto::v1::error::Reason;
 use baton_recipes_core::counter::CounterError;
 use baton_recipes_core::name::NameError;
 use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
+use batond_base::auth::PasswordError;
+use batond_replication::core::admission::NoSpace;
+use batond_replication::core::scan::ScanError;
+use batond_replication::core::{MembersError, ProposeError, ReadError};
 use tonic::{Code, Status};
 
 use super::reason::with_reason;
-use crate::auth::PasswordError;
-use crate::core::admission::NoSpace;
-use crate::core::scan::ScanError;
-use crate::core::{MembersError, ProposeError, ReadError};
 
 /// Maximum number of characters of an invalid name that an error quotes. Clients limit the size of gRPC trailers.
 const QUOTED_CHARS_MAX: usize = 200;

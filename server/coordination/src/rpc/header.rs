@@ -1,8 +1,7 @@
 //! Builds response headers.
 
 use baton_proto::etcdserverpb::ResponseHeader;
-
-use crate::core::Core;
+use batond_replication::core::Core;
 
 /// Returns a header with `revision`: the revision after a write, or the current revision for a read.
 pub fn at(core: &Core, revision: i64) -> ResponseHeader {

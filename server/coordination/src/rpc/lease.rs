@@ -9,15 +9,15 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{Caller, GrantLease};
 use baton_proto::peer::{LeaseRemainingRequest, LeaseRenewRequest, call, reply};
 use baton_state_machine::Access;
+use batond_base::base::core_thread;
+use batond_replication::core::ProposeError;
+use batond_replication::core::admission::lease_cost;
 use futures_util::future::{join_all, select};
 use tonic::Status;
 
 use super::error::RpcError;
 use super::renewal_batches::Renew;
 use super::{Context, header};
-use crate::base::core_thread;
-use crate::core::ProposeError;
-use crate::core::admission::lease_cost;
 
 /// Delay before retrying a request to the leader.
 const RETRY_DELAY: Duration = Duration::from_millis(50);

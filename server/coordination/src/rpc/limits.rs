@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::config::{Compaction, Config, DataChecks};
-use crate::storage::compactor::Pace;
+use batond_base::config::{Compaction, Config, DataChecks};
+use batond_storage::storage::compactor::Pace;
 
 /// Number of bytes by which a gRPC message may exceed the maximum request size.
 pub const FRAME_OVERHEAD_BYTES: usize = 512 << 10;

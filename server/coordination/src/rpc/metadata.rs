@@ -4,6 +4,7 @@ use std::future::pending;
 use std::time::Duration;
 
 use baton_proto::log::Caller;
+use batond_replication::core::{Core, Leadership};
 use bytes::Bytes;
 use tokio::sync::watch;
 use tonic::Request;
@@ -12,7 +13,6 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use super::Context;
 use super::error::RpcError;
 use super::row::{Deduplication, Method, OutOfService, Rpc};
-use crate::core::{Core, Leadership};
 
 /// Metadata key with which a client asks to be rejected by a member that has no leader.
 const REQUIRE_LEADER: &str = "hasleader";

@@ -17,14 +17,14 @@ pub mod write;
 
 use std::sync::Arc;
 
+use batond_base::auth::Auth;
+use batond_replication::core::Core;
+use batond_replication::core::admission::Admission;
+use batond_storage::apply::lessor::Lessor;
+use batond_storage::storage::compactor::Compactor;
+
 pub use limits::FRAME_OVERHEAD_BYTES;
 pub use limits::Limits;
-
-use crate::apply::lessor::Lessor;
-use crate::auth::Auth;
-use crate::core::Core;
-use crate::core::admission::Admission;
-use crate::storage::compactor::Compactor;
 
 /// The parts of a member that a client call uses. Cloning is cheap.
 #[derive(Clone)]

@@ -29,7 +29,7 @@ pub enum Requirement {
     Root,
 }
 
-/// The calls of an RPC that leave an [audit record](crate::telemetry::audit).
+/// The calls of an RPC that leave an [audit record](batond_base::telemetry::audit).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audit {
     /// No calls. The default unless the requirement is `Root` or `Backup`.
@@ -218,14 +218,14 @@ impl<T> Row<T> {
     }
 
     /// Normally fast enough to run on the core thread. If a call turns out to be expensive, its handler
-    /// [leaves](crate::base::core_thread::leave) that thread.
+    /// [leaves](batond_base::base::core_thread::leave) that thread.
     pub(super) const fn brief(mut self) -> Self {
         self.method.is_brief = true;
         self
     }
 
     /// Keeps running while a heavy entry holds the state lock. The handler must read the state only in
-    /// [`pausable`](crate::base::core_thread::pausable) futures.
+    /// [`pausable`](batond_base::base::core_thread::pausable) futures.
     pub(super) const fn urgent(mut self) -> Self {
         self.method.is_urgent = true;
         self

@@ -8,10 +8,10 @@ use baton_proto::etcdserverpb::{
     DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use baton_recipes_core::name::{self, Interface, Recipe, WaitQueueNameError, is_reserved};
+use batond_storage::watch::ranges::{Ranges, UpperBound};
 use bytes::Bytes;
 
 use super::error::RpcError;
-use crate::watch::ranges::{Ranges, UpperBound};
 
 /// Maximum nesting depth of transactions. The protobuf decoder allows 100 levels, each transaction uses two, and an accepted
 /// request must still decode inside a log entry.

@@ -3,17 +3,17 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
 use baton_recipes_core::priority::Priority;
+use batond_base::base::core_thread;
+use batond_replication::core::Committed;
+use batond_replication::core::admission::{lease_cost, put_cost, txn_cost};
+use batond_replication::core::overload::WriteTicket;
+use batond_replication::core::proposal::{Converted, Proposal};
 use prost::Message;
 
 use super::Context;
 use super::error::RpcError;
 use super::row::Rpc;
 use super::{Limits, field_limits, header, table, validate};
-use crate::base::core_thread;
-use crate::core::Committed;
-use crate::core::admission::{lease_cost, put_cost, txn_cost};
-use crate::core::overload::WriteTicket;
-use crate::core::proposal::{Converted, Proposal};
 
 /// A request that changes the state, with the checks that precede its proposal.
 pub trait Write: Proposal<Response: Message> + Message + 'static {

@@ -12,11 +12,11 @@ use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{
     ChangeMembersRequest, ChangeMembersResponse, MemberChange, MemberRefusal, Purpose, call, reply,
 };
+use batond_base::base::feature_level;
+use batond_base::config::MemberRules;
 
 use super::autopilot::stored_size;
 use super::{Core, Leadership, ProposeError};
-use crate::base::feature_level;
-use crate::config::MemberRules;
 use crate::peer::CallError;
 use crate::raft::ChangeMembersError;
 

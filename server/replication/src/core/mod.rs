@@ -24,32 +24,32 @@ use std::time::Duration;
 
 use baton_proto::log::{self, Caller};
 use baton_state_machine::{ApplyError, RowChange, Size};
+use batond_base::auth::Auth;
+use batond_base::base::incarnation::Incarnation;
+use batond_base::base::state_lock::StateLock;
+use batond_base::config::{Autopilot, MemberRules};
+use batond_base::telemetry::metrics::RequestTimes;
+use batond_storage::apply::apply_loop::state_view;
+use batond_storage::apply::delete_notify::DeleteNotifier;
+use batond_storage::apply::lessor::LeaseView;
+use batond_storage::apply::pending_proposals::PendingProposals;
+use batond_storage::storage::compaction_hashes::CompactionHashes;
+use batond_storage::storage::compactor::{ReadPins, Removal};
+use batond_storage::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
+use batond_storage::storage::state_digest::StateDigests;
+use batond_storage::storage::state_hash::StateHashes;
+use batond_storage::storage::{Snapshot, StateStore};
+use batond_storage::watch::{History, WatchHub};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
-use crate::apply::apply_loop::state_view;
-use crate::apply::delete_notify::DeleteNotifier;
-use crate::apply::lessor::LeaseView;
-use crate::apply::pending_proposals::PendingProposals;
-use crate::auth::Auth;
-use crate::base::incarnation::Incarnation;
-use crate::base::state_lock::StateLock;
-use crate::config::{Autopilot, MemberRules};
 use crate::core::read_index::ReadRounds;
 use crate::peer::Peers;
 use crate::raft::Raft;
-use crate::storage::compaction_hashes::CompactionHashes;
-use crate::storage::compactor::{ReadPins, Removal};
-use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use crate::storage::state_digest::StateDigests;
-use crate::storage::state_hash::StateHashes;
-use crate::storage::{Snapshot, StateStore};
-use crate::telemetry::metrics::RequestTimes;
-use crate::watch::{History, WatchHub};
 
-pub use crate::apply::pending_proposals::Committed;
 pub use crate::core::read_index::ReadError;
 pub use crate::raft::Leadership;
+pub use batond_storage::apply::pending_proposals::Committed;
 pub use leadership::{ForwardError, TransferError};
 pub use members::MembersError;
 pub use propose_error::ProposeError;
@@ -198,7 +198,7 @@ impl Core {
     }
 
     /// Returns the applied state. Hold its lock briefly, because it blocks the apply loop, and only in a
-    /// [pausable](crate::base::core_thread::pausable) future.
+    /// [pausable](batond_base::base::core_thread::pausable) future.
     pub fn state(&self) -> &StateLock {
         &self.shared.state
     }

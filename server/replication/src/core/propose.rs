@@ -8,6 +8,11 @@ use baton_proto::log::command::Op;
 use baton_proto::log::{Caller, Command};
 use baton_proto::peer::{ProposeRequest, Purpose, SettleRequest, SettleResponse, call, reply};
 use baton_state_machine::ApplyError;
+use batond_base::base::chaos::{Point, reach};
+use batond_base::base::core_thread;
+use batond_base::base::feature_level;
+use batond_storage::apply::pending_proposals::Outcome;
+use batond_storage::storage::flusher::QUEUE_BYTES_MAX;
 use bytes::Bytes;
 use futures_util::{FutureExt, poll};
 use metrics::counter;
@@ -18,13 +23,8 @@ use tokio::time::Instant;
 use super::overload::Proposer;
 use super::proposal::Proposal;
 use super::{Committed, Core, Leadership, ProposeError};
-use crate::apply::pending_proposals::Outcome;
-use crate::base::chaos::{Point, reach};
-use crate::base::core_thread;
-use crate::base::feature_level;
 use crate::peer::CallError;
 use crate::raft::Proposed;
-use crate::storage::flusher::QUEUE_BYTES_MAX;
 
 /// Delay before retrying a settle request to an unreachable leader.
 const SETTLE_INTERVAL: Duration = Duration::from_millis(100);

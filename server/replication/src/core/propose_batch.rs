@@ -11,15 +11,15 @@ use baton_proto::log::Command;
 use baton_proto::log::command::Op;
 use baton_recipes_core::priority::SMALL_BYTES;
 use baton_state_machine::cost;
+use batond_base::base::core_thread::pausable;
+use batond_base::base::feature_level::{self, WITH_BATCHES};
+use batond_storage::apply::pending_proposals::Outcome;
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::bytes::{encode, encoded_len};
 use tokio::task::unconstrained;
 
 use super::{Core, Leadership};
-use crate::apply::pending_proposals::Outcome;
-use crate::base::core_thread::pausable;
-use crate::base::feature_level::{self, WITH_BATCHES};
 
 /// Field number of `Command::batch`.
 const BATCH_FIELD: u32 = 44;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use baton_proto::log;
 use baton_proto::peer::{Purpose, ReadIndexRequest, call, reply};
+use batond_base::base::chaos::{Point, reach};
 use futures_util::StreamExt;
 use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;
@@ -11,7 +12,6 @@ use metrics::counter;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use crate::base::chaos::{Point, reach};
 use crate::peer::Peers;
 use crate::raft::{Leadership, Raft};
 

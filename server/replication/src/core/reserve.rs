@@ -10,12 +10,12 @@ use baton_proto::log::command::Op;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::rate_limiter;
 use baton_state_machine::State;
+use batond_base::base::feature_level::{self, WITH_QUOTAS};
 use bytes::Bytes;
 use metrics::counter;
 use prost::Message;
 
 use super::Core;
-use crate::base::feature_level::{self, WITH_QUOTAS};
 
 /// Minimum size of the reserve, unless that exceeds half of the quota. It holds a few seconds of history from busy workers.
 const RESERVE_BYTES_MIN: u64 = 16 << 20;

@@ -4,9 +4,9 @@ use std::io;
 use std::time::Duration;
 
 use baton_state_machine::CompactCursor;
+use batond_storage::storage::Checkpoint;
 
 use crate::core::Core;
-use crate::storage::Checkpoint;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Reading this many rows at a start takes too little time to matter.

@@ -5,11 +5,12 @@ pub(crate) mod compaction;
 pub mod corruption_check;
 mod nospace;
 
-use crate::base::background::join_loops;
-use crate::config::{Compaction, DataChecks};
+use batond_base::base::background::join_loops;
+use batond_base::config::{Compaction, DataChecks};
+use batond_storage::storage::compactor::Compactor;
+
 use crate::core::Core;
 use crate::core::admission::Admission;
-use crate::storage::compactor::Compactor;
 
 /// Runs all background jobs for as long as it is polled.
 pub async fn run(

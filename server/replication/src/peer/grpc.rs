@@ -9,6 +9,7 @@ use std::time::Duration;
 use baton_proto::peer::peer_client::PeerClient;
 use baton_proto::peer::peer_server::{Peer, PeerServer};
 use baton_proto::peer::{Frame, Hello, Purpose, frame};
+use batond_base::tls::{self, Tls};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
@@ -21,7 +22,6 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use super::tls::Connector;
 use super::traffic::Traffic;
 use super::{FRAMES_BUFFERED, PeerNet, PeerStream, REMOVED, round_trip_max};
-use crate::tls::{self, Tls};
 
 /// Maximum frame size. Snapshot chunks and entry batches are far smaller, but a single entry with the largest allowed
 /// request may not be.

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::peer::{Frame, Hello, Purpose, frame};
+use batond_base::config::Url;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
@@ -19,7 +20,6 @@ use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 
 use super::{Accept, Lineage, PROTOCOL_VERSIONS, PeerNet, PeerStream, REMOVED, round_trip_max};
-use crate::config::Url;
 
 /// The start of the error with which a member of another cluster refuses a stream.
 const CLUSTER_ID_MISMATCH: &str = "cluster ID mismatch";

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use batond_base::config::Url;
+use batond_base::tls::{Tls, explain};
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
@@ -19,9 +21,6 @@ use tokio::time::Instant;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
 use tower::Service;
-
-use crate::config::Url;
-use crate::tls::{Tls, explain};
 
 /// The host name that a certificate must have on a Unix socket.
 const UNIX_SOCKET_HOST: &str = "localhost";

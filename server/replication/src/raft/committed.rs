@@ -2,13 +2,13 @@
 
 use std::ops::RangeInclusive;
 
+use batond_storage::storage::wal::{Log, LogId, Payload};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Raft;
 use super::log_store::LogStore;
 use super::types::FnResponder;
-use crate::storage::wal::{Log, LogId, Payload};
 
 /// Maximum size of the entries in one read.
 const READ_BYTES: usize = 256 << 10;

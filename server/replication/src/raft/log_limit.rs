@@ -11,12 +11,12 @@
 //! whole state. Unless the operator has chosen that number, the log therefore [retains](retain) as many bytes as the state has, up
 //! to the minimum size of a span.
 
+use batond_storage::storage::wal::WeakLog;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftStateMachine;
 use tokio::sync::watch;
 
 use super::types::TypeConfig;
-use crate::storage::wal::WeakLog;
 
 /// Minimum size of a span, unless the quota is small.
 const SPAN_BYTES_MIN: u64 = 64 << 20;

@@ -4,6 +4,8 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 
+use batond_base::base::chaos::{Point, reach};
+use batond_storage::storage::wal::{self as wal, Log};
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -13,8 +15,6 @@ use super::types::{
     Entry, LogId, TypeConfig, Vote, entry_from_wal, entry_to_wal, log_id_from_wal, log_id_to_wal,
     vote_from_wal, vote_to_wal,
 };
-use crate::base::chaos::{Point, reach};
-use crate::storage::wal::{self as wal, Log};
 
 /// Maximum size of one read and of one replication message: large enough to fill a link, small enough to interleave.
 const CHUNK_BYTES: usize = 1 << 20;
@@ -204,11 +204,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 #[cfg(test)]
 mod tests {
     use baton_proto::log;
+    use batond_storage::storage::SimDisk;
+    use batond_storage::storage::wal::{Driver, LogOptions};
 
     use super::super::types::{EncodedCommand, log_id};
     use super::*;
-    use crate::storage::SimDisk;
-    use crate::storage::wal::{Driver, LogOptions};
 
     #[tokio::test]
     async fn the_entries_to_apply_are_complete_but_hold_no_commands() {

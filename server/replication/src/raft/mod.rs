@@ -31,6 +31,11 @@ use baton_proto::peer::{
     AppendRequest, AppendResponse, Call, Frame, Purpose, Reply, SnapshotResult, TransferRequest,
     TransferResponse, call, frame, reply,
 };
+use batond_base::base::core_thread::pausable;
+use batond_storage::apply::apply_loop::ApplyLoop;
+use batond_storage::storage::flusher::Flusher;
+use batond_storage::storage::wal::{Log, WeakLog};
+use batond_storage::storage::{Replacement, StateStore, out_of_space};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
@@ -42,12 +47,7 @@ use openraft::{Config, Instant, ServerState, SnapshotPolicy};
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
-use crate::apply::apply_loop::ApplyLoop;
-use crate::base::core_thread::pausable;
 use crate::peer::{CallError, PeerStream, Peers};
-use crate::storage::flusher::Flusher;
-use crate::storage::wal::{Log, WeakLog};
-use crate::storage::{Replacement, StateStore, out_of_space};
 use log_store::LogStore;
 use network::Network;
 use snapshot::{Received, Snapshot, SnapshotData};

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::peer::{self, Frame, Purpose, call, frame, reply};
+use batond_base::base::memory;
+use batond_storage::storage::wal::WeakLog;
 use futures_util::{FutureExt, Stream, StreamExt};
 use metrics::counter;
 use openraft::RPCTypes;
@@ -30,9 +32,7 @@ use super::types::{
     AppendRequest, AppendResult, LogId, PeerNode, TypeConfig, Vote, VoteRequest, VoteResponse,
     append_result, append_to_proto, vote, vote_request_to_proto, vote_response,
 };
-use crate::base::memory;
 use crate::peer::{CallError, Direction, PeerStream, Peers, Transfer};
-use crate::storage::wal::WeakLog;
 
 type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
 

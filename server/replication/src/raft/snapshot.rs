@@ -7,6 +7,12 @@ use std::sync::Arc;
 use baton_proto::log;
 use baton_proto::peer::{Frame, SnapshotChunk, SnapshotEnd, SnapshotRow, SnapshotStart, frame};
 use baton_state_machine::Table;
+use batond_base::base::chaos::{Point, reach};
+use batond_storage::apply::apply_loop::Prepared;
+use batond_storage::storage::state_hash;
+use batond_storage::storage::{
+    Pages, Replacement, Row, STATE_HASH_KEY, Snapshot as View, StateStore, read_position,
+};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
@@ -17,13 +23,7 @@ use super::types::{
     LogId, SnapshotMeta, TypeConfig, Vote, log_id, log_id_to_proto, stored_membership,
     stored_membership_to_proto, vote, vote_to_proto,
 };
-use crate::apply::apply_loop::Prepared;
-use crate::base::chaos::{Point, reach};
 use crate::peer::send_paced;
-use crate::storage::state_hash;
-use crate::storage::{
-    Pages, Replacement, Row, STATE_HASH_KEY, Snapshot as View, StateStore, read_position,
-};
 
 /// Maximum number of rows per chunk. The store returns fewer if the rows are large.
 const CHUNK_ROWS: usize = 1024;
@@ -214,6 +214,7 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use baton_state_machine::RowChange;
+    use batond_storage::storage::{APPLIED_KEY, AllRows, FjallStore, MemStore, SCAN_BYTES};
     use futures_util::FutureExt;
     use futures_util::stream::iter;
     use prost::Message;
@@ -221,7 +222,6 @@ mod tests {
 
     use super::*;
     use crate::peer::FRAMES_BUFFERED;
-    use crate::storage::{APPLIED_KEY, AllRows, FjallStore, MemStore, SCAN_BYTES};
 
     /// Returns a snapshot of `chunks` large rows, whose metadata, applied row and hash row name these entries.
     fn snapshot(chunks: u8, claimed: u64, applied: u64, hashed: u64) -> Snapshot {

@@ -4,6 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use baton_state_machine::Table;
+use batond_base::base::chaos::{Point, reach};
+use batond_base::base::feature_level;
+use batond_storage::apply::apply_loop::{ApplyLoop, Entry, Payload};
+use batond_storage::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
+use batond_storage::storage::{self, read_position};
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -16,11 +21,6 @@ use super::types::{
     EncodedCommand, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id, log_id_to_proto,
     membership_to_proto, stored_membership,
 };
-use crate::apply::apply_loop::{ApplyLoop, Entry, Payload};
-use crate::base::chaos::{Point, reach};
-use crate::base::feature_level;
-use crate::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use crate::storage::{self, read_position};
 
 /// Maximum number of entries that are decoded ahead of applying them.
 const BATCH_ENTRIES_MAX: usize = 256;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use baton_proto::{log, peer};
+use batond_storage::storage::wal;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;
@@ -11,8 +12,6 @@ use openraft::raft::responder::Responder;
 use openraft::raft::{AppendError, ConflictHint};
 use openraft::vote::RaftTerm;
 use prost::Message;
-
-use crate::storage::wal;
 
 /// An encoded `log::Command`: the same bytes go to the log, to the followers and to the state machine.
 #[derive(Clone, PartialEq, Eq)]

@@ -6,6 +6,8 @@
 
 use std::borrow::Cow;
 
+use batond_base::base::core_thread::pausable;
+use batond_coordination::rpc::metadata::REQUEST_ID;
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, request};
 use serde::Deserialize;
@@ -16,8 +18,6 @@ use super::rpc::Rpc;
 use super::validation::{Validation, Warnings};
 use super::{Gateway, json};
 use crate::api::http::{CallError, HttpResponse, RequestBody, build_response};
-use crate::base::core_thread::pausable;
-use crate::rpc::metadata::REQUEST_ID;
 
 /// Follows the path of the RPC.
 pub(super) const SUFFIX: &str = "/batch";

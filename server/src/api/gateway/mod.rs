@@ -22,6 +22,14 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use baton_proto::v1::error::Reason;
+use batond_base::base::ack_timeout::AckTimeout;
+use batond_base::base::core_thread::pausable;
+use batond_base::telemetry::audit::Origin;
+use batond_coordination::rpc::metadata::{TIMEOUT_FORMAT, parse_timeout};
+use batond_coordination::rpc::reason::with_reason;
+use batond_coordination::rpc::row::Audit;
+use batond_coordination::rpc::table;
+use batond_replication::core::overload::Reservation;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
@@ -40,14 +48,6 @@ use super::grpc::{Direct, DirectRpc, descriptor_at};
 use super::http::{
     CallError, HttpResponse, MountedHandler, RequestBody, build_response, disable_proxy_buffering,
 };
-use crate::base::ack_timeout::AckTimeout;
-use crate::base::core_thread::pausable;
-use crate::core::overload::Reservation;
-use crate::rpc::metadata::{TIMEOUT_FORMAT, parse_timeout};
-use crate::rpc::reason::with_reason;
-use crate::rpc::row::Audit;
-use crate::rpc::table;
-use crate::telemetry::audit::Origin;
 use rpc::Rpc;
 use validation::{Validation, Warnings};
 

@@ -4,6 +4,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batond_base::base::ack_timeout::AckTimeout;
+use batond_base::telemetry::audit::Origin;
 use futures_util::{SinkExt, StreamExt, stream};
 use http::header::{
     AUTHORIZATION, CONNECTION, HeaderValue, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY,
@@ -25,8 +27,6 @@ use super::rpc::Rpc;
 use super::validation::{Validation, Warnings};
 use super::{Gateway, requests};
 use crate::api::http::{HttpResponse, RequestBody, UpgradeGuard};
-use crate::base::ack_timeout::AckTimeout;
-use crate::telemetry::audit::Origin;
 
 /// Size of the read and write buffers, which an idle connection also holds.
 const BUFFER_BYTES: usize = 4 << 10;

@@ -3,19 +3,19 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::AssignToken;
 use baton_state_machine::has_no_password;
+use batond_base::auth::{Passwords, Tokens, UnindexedToken};
+use batond_coordination::rpc::Context;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::header;
+use batond_coordination::rpc::row::Rpc;
+use batond_coordination::rpc::table::auth as rpcs;
+use batond_coordination::rpc::write::Write;
+use batond_replication::core::ProposeError;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::proposal::Proposal;
 use tonic::{Request, Response, Status};
 
 use super::handlers::handlers;
-use crate::auth::{Passwords, Tokens, UnindexedToken};
-use crate::core::ProposeError;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::proposal::Proposal;
-use crate::rpc::Context;
-use crate::rpc::error::RpcError;
-use crate::rpc::header;
-use crate::rpc::row::Rpc;
-use crate::rpc::table::auth as rpcs;
-use crate::rpc::write::Write;
 
 pub(super) struct Auth {
     rpc: Context,

@@ -10,6 +10,12 @@ use std::time::Duration;
 use baton_proto::authpb::permission::Type;
 use baton_proto::log::Caller;
 use baton_snapshot::LastBackup;
+use batond_base::auth::{Auth, ClientCertificate, Jwt, PresentedToken, SimpleTokens, Tokens};
+use batond_base::telemetry::audit::Origin;
+use batond_coordination::rpc::metadata::is_out_of_service_for;
+use batond_coordination::rpc::row::{Method, Requirement};
+use batond_coordination::rpc::{self, error::RpcError, table};
+use batond_replication::core::Core;
 use bytes::Bytes;
 use http::{Request, Response, request};
 use tonic::Status;
@@ -19,12 +25,6 @@ use tower::Service;
 use super::audit;
 use super::routes::{ResponseFuture, Routes};
 use crate::api::gate::Gate;
-use crate::auth::{Auth, ClientCertificate, Jwt, PresentedToken, SimpleTokens, Tokens};
-use crate::core::Core;
-use crate::rpc::metadata::is_out_of_service_for;
-use crate::rpc::row::{Method, Requirement};
-use crate::rpc::{self, error::RpcError, table};
-use crate::telemetry::audit::Origin;
 
 /// Maximum wait for this member to apply a token that another member has just issued.
 const TOKEN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);

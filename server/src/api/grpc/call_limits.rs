@@ -3,10 +3,9 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
+use batond_base::base::log_throttle::LogThrottle;
+use batond_base::telemetry::metrics::Call;
 use tonic::Status;
-
-use crate::base::log_throttle::LogThrottle;
-use crate::telemetry::metrics::Call;
 
 /// Renewals are slow all at once, and a line for each would add to the overload.
 static SLOW_RENEWALS: LazyLock<LogThrottle<()>> = LazyLock::new(LogThrottle::default);

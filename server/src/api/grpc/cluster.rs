@@ -3,16 +3,16 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
 use baton_proto::peer::member_change::Kind;
+use batond_base::config::{Url, member_id};
+use batond_coordination::rpc::Context;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::field_limits;
+use batond_coordination::rpc::header;
+use batond_coordination::rpc::table::cluster as rpcs;
 use tonic::{Request, Response, Status};
 
 use super::auth_interceptor::Authenticator;
 use super::handlers::handlers;
-use crate::config::{Url, member_id};
-use crate::rpc::Context;
-use crate::rpc::error::RpcError;
-use crate::rpc::field_limits;
-use crate::rpc::header;
-use crate::rpc::table::cluster as rpcs;
 
 pub(super) struct Cluster {
     rpc: Context,

@@ -5,6 +5,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::v1::baton_server::Baton as _;
+use batond_base::base::core_thread;
+use batond_base::telemetry::metrics::Calls;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::metadata::{
+    CLIENT_API_VERSION, is_out_of_service_for, parse_timeout,
+};
+use batond_coordination::rpc::row::Method;
+use batond_coordination::rpc::table;
+use batond_replication::core::Core;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
@@ -17,13 +26,6 @@ use tonic::{Code, Request, Response, Status};
 use super::baton::Baton;
 use super::{Authenticator, Services, call_limits};
 use crate::api::gate::Gate;
-use crate::base::core_thread;
-use crate::core::Core;
-use crate::rpc::error::RpcError;
-use crate::rpc::metadata::{CLIENT_API_VERSION, is_out_of_service_for, parse_timeout};
-use crate::rpc::row::Method;
-use crate::rpc::table;
-use crate::telemetry::metrics::Calls;
 
 /// A call in progress, which yields its encoded response.
 type Running<'a> = BoxFuture<'a, Result<Vec<u8>, Status>>;
@@ -197,8 +199,9 @@ async fn until<T>(
 
 #[cfg(test)]
 mod tests {
+    use batond_coordination::rpc::row::Audit;
+
     use super::*;
-    use crate::rpc::row::Audit;
 
     #[test]
     fn every_batchable_rpc_is_direct() {

@@ -8,19 +8,19 @@ use baton_proto::v3electionpb as pb;
 use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::txn;
 use baton_state_machine::KeyRange;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::coordination::elections::etcd_observe::{self, Leaders};
+use batond_coordination::coordination::locks::metrics::Kind;
+use batond_coordination::coordination::locks::wait_queue;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::table::election as rpcs;
+use batond_coordination::rpc::validate::wait_queue_name;
+use batond_coordination::rpc::{header, metadata};
+use batond_replication::core::admission::txn_cost;
+use batond_replication::core::scan;
 use tonic::{Request, Response, Status};
 
 use super::handlers::handlers;
-use crate::coordination::Coordinator;
-use crate::coordination::elections::etcd_observe::{self, Leaders};
-use crate::coordination::locks::metrics::Kind;
-use crate::coordination::locks::wait_queue;
-use crate::core::admission::txn_cost;
-use crate::core::scan;
-use crate::rpc::error::RpcError;
-use crate::rpc::table::election as rpcs;
-use crate::rpc::validate::wait_queue_name;
-use crate::rpc::{header, metadata};
 
 /// The `Election` service.
 pub(super) struct Election {

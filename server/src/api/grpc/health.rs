@@ -1,10 +1,9 @@
 //! `grpc.health.v1.Health` handler. Reports on the whole member, under the empty service name.
 
+use batond_replication::core::Core;
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health, HealthServer};
 use tonic_health::server::{HealthReporter, HealthService};
-
-use crate::core::Core;
 
 /// The service name that stands for the whole server.
 const WHOLE_SERVER: &str = "";

@@ -5,20 +5,20 @@ use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request as Operation;
 use baton_proto::log::Caller;
 use baton_state_machine::{State, cost};
+use batond_base::base::core_thread;
+use batond_coordination::rpc::Context;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::table::kv as rpcs;
+use batond_coordination::rpc::{field_limits, header, validate};
+use batond_replication::core::Core;
+use batond_replication::core::overload::Reservation;
+use batond_replication::core::scan;
 use metrics::{Counter, Histogram, counter, histogram};
 use prost::Message;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::handlers::handlers;
-use crate::base::core_thread;
-use crate::core::Core;
-use crate::core::overload::Reservation;
-use crate::core::scan;
-use crate::rpc::Context;
-use crate::rpc::error::RpcError;
-use crate::rpc::table::kv as rpcs;
-use crate::rpc::{field_limits, header, validate};
 
 /// Number of key-value pairs in the first message of a streamed range.
 const STREAM_FIRST_PAIRS: usize = 10;

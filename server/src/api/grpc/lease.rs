@@ -5,16 +5,16 @@ use std::sync::Arc;
 
 use baton_proto::etcdserverpb as pb;
 use baton_state_machine::Access;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::coordination::sessions::binding::StreamBinding;
+use batond_coordination::rpc::Context;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::table::lease as rpcs;
+use batond_coordination::rpc::{header, metadata};
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handlers::handlers;
-use crate::coordination::Coordinator;
-use crate::coordination::sessions::binding::StreamBinding;
-use crate::rpc::Context;
-use crate::rpc::error::RpcError;
-use crate::rpc::table::lease as rpcs;
-use crate::rpc::{header, metadata};
 
 /// Maximum number of renewals in a batch.
 const BATCH_MAX: usize = 128;

@@ -7,17 +7,16 @@ use baton_proto::log::Caller;
 use baton_proto::v3lockpb as pb;
 use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::txn;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::coordination::locks::metrics::Kind;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::header;
+use batond_coordination::rpc::table::lock as rpcs;
+use batond_coordination::rpc::validate::wait_queue_name;
 use bytes::Bytes;
 use tonic::{Request, Response, Status};
 
 use super::handlers::handlers;
-use crate::coordination::Coordinator;
-use crate::coordination::locks::metrics::Kind;
-
-use crate::rpc::error::RpcError;
-use crate::rpc::header;
-use crate::rpc::table::lock as rpcs;
-use crate::rpc::validate::wait_queue_name;
 
 /// The `Lock` service.
 pub(super) struct Lock {

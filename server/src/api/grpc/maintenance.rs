@@ -4,22 +4,22 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::AlarmType;
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::downgrade_request::DowngradeAction;
+use batond_base::base::cluster_version::ClusterVersion;
+use batond_base::base::feature_level;
+use batond_base::config::ETCD_VERSION;
+use batond_coordination::rpc::Context;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::header;
+use batond_coordination::rpc::metadata::LINEARIZABLE;
+use batond_coordination::rpc::table::maintenance as rpcs;
+use batond_replication::core::TransferError;
+use batond_replication::core::scan;
 use metrics::histogram;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status};
 
 use super::handlers::handlers;
 use super::snapshot;
-use crate::base::cluster_version::ClusterVersion;
-use crate::base::feature_level;
-use crate::config::ETCD_VERSION;
-use crate::core::TransferError;
-use crate::core::scan;
-use crate::rpc::Context;
-use crate::rpc::error::RpcError;
-use crate::rpc::header;
-use crate::rpc::metadata::LINEARIZABLE;
-use crate::rpc::table::maintenance as rpcs;
 
 pub(super) struct Maintenance {
     rpc: Context,
@@ -148,7 +148,7 @@ handlers!({
                 Ok(()) => Ok(Response::new(pb::DefragmentResponse { header: None })),
                 Err(error) => {
                     tracing::error!(%error, "defragmentation failed");
-                    Err(match crate::storage::out_of_space(&error) {
+                    Err(match batond_storage::storage::out_of_space(&error) {
                         true => RpcError::ReclaimNeedsSpace.into(),
                         false => RpcError::ReclaimFailed.into(),
                     })

@@ -1,7 +1,7 @@
 //! gRPC handlers, one module per service.
 //!
 //! A handler admits and validates a request, proposes it or waits for a read barrier, and builds the response, using the
-//! helpers in [`crate::rpc`]. Request semantics belong to the state machine and to [`crate::coordination`].
+//! helpers in [`batond_coordination::rpc`]. Request semantics belong to the state machine and to [`batond_coordination::coordination`].
 
 mod audit;
 mod auth;
@@ -32,18 +32,17 @@ use baton_proto::etcdserverpb::maintenance_server::MaintenanceServer;
 use baton_proto::v1::baton_server::BatonServer;
 use baton_proto::v3electionpb::election_server::ElectionServer;
 use baton_proto::v3lockpb::lock_server::LockServer;
+use batond_base::auth::Auth;
+use batond_base::base::background::join_loops;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::coordination::inspect::monitoring::ProcessInfo;
+use batond_coordination::rpc::{Context, Limits};
+use batond_replication::core::Core;
+use batond_storage::apply::lessor::Lessor;
 use futures_util::future::{BoxFuture, OptionFuture};
 use parking_lot::Mutex;
 use prost_reflect::{DescriptorPool, MethodDescriptor};
 use tonic_health::server::HealthReporter;
-
-use crate::apply::lessor::Lessor;
-use crate::auth::Auth;
-use crate::base::background::join_loops;
-use crate::coordination::Coordinator;
-use crate::coordination::inspect::monitoring::ProcessInfo;
-use crate::core::Core;
-use crate::rpc::{Context, Limits};
 
 pub(crate) use auth_interceptor::Route;
 pub use auth_interceptor::{AuthInterceptor, Authenticator};
@@ -150,7 +149,7 @@ impl Services {
         let work = self.work.lock().take();
         join_loops!(
             OptionFuture::from(work),
-            crate::maintenance::run(
+            batond_replication::maintenance::run(
                 core,
                 &rpc.compactor,
                 &rpc.admission,

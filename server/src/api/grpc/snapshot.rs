@@ -8,6 +8,11 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::SnapshotResponse;
 use baton_proto::log::LogId;
+use batond_base::base::clock;
+use batond_base::base::cluster_version::ClusterVersion;
+use batond_coordination::rpc::error::RpcError;
+use batond_replication::core::Core;
+use batond_storage::storage::backup::Backup;
 use bytes::{Bytes, BytesMut};
 use metrics::histogram;
 use ring::digest::{Context, SHA256};
@@ -15,12 +20,6 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
-
-use crate::base::clock;
-use crate::base::cluster_version::ClusterVersion;
-use crate::core::Core;
-use crate::rpc::error::RpcError;
-use crate::storage::backup::Backup;
 
 /// Chunk size, as in etcd.
 const CHUNK_BYTES: usize = 32 << 10;

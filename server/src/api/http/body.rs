@@ -5,14 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use batond_base::telemetry::audit::Origin;
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, stream};
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use tokio::runtime::Handle;
-
-use crate::telemetry::audit::Origin;
 
 /// Timeout for reading a whole body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);

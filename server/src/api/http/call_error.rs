@@ -1,6 +1,7 @@
 //! Errors of RPCs over HTTP: gRPC statuses as JSON responses, or as the last message of a stream.
 
 use baton_proto::v1::error::Reason;
+use batond_coordination::rpc::reason::reason_of;
 use http::StatusCode;
 use http::header::{CONNECTION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use http_body_util::{BodyExt, Full};
@@ -8,7 +9,6 @@ use serde::Serialize;
 use tonic::{Code, Status};
 
 use super::{BodyError, HttpResponse};
-use crate::rpc::reason::reason_of;
 
 /// The error with which a gateway call fails.
 #[derive(Debug)]
@@ -162,8 +162,9 @@ fn http_status(code: Code) -> StatusCode {
 
 #[cfg(test)]
 mod tests {
+    use batond_coordination::rpc::error::RpcError;
+
     use super::*;
-    use crate::rpc::error::RpcError;
 
     #[test]
     fn a_shed_request_gets_a_hint_to_retry_later() {

@@ -12,6 +12,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use baton_proto::etcdserverpb::Member;
+use batond_base::config::ETCD_VERSION;
+use batond_base::telemetry::metrics::{self, Metrics};
+use batond_storage::storage::state_hash::StateHash;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, UPGRADE, X_CONTENT_TYPE_OPTIONS};
@@ -20,9 +23,6 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 
 use crate::api::gate::{Gate, Phase};
-use crate::config::ETCD_VERSION;
-use crate::storage::state_hash::StateHash;
-use crate::telemetry::metrics::{self, Metrics};
 use access::Access;
 pub use body::{BodyError, BodyRead, RequestBody};
 pub(crate) use call_error::CallError;
@@ -141,7 +141,7 @@ impl Http {
             // Pages read the state, so they must not block this thread while a heavy entry holds its lock.
             match is_rpc {
                 true => Box::pin(response),
-                false => Box::pin(crate::base::core_thread::pausable(response)),
+                false => Box::pin(batond_base::base::core_thread::pausable(response)),
             }
         })
     }
@@ -287,12 +287,12 @@ impl Http {
 #[cfg(feature = "chaos")]
 fn chaos_points(request: &request::Parts) -> HttpResponse {
     if request.method == Method::PUT {
-        let armed = crate::base::chaos::arm(query(request, "arm").next().unwrap_or_default());
+        let armed = batond_base::base::chaos::arm(query(request, "arm").next().unwrap_or_default());
         if let Err(what) = armed {
             return error(StatusCode::BAD_REQUEST, what);
         }
     }
-    json(crate::base::chaos::points().to_string() + "\n")
+    json(batond_base::base::chaos::points().to_string() + "\n")
 }
 
 /// Runs `pending` for a GET, and rejects other methods. A health check also runs for OPTIONS, which HAProxy sends by default.

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
+use batond_coordination::coordination::inspect::monitoring::scrape_values;
+use batond_coordination::rpc::error::RpcError;
 use http::StatusCode;
 
 use super::{Probe, error};
 use crate::api::gate::Gate;
 use crate::api::grpc::Services;
-use crate::coordination::inspect::monitoring::scrape_values;
-use crate::rpc::error::RpcError;
 
 impl Probe {
     /// Creates a probe for the member that runs `services`.

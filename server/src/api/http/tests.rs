@@ -1,10 +1,10 @@
 //! Tests of the HTTP endpoints against a fake member.
 
 use baton_proto::log::LogId;
+use batond_base::base::cluster_version::ClusterVersion;
+use batond_base::telemetry::metrics::ScrapeValues;
 
 use super::*;
-use crate::base::cluster_version::ClusterVersion;
-use crate::telemetry::metrics::ScrapeValues;
 
 /// A fake member. Tests start from a healthy one and inject faults.
 struct FakeMember {

@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use batond_replication::core::overload::Reservation;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use metrics::counter;
@@ -18,7 +19,6 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use super::grpc::PIECE_BYTES;
-use crate::core::overload::Reservation;
 
 /// Interval between the checks for progress.
 const STALL: Duration = Duration::from_secs(5);

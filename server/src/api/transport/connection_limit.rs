@@ -15,15 +15,15 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batond_base::base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
+use batond_base::base::congestion::Congestion;
+use batond_base::base::{memory, platform};
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use super::drain_pace::{self, DrainPace};
-use crate::base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
-use crate::base::congestion::Congestion;
-use crate::base::{memory, platform};
 
 /// Descriptors reserved for files, as in etcd, capped at half the limit. A multi-gigabyte state store needs about 50 for open
 /// tables and compaction and another 50 while a snapshot replaces it; the WAL needs 10.

@@ -5,6 +5,12 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use baton_proto::v1::error::Reason;
+use batond_base::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
+use batond_base::telemetry::metrics::{Call, Calls, Received};
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
+use batond_coordination::rpc::reason::{self, default_reason};
+use batond_coordination::rpc::receipt::Receipt;
 use bytes::Bytes;
 use futures_util::future::{Either, FutureExt};
 use http::{HeaderMap, HeaderValue, Request, Response};
@@ -14,12 +20,6 @@ use tower::BoxError;
 
 use super::header;
 use crate::api::grpc::{AuthInterceptor, Route, call_limits};
-use crate::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
-use crate::rpc::error::RpcError;
-use crate::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};
-use crate::rpc::reason::{self, default_reason};
-use crate::rpc::receipt::Receipt;
-use crate::telemetry::metrics::{Call, Calls, Received};
 
 const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";

@@ -12,6 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use batond_base::base::client_capacity::{Charge, HTTP1_REQUEST_BYTES};
 use bytes::Bytes;
 use futures_util::TryFutureExt;
 use http::header::{CONNECTION, CONTENT_LENGTH};
@@ -28,7 +29,6 @@ use tower::BoxError;
 use super::Body;
 use super::read_ahead::ReadAhead;
 use crate::api::http::BodyRead;
-use crate::base::client_capacity::{Charge, HTTP1_REQUEST_BYTES};
 
 /// Time after which a connection is closed between requests. nginx and AWS ALB reuse a connection for 60 s, and fail a request that
 /// crosses the close.

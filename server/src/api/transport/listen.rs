@@ -10,15 +10,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use batond_base::base::ack_timeout::ConnectionAckTimeout;
+use batond_base::base::{core_thread, platform};
+use batond_base::config::Url;
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpSocket, UnixSocket};
 use tokio_util::either::Either;
 
 use super::thread_placement::Placement;
-use crate::base::ack_timeout::ConnectionAckTimeout;
-use crate::base::{core_thread, platform};
-use crate::config::Url;
 
 /// Length of the accept queue, which the kernel caps at `somaxconn`. When a member fails, all its clients arrive at once.
 const BACKLOG: i32 = 65_535;

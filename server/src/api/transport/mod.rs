@@ -30,6 +30,15 @@ use std::time::Duration;
 
 use baton_proto::HTTP_PATHS;
 use baton_proto::v1::error::Reason;
+use batond_base::base::ack_timeout::AckTimeout;
+use batond_base::base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
+use batond_base::base::congestion::Congestion;
+use batond_base::config::Config;
+use batond_base::telemetry::metrics::Calls;
+use batond_base::tls::Tls;
+use batond_coordination::rpc::reason::with_reason;
+use batond_coordination::rpc::table;
+use batond_replication::core::overload::Reservation;
 use bytes::Bytes;
 use futures_util::future::{Either, FutureExt, ready};
 use http::header::UPGRADE;
@@ -48,16 +57,7 @@ use tower::BoxError;
 
 use super::grpc::{AuthInterceptor, Route};
 use super::http::{CallError, Encrypted, Handler, Paths, RequestBody, UpgradeGuard, is_rpc_path};
-pub use crate::auth::ClientCertificate;
-use crate::base::ack_timeout::AckTimeout;
-use crate::base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
-use crate::base::congestion::Congestion;
-use crate::config::Config;
-use crate::core::overload::Reservation;
-use crate::rpc::reason::with_reason;
-use crate::rpc::table;
-use crate::telemetry::metrics::Calls;
-use crate::tls::Tls;
+pub use batond_base::auth::ClientCertificate;
 
 use authority::Repaired;
 #[cfg(fuzzing)]

@@ -5,12 +5,12 @@ use std::io;
 use std::sync::{Arc, Barrier};
 use std::thread::JoinHandle;
 
+use batond_base::base::core_thread;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::thread_placement::{Runtimes, offload};
 use super::wake_batch::WakeBatch;
-use crate::base::core_thread;
 
 /// The RPC thread pool.
 #[derive(Debug)]

@@ -5,6 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batond_base::base::ack_timeout::ConnectionAckTimeout;
+use batond_base::base::turns;
 use rustix::net::RecvFlags;
 use tokio::io::Interest;
 use tokio_rustls::server::TlsStream;
@@ -13,8 +15,6 @@ use tokio_util::either::Either;
 use super::listen::{Socket, Stream};
 use super::thread_placement::Placement;
 use super::{ClientCertificate, ListenerContext};
-use crate::base::ack_timeout::ConnectionAckTimeout;
-use crate::base::turns;
 
 /// Timeout for protocol detection and the TLS handshake. Same as in etcd.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
+use batond_base::auth::Passwords;
+use batond_base::telemetry::audit::{Origin, Outcome, Record, bounded, failed_login};
+use batond_coordination::rpc::error::RpcError;
 use http::{StatusCode, request};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::V2;
-use crate::auth::Passwords;
-use crate::rpc::error::RpcError;
-use crate::telemetry::audit::{Origin, Outcome, Record, bounded, failed_login};
 
 /// The fields of a request body that a record shows.
 const SHOWN: [&str; 5] = ["grant", "peerURLs", "permissions", "revoke", "roles"];

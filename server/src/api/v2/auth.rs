@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use baton_proto::log::{Caller, V2Action, V2Change};
 use baton_state_machine::v2::{USERS, code};
+use batond_base::auth::PasswordError;
 use bytes::Bytes;
 use http::header::AUTHORIZATION;
 use http::{Method, StatusCode, request as head};
@@ -17,7 +18,6 @@ use super::members::{HttpError, JSON, line, refuse, unauthorized};
 use super::v3_auth::credentials;
 use super::{V2, error, now};
 use crate::api::http::{BodyError, HttpResponse, build_response, method_not_allowed};
-use crate::auth::PasswordError;
 
 /// Name of the superuser and its role.
 const ROOT: &str = "root";

@@ -6,6 +6,11 @@ use std::sync::Arc;
 use baton_proto::log::{Caller, V2Action, V2Change, V2Event, V2Node};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::v2::Listing;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::field_limits;
+use batond_replication::core::ProposeError;
+use batond_replication::core::admission::pair_cost;
+use batond_replication::core::proposal::Converted;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
@@ -21,11 +26,6 @@ use super::{V2, json, key_of, now};
 use crate::api::http::{
     BodyError, HttpResponse, build_response, disable_proxy_buffering, method_not_allowed,
 };
-use crate::core::ProposeError;
-use crate::core::admission::pair_cost;
-use crate::core::proposal::Converted;
-use crate::rpc::error::RpcError;
-use crate::rpc::field_limits;
 
 const METHODS: &str = "HEAD,GET,PUT,POST,DELETE";
 const FORM: &str = "application/x-www-form-urlencoded";

@@ -3,6 +3,9 @@
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::MemberRefusal;
 use baton_proto::peer::member_change::Kind;
+use batond_base::config::{Url, member_id};
+use batond_coordination::rpc::field_limits;
+use batond_replication::core::MembersError;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{Method, StatusCode, request as head};
@@ -10,9 +13,6 @@ use serde::{Deserialize, Serialize};
 
 use super::{V2, json};
 use crate::api::http::{BodyError, HttpResponse, build_response, error, method_not_allowed};
-use crate::config::{Url, member_id};
-use crate::core::MembersError;
-use crate::rpc::field_limits;
 
 pub(super) const JSON: &str = "application/json";
 

@@ -22,17 +22,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::log::V2Expire;
+use batond_base::auth::Auth;
+use batond_base::telemetry::logging::since_epoch;
+use batond_replication::core::Core;
+use batond_replication::core::admission::Admission;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 use http::Request;
 use http::header::{AUTHORIZATION, HeaderName, HeaderValue};
 
 use super::grpc::Authenticator;
 use super::http::{self as pages, HttpResponse, MountedHandler, RequestBody};
-use crate::auth::Auth;
-use crate::core::Core;
-use crate::core::admission::Admission;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::telemetry::logging::since_epoch;
 use stats::Counts;
 pub use watchers::Watchers;
 

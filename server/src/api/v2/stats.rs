@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::log::V2Action;
+use batond_base::telemetry::logging::since_epoch;
 use http::{StatusCode, request};
 use serde::Serialize;
 
 use super::members::{refuse, unauthorized};
 use super::{V2, json, nanos};
 use crate::api::http::{HttpResponse, build_response, method_not_allowed};
-use crate::telemetry::logging::since_epoch;
 
 /// The counted actions, in etcd's output order.
 const ACTIONS: [(V2Action, &str); 7] = [

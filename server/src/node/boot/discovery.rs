@@ -1,10 +1,10 @@
 //! Resolves the initial membership of a new cluster through DNS or a discovery registry.
 
 use baton_client::Domain;
+use batond_base::config::{Bootstrap, Config, Discovery, Url, is_same_address};
 
 use super::BootError;
 use super::registry;
-use crate::config::{Bootstrap, Config, Discovery, Url, is_same_address};
 
 /// Resolves the cluster that a member without data bootstraps or joins, from flags, DNS or a discovery registry.
 pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {

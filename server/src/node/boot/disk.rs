@@ -3,12 +3,12 @@
 use std::io;
 use std::path::Path;
 
+use batond_base::config::Config;
+use batond_storage::storage::autopilot_files::Marker;
 use serde::{Deserialize, Serialize};
 
 use super::Host;
 use super::decision::Disk;
-use crate::config::Config;
-use crate::storage::autopilot_files::Marker;
 
 /// The host and the files that a member runs on.
 #[derive(Serialize, Deserialize)]

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::peer::{Hello, MembersResponse, TookPartRequest, call, reply};
+use batond_base::config::{Bootstrap, BootstrapMember, Config, InitialClusterState, member_id};
+use batond_replication::peer::PeerNet;
+use batond_storage::storage::{Identity, Origin};
 use futures_util::future::join_all;
 
 use super::decision::{Action, Cluster, Disk, Evidence, Listing, Mode, Peers, Reason, decide};
 use super::join_listener::JoinListener;
 use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, members_at, query_peer};
 use super::{BootError, Host, discovery};
-use crate::config::{Bootstrap, BootstrapMember, Config, InitialClusterState, member_id};
-use crate::peer::PeerNet;
-use crate::storage::{Identity, Origin};
 
 /// Pause before all members of a running cluster are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

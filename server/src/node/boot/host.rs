@@ -5,6 +5,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
+use batond_base::config::Config;
+use batond_base::tls::Tls;
+use batond_replication::peer::{Accept, GrpcNet, PeerNet};
+use batond_storage::storage::wal::{Driver, Log, LogOptions, OpenError};
+use batond_storage::storage::{self, DataDir, StateError, StateStore};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -12,11 +17,6 @@ use tokio::runtime::Handle;
 
 use super::{BootError, peer_server};
 use crate::api::transport::{Listener, bind};
-use crate::config::Config;
-use crate::peer::{Accept, GrpcNet, PeerNet};
-use crate::storage::wal::{Driver, Log, LogOptions, OpenError};
-use crate::storage::{self, DataDir, StateError, StateStore};
-use crate::tls::Tls;
 
 pub(in crate::node) trait Host: Send + Sync {
     fn net(&self) -> Arc<dyn PeerNet>;

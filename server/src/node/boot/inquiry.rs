@@ -7,6 +7,10 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, MembersResponse};
+use batond_base::config::{Config, Url};
+use batond_replication::peer::{self, PeerStream};
+use batond_storage::storage::autopilot_files::Marker;
+use batond_storage::storage::{Identity, Origin, inheritance};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
@@ -20,11 +24,7 @@ use super::patrol::INTRODUCTION_INTERVAL;
 use super::responder::Responder;
 use super::survey::{INTERVAL, Survey};
 use super::{BootError, Host, disk, join_listener};
-use crate::config::{Config, Url};
 use crate::node::founding::founders;
-use crate::peer::{self, PeerStream};
-use crate::storage::autopilot_files::Marker;
-use crate::storage::{Identity, Origin, inheritance};
 
 /// Returns the member's new identity, or `None` if it starts with its data, which lists `members`.
 pub(super) async fn resolve(

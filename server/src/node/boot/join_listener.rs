@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::peer::{Frame, Hello, MembersResponse, Purpose, frame};
+use batond_base::config::{Bootstrap, Config};
+use batond_replication::peer::{self, Accept, PeerStream};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
@@ -15,8 +17,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, query_members};
 use super::{BootError, Host};
-use crate::config::{Bootstrap, Config};
-use crate::peer::{self, Accept, PeerStream};
 
 /// Maximum number of queued peer streams. Peers retry rejected ones.
 const WAITING_MAX: usize = 64;

@@ -27,26 +27,26 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_state_machine::{State, Table, ValueCacheLimits};
+use batond_base::base::core_thread::pausable;
+use batond_base::base::{blocking, feature_level};
+use batond_base::config::{self, Config};
+use batond_base::telemetry::metrics::Calls;
+use batond_base::tls::Tls;
+use batond_replication::core::Identity;
+use batond_replication::raft::RaftOptions;
+use batond_storage::apply::apply_thread::ApplyThread;
+use batond_storage::storage::autopilot_files::{Marker, retire};
+use batond_storage::storage::restore::{self, RestoreError};
+use batond_storage::storage::wal::{LogOptions, OpenError};
+use batond_storage::storage::{
+    self, DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, REPLACE_MEMBER_HELP,
+    StateError, StateStore, inheritance,
+};
 use tokio::runtime::Handle;
 
 use crate::api::http::Handler;
 use crate::api::transport::{ConnectionLimiter, Listener, Server};
-use crate::apply::apply_thread::ApplyThread;
-use crate::base::core_thread::pausable;
-use crate::base::{blocking, feature_level};
-use crate::config::{self, Config};
-use crate::core::Identity;
 use crate::node::{ClusterTokens, Node, NodeOptions, Parts, recovery};
-use crate::raft::RaftOptions;
-use crate::storage::autopilot_files::{Marker, retire};
-use crate::storage::restore::{self, RestoreError};
-use crate::storage::wal::{LogOptions, OpenError};
-use crate::storage::{
-    self, DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, REPLACE_MEMBER_HELP,
-    StateError, StateStore, inheritance,
-};
-use crate::telemetry::metrics::Calls;
-use crate::tls::Tls;
 pub(super) use autopilot::init_on;
 use etcd_import::ImportError;
 use first_start::Membership;
@@ -631,7 +631,10 @@ fn quarantine_if_damaged(
 
 /// Runs the flusher on a dedicated thread, because state store writes block.
 #[allow(clippy::disallowed_methods, reason = "the real driver of the flusher")]
-fn drive_flusher(work: crate::storage::flusher::Work, fatal: &(dyn Fn(String) + Send + Sync)) {
+fn drive_flusher(
+    work: batond_storage::storage::flusher::Work,
+    fatal: &(dyn Fn(String) + Send + Sync),
+) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();

@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::peer::JoinRequest;
+use batond_base::config::Config;
+use batond_replication::core::Core;
+use batond_replication::peer::PeerNet;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
 use super::decision::Reason;
 use super::disk;
 use super::survey::send;
-use crate::config::Config;
-use crate::core::Core;
-use crate::peer::PeerNet;
 
 /// Pause between two introductions to one host.
 pub(super) const INTRODUCTION_INTERVAL: Duration = Duration::from_millis(500);

@@ -5,9 +5,8 @@ use std::time::Duration;
 use baton_proto::peer::{
     Call, Frame, Hello, MembersRequest, MembersResponse, Purpose, Reply, call, frame, reply,
 };
+use batond_replication::peer::{self, PeerNet, PeerStream};
 use futures_util::StreamExt;
-
-use crate::peer::{self, PeerNet, PeerStream};
 
 /// Timeout of one query.
 pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,6 +3,10 @@
 use std::io;
 use std::sync::Arc;
 
+use batond_base::config::Config;
+use batond_base::telemetry::metrics::Calls;
+use batond_base::tls::Tls;
+use batond_replication::peer::{self, Accept};
 use futures_util::FutureExt;
 use http::{Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -14,10 +18,6 @@ use crate::api::http::{Handler, Paths};
 use crate::api::transport::{
     ConnectionLimiter, ConnectionLimits, Handlers, Listener, Protocols, Runtimes, Server, bind,
 };
-use crate::config::Config;
-use crate::peer::{self, Accept};
-use crate::telemetry::metrics::Calls;
-use crate::tls::Tls;
 
 /// Serves `listeners` on the current runtime, passing peer streams to `accept` and plain HTTP to `http`.
 pub(super) fn start(

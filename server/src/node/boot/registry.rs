@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use baton_cli_common::sanitize::url_list_error;
 use baton_client::{Client, Error, Get, Identity, Options, Put, Tls, Watch};
-
-use crate::config::{Bootstrap, Config, Registry, member_id};
+use batond_base::config::{Bootstrap, Config, Registry, member_id};
 
 /// Minimum keepalive interval. Servers disconnect clients that ping more often.
 const KEEP_ALIVE_MIN: Duration = Duration::from_secs(10);

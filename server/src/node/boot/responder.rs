@@ -7,15 +7,15 @@ use std::time::Duration;
 
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, Purpose, call, reply};
+use batond_replication::peer::{Accept, PeerStream};
+use batond_storage::storage::Identity;
+use batond_storage::storage::autopilot_files::Marker;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::peer_query;
 use crate::node::peer_handler::TOKEN_MISMATCH;
-use crate::peer::{Accept, PeerStream};
-use crate::storage::Identity;
-use crate::storage::autopilot_files::Marker;
 
 /// How long a member backs a claimant that has fallen silent, which may be loading its data.
 const BACKING_TIME: Duration = Duration::from_secs(30);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, MembersResponse, call, reply};
+use batond_replication::peer::PeerNet;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -12,7 +13,6 @@ use tokio::time::timeout;
 
 use super::decision::{Cluster, Consent};
 use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, members_at, query_peer};
-use crate::peer::PeerNet;
 
 /// Pause between two rounds.
 pub(super) const INTERVAL: Duration = Duration::from_millis(250);

@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use batond_base::base::blocking;
+use batond_replication::core::Core;
+use batond_storage::storage::{self, DataDir};
 use tokio::runtime::Handle;
-
-use crate::base::blocking;
-use crate::core::Core;
-use crate::storage::{self, DataDir};
 
 const SALVAGE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TIME_SAVE_INTERVAL: Duration = Duration::from_secs(10);

@@ -10,6 +10,13 @@ use std::time::Duration;
 use baton_proto::peer::Hello;
 use baton_proto::peer::member_change::Kind;
 use baton_snapshot::{Database, Restored, Safeguards};
+use batond_base::base::core_thread::pausable;
+use batond_base::config::{self, Action, Config};
+use batond_replication::core::Core;
+use batond_replication::peer::{Accept, PeerNet, PeerStream};
+use batond_storage::storage::backup::Backup;
+use batond_storage::storage::wal::{Driver, Log, LogOptions, OpenError};
+use batond_storage::storage::{DataDir, StateError, StateStore};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -21,15 +28,8 @@ use super::member::{SEGMENT_BYTES, SYNC_US};
 use super::server_log::ServerLog;
 use super::{SimNet, Volumes};
 use crate::api::transport::Listener;
-use crate::base::core_thread::pausable;
-use crate::config::{self, Action, Config};
-use crate::core::Core;
 use crate::node::boot::{self, BootError, Host};
 use crate::node::{Node, process};
-use crate::peer::{Accept, PeerNet, PeerStream};
-use crate::storage::backup::Backup;
-use crate::storage::wal::{Driver, Log, LogOptions, OpenError};
-use crate::storage::{DataDir, StateError, StateStore};
 
 /// A machine of the [`SimNet`] that dials its peers by URL. Clones share the same host.
 #[derive(Clone)]

@@ -8,6 +8,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_state_machine::ValueCacheLimits;
+use batond_base::config::Config;
+use batond_replication::raft::seeded;
+use batond_storage::storage::wal::{Driver, Log, LogOptions};
+use batond_storage::storage::{Identity, MemStore, SimDisk};
 use futures_util::FutureExt;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -15,13 +19,9 @@ use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::sync::watch;
 
 use super::SimNet;
-use crate::config::Config;
 use crate::node::boot;
 use crate::node::recovery::SMALL_STORE_BYTES;
 use crate::node::{Node, NodeOptions, Parts};
-use crate::raft::seeded;
-use crate::storage::wal::{Driver, Log, LogOptions};
-use crate::storage::{Identity, MemStore, SimDisk};
 
 /// Cluster ID of all simulated members.
 pub const CLUSTER_ID: u64 = 0xba70;

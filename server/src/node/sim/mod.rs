@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::peer::{Call, Frame, Hello, Purpose, call, frame};
+use batond_replication::peer::{self, Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
@@ -30,8 +31,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
-
-use crate::peer::{self, Accept, FRAMES_BUFFERED, PeerNet, PeerStream};
 
 pub use host::SimHost;
 pub use member::{CLUSTER_ID, Disks, IS_DETERMINISTIC, options, runtime, start};

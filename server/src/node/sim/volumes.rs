@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
+use batond_storage::storage::{AllRows, MemStore, StateStore};
 use parking_lot::Mutex;
 use tempfile::TempDir;
-
-use crate::storage::{AllRows, MemStore, StateStore};
 
 /// File with the number of an in-memory state store. It stands in for fjall, whose threads are not deterministic.
 const STORE: &str = "simulated-store";

@@ -19,6 +19,9 @@ use baton_proto::log::{self, Command};
 use baton_state_machine::{
     Applied, Effect, RevisionEvents, RowChange, Size, State, Table, ValueCacheLimits, cost,
 };
+use batond_base::base::chaos::{Point, point, reach};
+use batond_base::base::state_lock::StateLock;
+use batond_base::base::{core_thread, feature_level};
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
 use metrics::{Histogram, counter, histogram};
@@ -32,9 +35,6 @@ use super::apply_thread::ApplyThread;
 use super::delete_notify::DeleteNotifier;
 use super::lessor::LeaseView;
 use super::pending_proposals::{Outcome, PendingProposals};
-use crate::base::chaos::{Point, point, reach};
-use crate::base::state_lock::StateLock;
-use crate::base::{core_thread, feature_level};
 use crate::storage::compactor::Removal;
 use crate::storage::flusher::Flusher;
 use crate::storage::salvage;

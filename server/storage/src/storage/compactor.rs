@@ -9,14 +9,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_state_machine::{CompactCursor, RowChange, State};
+use batond_base::base::chaos::{Point, reach};
+use batond_base::base::state_lock::StateLock;
+use batond_base::telemetry::logging::since_epoch;
 use metrics::{Gauge, counter, gauge, histogram};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
-
-use crate::base::chaos::{Point, reach};
-use crate::base::state_lock::StateLock;
-use crate::telemetry::logging::since_epoch;
 
 /// Timeout of a best-effort wait for a compaction.
 const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -280,7 +279,7 @@ impl Compactor {
             room(worked).await;
             let paused = Instant::now();
             is_done = {
-                let mut state = crate::base::core_thread::write_state(state).await;
+                let mut state = batond_base::base::core_thread::write_state(state).await;
                 self.removal.advance(&mut state, self.pace.batch)
             };
             worked = paused.elapsed();

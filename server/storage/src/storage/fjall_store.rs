@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use baton_state_machine::{Arena, RowChange, Table};
+use batond_base::base::chaos::{Point, point};
+use batond_base::base::{memory, platform};
 use bytes::Bytes;
 use fjall::compaction::Leveled;
 use fjall::config::BlockSizePolicy;
@@ -29,8 +31,6 @@ use super::{
     AllRows, Checkpoint, EachRow, Pages, Replacement, Row, Rows, SCAN_BYTES, Snapshot, StagedStore,
     StateStore, out_of_space,
 };
-use crate::base::chaos::{Point, point};
-use crate::base::{memory, platform};
 use rewrite::{Rewrite, STEP_BYTES};
 
 /// File that names the live state directory.

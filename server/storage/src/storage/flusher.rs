@@ -12,12 +12,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_state_machine::RowChange;
+use batond_base::base::chaos::{Point, point};
+use batond_base::base::memory;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use tokio::sync::{Notify, mpsc, oneshot};
 
-use crate::base::chaos::{Point, point};
-use crate::base::memory;
 use crate::storage::{Replacement, Snapshot, StateStore};
 
 /// Bytes of unwritten rows at which proposals begin to wait.

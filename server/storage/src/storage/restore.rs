@@ -18,6 +18,8 @@ use baton_snapshot::{
     Change, Contents, Database, Error, Extensions, NotRestored, Restored, Safeguards,
 };
 use baton_state_machine::{InitialState, RowChange, Table};
+use batond_base::base::feature_level;
+use batond_base::config::Bootstrap;
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::oneshot;
@@ -25,8 +27,6 @@ use tokio::sync::oneshot;
 use super::autopilot_files::Marker;
 use super::inheritance;
 use super::wal::{self as wal, Log, LogEntry, OpenError, Payload};
-use crate::base::feature_level;
-use crate::config::Bootstrap;
 use crate::storage::{
     APPLIED_KEY, DataDir, DataDirError, Identity, MEMBERSHIP_KEY, Origin, STATE_HASH_KEY,
     StateError, StateStore,

@@ -7,9 +7,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use batond_base::base::time_slice::TimeSlice;
 use tokio::sync::Mutex;
-
-use crate::base::time_slice::TimeSlice;
 
 /// Length of a turn: short for a renewal, and long enough for a replay to outpace the writers.
 const TURN: Duration = Duration::from_millis(2);

@@ -14,7 +14,7 @@ use baton_proto::v1::schedule::{Missed, Overlap};
 use baton_proto::v1::schedule_run::Result as RunResult;
 use baton_recipes_core::cron::schedule::{Keys, Stored};
 use baton_recipes_core::job_queue::Policy;
-use batond::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 
 use self::scenario::{START, World, schedule, with_world};

@@ -6,13 +6,13 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::latch::{Latch, Tally, missing};
 use baton_recipes_core::{parse_decimal, txn};
+use batond_replication::core::scan;
 use bytes::Bytes;
 use tokio::time::timeout;
 
 use crate::coordination::common::dedup::{self, with_note};
 use crate::coordination::common::events::Events;
 use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_segment, read};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Records an arrival. A retried call gets its first response.

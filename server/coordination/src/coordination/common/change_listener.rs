@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use baton_state_machine::KeyRange;
+use batond_replication::core::Core;
+use batond_storage::watch::{Mailbox, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
-
-use crate::core::Core;
-use crate::watch::{Mailbox, Watched, Watcher, WatcherSpec};
 
 /// Signals that watched keys may have changed.
 #[derive(Debug)]

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb::WatchResponse;
 use baton_proto::mvccpb::Event;
 use baton_recipes_core::txn;
+use batond_replication::core::Core;
+use batond_storage::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
 use prost::Message;
 
-use crate::core::Core;
 use crate::rpc::error::RpcError;
-use crate::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 
 /// The events under a prefix, in revision order.
 pub(crate) struct Events {

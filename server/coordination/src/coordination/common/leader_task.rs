@@ -1,7 +1,7 @@
 //! Background work that only the Raft leader runs.
 
-use crate::base::core_thread::pausable;
-use crate::core::Core;
+use batond_base::base::core_thread::pausable;
+use batond_replication::core::Core;
 
 /// Starts `work` whenever this member becomes the leader, and drops it when that term ends.
 ///

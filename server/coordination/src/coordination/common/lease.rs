@@ -5,10 +5,10 @@ use std::time::Duration;
 use baton_proto::log::Caller;
 use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
 use baton_state_machine::Access;
+use batond_base::base::clock::uptime;
 use parking_lot::Mutex;
 use tokio::time::{sleep, timeout};
 
-use crate::base::clock::uptime;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 

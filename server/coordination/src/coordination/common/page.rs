@@ -4,8 +4,8 @@ use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::job_queue::manage::page_size;
 use baton_recipes_core::txn::{self, response::pairs};
+use batond_replication::core::{Core, scan};
 
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// Number of keys in one read of [`visit`].

@@ -13,14 +13,14 @@ use baton_proto::mvccpb::event::EventType;
 use baton_proto::v1 as pb;
 use baton_recipes_core::discovery::{self, Record, UPDATE_INTERVAL, WATCH_KEYS_MAX};
 use baton_recipes_core::txn;
+use batond_replication::core::{Core, scan};
+use batond_storage::watch::{Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
 use prost::Message;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_name};
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
-use crate::watch::{Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 
 /// An instance or a member.
 pub trait Entry: Clone + PartialEq {

@@ -7,14 +7,14 @@ use baton_recipes_core::discovery::{self, Record};
 use baton_recipes_core::wait_queue::keys::taken_over;
 use baton_recipes_core::{shards, txn};
 use baton_state_machine::State;
+use batond_base::base::core_thread::pausable;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
-use crate::base::core_thread::pausable;
 use crate::coordination::common::ChangeListener;
 use crate::coordination::locks::wait_queue::{Claim, KeyRef};
 use crate::coordination::{Coordinator, check_name, check_segment};
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// The key and value of an instance or a member. Another registration of the same key replaces it.

@@ -22,19 +22,19 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::{Event, KeyValue, event};
 use baton_proto::v3electionpb::LeaderResponse;
 use baton_state_machine::{EventKind, KeyRange};
+use batond_base::base::chaos::{Point, reach};
+use batond_replication::core::scan;
+use batond_storage::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::base::chaos::{Point, reach};
 use crate::coordination::Coordinator;
 use crate::coordination::common::events::decode;
 use crate::coordination::locks::wait_queue;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 use crate::rpc::header;
-use crate::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 
 /// Maximum number of recent revisions searched for a past leader. Beyond it, the whole queue is read at that revision.
 const REVISIONS_SEARCHED_MAX: usize = 1000;

@@ -8,13 +8,13 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::wait_queue::lock;
 use baton_state_machine::KeyRange;
+use batond_replication::core::{Core, scan};
 use tokio::time::{Instant, timeout_at};
 
 use crate::coordination::common::ChangeListener;
 use crate::coordination::locks::status;
 use crate::coordination::locks::wait_queue::first_created;
 use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_election};
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// Streams the leader until the client disconnects.

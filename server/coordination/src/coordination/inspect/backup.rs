@@ -5,12 +5,12 @@ use std::time::Duration;
 use baton_proto::v1 as pb;
 use baton_proto::v1::problem::{Kind, Severity};
 use baton_snapshot::LastBackup;
+use batond_base::telemetry::metrics::Text;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 use tokio::time::timeout;
 
 use super::problems::{self, roughly};
-use crate::core::{Core, scan};
-use crate::telemetry::metrics::Text;
 
 /// Monitoring must respond even if the record is on a stalled disk.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);

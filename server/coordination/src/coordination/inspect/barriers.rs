@@ -4,11 +4,11 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::resource::Kind;
 use baton_recipes_core::double_barrier::{Layout, State};
+use batond_replication::core::scan;
 
 use super::directories::select;
 use super::viewer::Viewer;
 use crate::coordination::Coordinator;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// The ListDoubleBarriers RPC: returns one page of the double barriers that have a participant.

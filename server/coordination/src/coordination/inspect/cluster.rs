@@ -7,18 +7,18 @@ use baton_proto::etcdserverpb::AlarmType;
 use baton_proto::peer::HealthReport;
 use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
+use batond_base::base::clock::millis;
+use batond_base::base::cluster_clock::SKEW_MAX_MS;
+use batond_base::base::feature_level;
+use batond_base::base::incarnation::Incarnation;
+use batond_base::telemetry::metrics::Text;
+use batond_replication::core::Core;
+use batond_replication::peer::CallError;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
 use super::problems::{self, count};
 use super::resource;
-use crate::base::clock::millis;
-use crate::base::cluster_clock::SKEW_MAX_MS;
-use crate::base::feature_level;
-use crate::base::incarnation::Incarnation;
-use crate::core::Core;
-use crate::peer::CallError;
-use crate::telemetry::metrics::Text;
 
 /// How long a call waits for a quorum and for each member. With the default timeouts, this outlasts an election.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);

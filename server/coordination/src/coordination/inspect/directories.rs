@@ -10,6 +10,7 @@ use baton_recipes_core::discovery::{self, Record, Status};
 use baton_recipes_core::job_queue::manage::page_size;
 use baton_recipes_core::name::check_path;
 use baton_recipes_core::txn;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 use tokio::task::consume_budget;
 
@@ -19,7 +20,6 @@ use crate::coordination::common::dedup::with_note;
 use crate::coordination::common::page::{Filter, Page, visit};
 use crate::coordination::discovery::directory::Entry;
 use crate::coordination::{Coordinator, check_name, read};
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// Size of the values at which a page of instances or members ends early. gRPC clients accept 4 MiB by default.

@@ -11,6 +11,7 @@ use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use baton_recipes_core::wait_queue::{keys, semaphore};
 use baton_state_machine::KeyRange;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 use tokio::sync::OnceCell;
 
@@ -19,7 +20,6 @@ use crate::coordination::Coordinator;
 use crate::coordination::common::page::read;
 use crate::coordination::locks::status;
 use crate::coordination::locks::wait_queue::{Actor, first_created, limit_of};
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// The purpose of a wait queue. Locks and elections have the same keys, and only a session's hold records which it is.

@@ -8,17 +8,17 @@ use baton_proto::v1::list_locks_request::Order;
 use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::keys;
 use baton_recipes_core::wait_queue::status::StatusEntry;
+use batond_base::base::clock::millis;
+use batond_replication::core::scan;
 use bytes::Bytes;
 use tokio::task::consume_budget;
 
 use super::lock_status::{LockStatus, keyed_place, read_status};
 use super::viewer::Viewer;
 use super::{resource, waits};
-use crate::base::clock::millis;
 use crate::coordination::Coordinator;
 use crate::coordination::common::page::{Filter, Page, invalid_cursor};
 use crate::coordination::locks::status::{QueueName, place_of};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Number of characters of a value that a response includes.

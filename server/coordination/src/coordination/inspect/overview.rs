@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use baton_proto::log::Caller;
 use baton_proto::v1::problem::Severity;
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
+use batond_base::base::clock::millis;
+use batond_base::config::{BATON_VERSION, ETCD_VERSION};
 use tokio::time::timeout;
 
 use super::backup::Backup;
@@ -13,8 +15,6 @@ use super::problems::schedule_resource;
 use super::resource;
 use super::survey::Survey;
 use super::viewer::Viewer;
-use crate::base::clock::millis;
-use crate::config::{BATON_VERSION, ETCD_VERSION};
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 

@@ -5,8 +5,7 @@ use baton_proto::v1::Resource;
 use baton_proto::v1::resource::Kind;
 use baton_recipes_core::wait_queue::{keys, semaphore};
 use baton_recipes_core::{cron, double_barrier, job_queue, shards, txn};
-
-use crate::core::Core;
+use batond_replication::core::Core;
 
 pub(super) fn new(kind: Kind, name: impl Into<String>) -> Resource {
     Resource {

@@ -9,6 +9,8 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::txn::prefix_end;
 use baton_recipes_core::wait_queue::keys::{self, SEMAPHORES};
 use baton_state_machine::KeyRange;
+use batond_base::base::core_thread;
+use batond_replication::core::Core;
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
@@ -18,10 +20,8 @@ use tokio::time::Instant;
 use super::directories::classify;
 use super::leased_key::LeasedKey;
 use super::lock_status::{LockStatus, read_status};
-use crate::base::core_thread;
 use crate::coordination::locks::wait_queue::AllWaits;
 use crate::coordination::{Coordinator, job_queue, schedule, shards};
-use crate::core::Core;
 use crate::rpc::error::RpcError;
 
 /// Number of leases and keys that are visited per acquisition of the state's lock.

@@ -8,17 +8,17 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::keys;
+use batond_base::base::clock::millis;
+use batond_base::base::core_thread;
+use batond_replication::core::Core;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
 use super::resource::keys_of;
-use crate::base::clock::millis;
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::page::{Filter, visit};
-use crate::core::Core;
 use crate::rpc::error::RpcError;
 
 /// Number of permission checks per acquisition of the state's lock.

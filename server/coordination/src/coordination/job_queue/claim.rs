@@ -9,14 +9,14 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, Policy};
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::txn::{self, if_created};
+use batond_replication::core::Committed;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 
 use super::detached::Detached;
 use super::queue::{Queue, read_state};
 use crate::coordination::Coordinator;
 use crate::coordination::locks::wait_queue::{self, KeyRef};
-use crate::core::Committed;
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 /// A job and its claim. Dropping it releases the claim, and counts an attempt only if the job was [delivered](Self::delivered).

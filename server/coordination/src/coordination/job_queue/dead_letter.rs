@@ -6,12 +6,12 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::manage::Bulk;
 use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_among};
+use batond_replication::core::scan;
 
 use super::manage;
 use super::queue::Queue;
 use crate::coordination::common::dedup::{after_partial_effect, part, with_note};
 use crate::coordination::{Coordinator, read};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 const DEFAULT_PAGE_SIZE: usize = 100;

@@ -3,9 +3,8 @@
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use batond_base::base::core_thread::pausable;
 use tokio::runtime::Handle;
-
-use crate::base::core_thread::pausable;
 
 /// Polls a future in place. If it is dropped early, a task polls the future to its end and drops the output.
 pub(super) struct Detached<F: Future<Output: Send> + Send + 'static>(Option<Pin<Box<F>>>);

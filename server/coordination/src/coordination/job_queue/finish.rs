@@ -9,11 +9,11 @@ use baton_proto::v1::job_output;
 use baton_proto::v1::job_result::Content;
 use baton_recipes_core::job_queue::policy::{ERROR_MAX, OUTPUT_BYTES_MAX};
 use baton_recipes_core::job_queue::shorten_stack_trace;
+use batond_base::base::core_thread;
 use bytes::Bytes;
 
 use super::queue::Queue;
 use super::step::Room;
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, part, step_result};
 use crate::rpc::error::RpcError;

@@ -9,13 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_state_machine::KeyRange;
+use batond_base::base::core_thread::pausable;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use super::idle::next_change;
 use super::queue::{Queue, now, read_state};
-use crate::base::core_thread::pausable;
 use crate::coordination::Coordinator;
 use crate::coordination::common::ChangeListener;
 use crate::coordination::locks::wait_queue::Waiter;

@@ -8,11 +8,11 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::policy::FOLLOW_UPS_MAX;
 use baton_recipes_core::job_queue::{Dir, InvalidJob, NewJob, Policy, stats, step};
 use baton_state_machine::Remembered;
+use batond_base::base::core_thread;
 use prost::Message;
 use tonic::{Code, Status};
 
 use super::queue::{Queue, now, read_state};
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, part, step_result};
 use crate::rpc::error::RpcError;

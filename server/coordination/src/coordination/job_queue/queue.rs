@@ -3,10 +3,10 @@
 use baton_proto::log::Caller;
 use baton_recipes_core::job_queue::{Dir, Keys, Policy};
 use baton_state_machine::{Access, ApplyError, KeyRange, State};
+use batond_storage::watch::HistoryView;
 
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
-use crate::watch::HistoryView;
 
 /// A job queue with a valid name.
 #[derive(Clone, Debug)]

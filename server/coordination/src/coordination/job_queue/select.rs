@@ -7,6 +7,7 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::Policy;
 use baton_state_machine::State;
+use batond_base::base::core_thread;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use tokio::task::consume_budget;
@@ -15,7 +16,6 @@ use tokio::time::{Instant, sleep_until};
 use super::queue::{Queue, now, random, read_state};
 use super::selectors::Selector;
 use super::step::has_job_options;
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
 

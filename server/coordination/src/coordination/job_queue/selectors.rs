@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use baton_state_machine::KeyRange;
+use batond_base::base::core_thread::pausable;
 use futures_util::future::OptionFuture;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SetOnce};
@@ -17,7 +18,6 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::idle::next_change;
 use super::queue::{Queue, now, read_state};
-use crate::base::core_thread::pausable;
 use crate::coordination::Coordinator;
 use crate::coordination::common::ChangeListener;
 use crate::rpc::error::RpcError;

@@ -5,15 +5,15 @@ use baton_proto::log::{Caller, QueueFinish, QueueStep};
 use baton_recipes_core::job_queue::step::{needs_job_options, needs_relations, stored_bytes};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
+use batond_base::base::core_thread;
+use batond_base::base::feature_level::{self, WITH_JOB_RELATIONS, WITH_QUEUE_RULES};
+use batond_replication::core::admission::pair_cost;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use prost::Message;
 
 use super::queue::{Queue, now, random, read_state};
-use crate::base::core_thread;
-use crate::base::feature_level::{self, WITH_JOB_RELATIONS, WITH_QUEUE_RULES};
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
-use crate::core::admission::pair_cost;
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of jobs and results in one step, which keeps applying it short.

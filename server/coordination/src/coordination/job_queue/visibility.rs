@@ -14,11 +14,11 @@ use baton_recipes_core::job_queue::{Dir, id};
 use baton_recipes_core::txn::response;
 use baton_recipes_core::wait_queue::keys::is_marker;
 use baton_state_machine::Access;
+use batond_base::base::clock::uptime;
 use parking_lot::Mutex;
 
 use super::queue::{Queue, read_state};
 use super::step::has_job_options;
-use crate::base::clock::uptime;
 use crate::coordination::Coordinator;
 use crate::coordination::common::lease::{Session, millis};
 use crate::rpc::error::RpcError;

@@ -6,12 +6,12 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, stats};
 use baton_recipes_core::txn;
 use baton_recipes_core::txn::response::pairs;
+use batond_base::base::clock::millis;
+use batond_replication::core::scan;
 
 use super::queue::Queue;
-use crate::base::clock::millis;
 use crate::coordination::Coordinator;
 use crate::coordination::locks::status::place_of;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of busy workers listed, and of idle ones.

@@ -10,13 +10,13 @@ use baton_recipes_core::wait_queue::lock::force_release;
 use baton_recipes_core::wait_queue::status::succession;
 use baton_recipes_core::wait_queue::txn::{put_if_created, request_release};
 use baton_recipes_core::wait_queue::{election, semaphore};
+use batond_replication::core::admission::txn_cost;
+use batond_replication::core::scan;
 
 use super::status::{QueueName, semaphore_directory};
 use super::wait_queue::{self, Actor};
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{self, with_note};
-use crate::core::admission::txn_cost;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of release requests in one transaction.

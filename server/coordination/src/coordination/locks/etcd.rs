@@ -2,6 +2,7 @@
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
+use batond_replication::core::admission::pair_cost;
 use bytes::Bytes;
 use tonic::Response;
 use tonic::metadata::MetadataMap;
@@ -9,7 +10,6 @@ use tonic::metadata::MetadataMap;
 use super::metrics::{Kind, Waiting};
 use super::wait_queue::{OnForeignKey, Position, WaitError, Waiter};
 use crate::coordination::Coordinator;
-use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 use crate::rpc::metadata::{self, FENCING_TOKEN};
 use crate::rpc::receipt::Receipt;

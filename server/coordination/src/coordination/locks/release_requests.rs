@@ -1,10 +1,10 @@
 //! Delivers `AskToRelease` to the holder that was asked.
 
 use baton_proto::v1 as pb;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
 use crate::coordination::common::ChangeListener;
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// The release requests for one hold.

@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use baton_proto::log::Caller;
 use baton_recipes_core::rate_limiter::{Bucket, IDLE, Request, Reservation, Waiter};
+use batond_base::base::core_thread::pausable;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::scan;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
-use crate::base::core_thread::pausable;
 use crate::coordination::Coordinator;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Minimum time between two rounds while calls are waiting, because each round visits all of them.

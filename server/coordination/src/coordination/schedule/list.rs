@@ -9,6 +9,7 @@ use baton_recipes_core::cron::{self, Due, Record, Tally};
 use baton_recipes_core::job_queue::{self, Dir, JobMetadata};
 use baton_recipes_core::txn::{self, response::pairs};
 use baton_state_machine::ApplyError;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 use prost::Message;
 use tokio::task::yield_now;
@@ -16,7 +17,6 @@ use tokio::task::yield_now;
 use super::{invalid, keys_after, now, read};
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::manage::queues;
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 const PAGE_DEFAULT: usize = 100;

@@ -10,14 +10,14 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::cron::schedule::{Keys, PER_QUEUE_MAX, Stored, specs};
 use baton_recipes_core::{cron, txn};
 use baton_state_machine::{Access, KeyRange, Remembered, Response};
+use batond_base::base::feature_level::{self, WITH_QUEUE_STEPS};
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
 pub use self::list::{all, list};
 pub(crate) use self::scheduler::run;
-use crate::base::feature_level::{self, WITH_QUEUE_STEPS};
 use crate::coordination::{Coordinator, check_name};
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// Number of keys that one read of an enumeration returns.

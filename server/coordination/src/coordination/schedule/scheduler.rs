@@ -10,6 +10,9 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_recipes_core::cron::schedule::{Keys, OVERLAP_REASON, Schedule, is_spec, specs};
 use baton_recipes_core::cron::{Due, ahead_of_clock};
 use baton_recipes_core::priority::Priority;
+use batond_base::base::log_throttle::LogThrottle;
+use batond_replication::core::admission::txn_cost;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -19,12 +22,9 @@ use tonic::Status;
 
 use super::list::tally;
 use super::{keys_after, now, read};
-use crate::base::log_throttle::LogThrottle;
 use crate::coordination::Coordinator;
 use crate::coordination::common::leader_task::while_leader;
 use crate::coordination::job_queue::manage::queues;
-use crate::core::admission::txn_cost;
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 /// Number of schedules that tick concurrently.

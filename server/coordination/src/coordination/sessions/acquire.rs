@@ -14,20 +14,20 @@ use baton_recipes_core::session_holds::{Attempt, Entered, StoredHold, registrati
 use baton_recipes_core::txn::{if_modified, put};
 use baton_recipes_core::wait_queue::semaphore::Request;
 use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule, if_free};
+use batond_base::base::feature_level::{WITH_SESSION_COMMANDS, WITH_SESSION_PRIORITIES};
+use batond_replication::core::admission::{pair_cost, txn_cost};
+use batond_replication::core::scan;
 use bytes::Bytes;
 use prost::Message;
 
 use super::status::Tracked;
 use super::target::{Options, Target};
 use super::{check_id, retire, supports};
-use crate::base::feature_level::{WITH_SESSION_COMMANDS, WITH_SESSION_PRIORITIES};
 use crate::coordination::common::lease::check_session;
 use crate::coordination::discovery::presence::Presence;
 use crate::coordination::locks::metrics::Waiting;
 use crate::coordination::locks::wait_queue::WaitError;
 use crate::coordination::{Coordinator, shards};
-use crate::core::admission::{pair_cost, txn_cost};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 use crate::rpc::field_limits;
 

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use baton_proto::log::{BindSession, Caller};
 use baton_state_machine::{ApplyError, ROOT};
+use batond_base::auth::{PresentedToken, Tokens};
+use batond_base::base::core_thread::pausable;
+use batond_base::base::feature_level::WITH_SESSION_BINDINGS;
+use batond_replication::core::ProposeError;
+use batond_replication::core::admission::lease_cost;
 use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::Request;
 
-use crate::auth::{PresentedToken, Tokens};
-use crate::base::core_thread::pausable;
-use crate::base::feature_level::WITH_SESSION_BINDINGS;
 use crate::coordination::Coordinator;
-use crate::core::ProposeError;
-use crate::core::admission::lease_cost;
 use crate::rpc::error::RpcError;
 
 /// Minimum time between two checks of a keepalive stream's token, so that a series of brief leases costs few entries.

@@ -11,9 +11,9 @@ use baton_recipes_core::session_holds::ended_key;
 use baton_recipes_core::txn::{delete, if_attached, nested, when};
 use baton_recipes_core::wait_queue::keys::session_lease;
 use baton_state_machine::{Access, State, cost};
+use batond_base::base::core_thread;
 use bytes::Bytes;
 
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::{after_partial_effect, without_id};
 use crate::coordination::common::lease::check_session;

@@ -23,14 +23,16 @@ use baton_recipes_core::hold_ids;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX, ended_key};
 use baton_state_machine::Access;
+use batond_base::base::client_capacity::{self, Demand};
+use batond_base::base::feature_level::{
+    WITH_HOLD_TOMBSTONES, WITH_SESSION_COMMANDS, WITH_SESSIONS,
+};
+use batond_replication::core::admission::{lease_cost, txn_cost};
+use batond_replication::core::scan;
 use bytes::Bytes;
 
 use super::Coordinator;
 use super::common::lease::{Session, check_session, millis, safe_after_renewal, ttl_or_default};
-use crate::base::client_capacity::{self, Demand};
-use crate::base::feature_level::{WITH_HOLD_TOMBSTONES, WITH_SESSION_COMMANDS, WITH_SESSIONS};
-use crate::core::admission::{lease_cost, txn_cost};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 pub use acquire::acquire;
@@ -116,7 +118,7 @@ async fn open_in_steps(
     Ok((session.lease, session.ttl))
 }
 
-/// Renews a session. Must not wait for the state's lock: see [`crate::base::core_thread`].
+/// Renews a session. Must not wait for the state's lock: see [`batond_base::base::core_thread`].
 pub async fn renew(
     coordinator: &Coordinator,
     caller: &Caller,

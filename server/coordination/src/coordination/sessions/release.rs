@@ -9,11 +9,11 @@ use baton_recipes_core::hold_commands;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, Ended, StoredHold, record_key};
 use baton_recipes_core::txn::delete;
+use batond_base::base::feature_level::WITH_SESSION_COMMANDS;
 use bytes::Bytes;
 
 use super::status::{Tracked, session_expired};
 use super::{check_id, read, retire};
-use crate::base::feature_level::WITH_SESSION_COMMANDS;
 use crate::coordination::Coordinator;
 use crate::coordination::common::lease::check_session;
 use crate::rpc::error::RpcError;

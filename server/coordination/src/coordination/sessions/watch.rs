@@ -11,6 +11,10 @@ use baton_recipes_core::job_queue::{self, Dir, Keys, split_key};
 use baton_recipes_core::session_holds::{StoredHold, ended_key, record_key, records};
 use baton_recipes_core::wait_queue::keys::prefix;
 use baton_state_machine::Access;
+use batond_base::base::client_capacity::{Charge, HOLD_BYTES};
+use batond_base::base::clock::uptime;
+use batond_base::base::core_thread;
+use batond_replication::core::scan;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -19,14 +23,10 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep_until};
 
 use super::status::Tracked;
-use crate::base::client_capacity::{Charge, HOLD_BYTES};
-use crate::base::clock::uptime;
-use crate::base::core_thread;
 use crate::coordination::common::events::Events;
 use crate::coordination::common::lease::{RENEWALS_PER_TTL, check_session};
 use crate::coordination::locks::wait_queue::keys_under;
 use crate::coordination::{Coordinator, KEEPALIVE_INTERVAL, Responses};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of holds in one response.

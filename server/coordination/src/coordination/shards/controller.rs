@@ -11,6 +11,11 @@ use baton_proto::mvccpb::event::EventType;
 use baton_proto::v1::shard_owner::State;
 use baton_recipes_core::shards::{self, Group, Keys};
 use baton_recipes_core::txn;
+use batond_base::base::clock::uptime;
+use batond_base::base::feature_level::{self, WITH_JOB_OPTIONS};
+use batond_base::base::log_throttle::LogThrottle;
+use batond_replication::core::Core;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 use futures_util::{FutureExt, StreamExt, stream};
 use metrics::{counter, gauge};
@@ -18,13 +23,8 @@ use tokio::task::{consume_budget, yield_now};
 use tokio::time::sleep;
 
 use super::{owner_of, read_internally};
-use crate::base::clock::uptime;
-use crate::base::feature_level::{self, WITH_JOB_OPTIONS};
-use crate::base::log_throttle::LogThrottle;
 use crate::coordination::common::events::Events;
 use crate::coordination::common::leader_task::while_leader;
-use crate::core::Core;
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 /// Number of transactions in flight.

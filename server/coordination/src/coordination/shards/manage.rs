@@ -8,14 +8,14 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::shards::{self, Key, Keys};
 use baton_recipes_core::txn::{self, compare_and_swap};
+use batond_base::base::feature_level::WITH_SESSIONS;
+use batond_replication::core::scan;
 use prost::Message;
 use tokio::task::consume_budget;
 
 use super::{config_of, existing_config, failure_of, owner_of, summary};
-use crate::base::feature_level::WITH_SESSIONS;
 use crate::coordination::common::dedup::with_note;
 use crate::coordination::{Coordinator, read};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of groups in a page with summaries.

@@ -12,10 +12,10 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::shards::{self, Invalid, Key, Keys};
 use baton_recipes_core::txn;
+use batond_replication::core::{Core, scan};
 use prost::Message;
 
 use super::{Coordinator, read};
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 impl From<Invalid> for RpcError {

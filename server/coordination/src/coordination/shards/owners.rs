@@ -6,12 +6,12 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::find_shard_owner_request::Of;
 use baton_recipes_core::shards::{self, Key, Keys};
 use baton_state_machine::KeyRange;
+use batond_replication::core::scan;
 
 use super::{config_of, existing_config, owner_of};
 use crate::coordination::discovery::directory::{Directory, Entry};
 use crate::coordination::locks::wait_queue::first_created;
 use crate::coordination::{Coordinator, Responses};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// The FindShardOwner RPC: resolves a shard by name or by key, and returns its owner, if any.

@@ -5,10 +5,10 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::shards::{self, Key, Keys};
 use baton_recipes_core::txn;
 use baton_state_machine::KeyRange;
+use batond_replication::core::{Core, scan};
 use tokio::task::consume_budget;
 
 use super::{config_of, failure_of, read_internally};
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// Returns the first group that has keys after the group `after`, or the first of all.

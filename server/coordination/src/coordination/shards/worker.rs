@@ -11,14 +11,15 @@ use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session::after_drift;
 use baton_recipes_core::shards::{self, Keys, WORKERS_MAX};
 use baton_state_machine::{KeyRange, State};
+use batond_base::base::clock::uptime;
+use batond_base::base::core_thread;
+use batond_replication::core::scan;
 use bytes::Bytes;
 use tokio::task::consume_budget;
 use tokio::time::{sleep, timeout};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::owner_of;
-use crate::base::clock::uptime;
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::ChangeListener;
 use crate::coordination::common::lease::{
@@ -27,7 +28,6 @@ use crate::coordination::common::lease::{
 use crate::coordination::discovery::presence::Presence;
 use crate::coordination::job_queue::step::has_job_options;
 use crate::coordination::locks::wait_queue::keys_under;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Maximum number of shards that one transaction releases.

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, VecDeque};
 use baton_proto::etcdserverpb::Member;
 use baton_proto::log::LogId;
 use baton_proto::peer::member_change::Kind;
+use batond_base::base::feature_level::{self, WITH_AUTOPILOT};
+use batond_base::config::Autopilot;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::{JoinStep, Liveness, Observations, Policy, Role, Roster};
 use super::stored_size;
-use crate::base::feature_level::{self, WITH_AUTOPILOT};
-use crate::config::Autopilot;
 use crate::core::Core;
 
 /// A member is in sync if it has applied what the leader had applied this many probe rounds ago.

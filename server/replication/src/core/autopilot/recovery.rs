@@ -2,12 +2,12 @@
 
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::member_change::Kind;
+use batond_base::config::member_id;
+use batond_storage::storage::inheritance::Inheritance;
 use tokio::time::sleep;
 
-use crate::config::member_id;
 use crate::core::Core;
 use crate::core::members::MembersError;
-use crate::storage::inheritance::Inheritance;
 
 impl Core {
     /// Reserves a new ID for each observer, and then sets the expected size. No member is admitted until the size is set, so an

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::peer::{Contact, HealthDetails, HealthReport};
+use batond_base::base::clock::millis;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
-use crate::base::clock::millis;
 use crate::core::Core;
 
 /// How long a report waits for a new self-check before it uses the previous one.

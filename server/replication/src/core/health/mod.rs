@@ -17,15 +17,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use baton_proto::peer::HealthReport;
+use batond_base::base::client_capacity::recent_shortage;
+use batond_base::base::clock::{millis, unix_time};
+use batond_base::base::cluster_clock::{ClusterClock, SKEW_MAX_MS};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Core;
 use super::overload::BULK_FLUSH_BYTES;
-use crate::base::client_capacity::recent_shortage;
-use crate::base::clock::{millis, unix_time};
-use crate::base::cluster_clock::{ClusterClock, SKEW_MAX_MS};
 use delay::Delay;
 use details::SelfCheck;
 use probes::Probe;

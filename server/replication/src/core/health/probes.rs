@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use baton_proto::peer::{HealthReport, HealthRequest, Purpose, call, reply};
+use batond_base::base::clock::{millis, uptime};
+use batond_base::base::cluster_clock::{Reading, SKEW_MAX_MS};
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::base::clock::{millis, uptime};
-use crate::base::cluster_clock::{Reading, SKEW_MAX_MS};
 use crate::core::Core;
 use crate::peer::CallError;
 

@@ -124,9 +124,10 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
+    use batond_base::base::fair_semaphore::{Demand, Flow};
+
     use super::super::{Overload, Pool};
     use super::*;
-    use crate::base::fair_semaphore::{Demand, Flow};
 
     /// Returns the pools of a member whose peer reports a long delay.
     fn delayed() -> Overload {

@@ -6,10 +6,10 @@
 use std::time::Duration;
 
 use baton_state_machine::State;
+use batond_base::base::time_slice::TimeSlice;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{PAUSE_FACTOR, PAUSE_MAX, WINDOW_MIN};
-use crate::base::time_slice::TimeSlice;
 use crate::core::Core;
 
 /// Falls with the square of the window, so that locks without a delay cause no pause.

@@ -19,13 +19,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::log::Caller;
+use batond_base::base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
+use batond_base::base::log_throttle::LogThrottle;
+use batond_base::base::{core_thread, memory, turns};
 use metrics::{Gauge, counter, gauge};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use crate::base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
-use crate::base::log_throttle::LogThrottle;
-use crate::base::{core_thread, memory, turns};
 use limits::{
     ACQUISITION_WINDOW, BUFFER_BYTES, MEMORY_DIVISOR, QUEUED_READS, READ_SEATS_MIN, READ_WAIT,
     READ_WAIT_AT_HEAD, RESPONSE_BYTES_PER_COST, WINDOW_MAX, WRITE_WAIT,

@@ -7,12 +7,12 @@
 use std::sync::Arc;
 
 use baton_proto::log::Caller;
+use batond_base::base::core_thread::BRIEF_BYTES;
+use batond_base::base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
+use batond_base::base::time_slice::TimeSlice;
 
 use super::limits::{MEDIUM_READ, SMALL_READ, Size};
 use super::{Overload, Pool, flow_of};
-use crate::base::core_thread::BRIEF_BYTES;
-use crate::base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
-use crate::base::time_slice::TimeSlice;
 use crate::core::Core;
 
 /// A response's share of the budget. As a response extension, it lasts until the transport has written the body.

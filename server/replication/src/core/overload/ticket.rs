@@ -1,10 +1,10 @@
 //! Proof of admission, without which a client's write cannot be proposed.
 
 use baton_proto::log::Caller;
+use batond_base::base::fair_semaphore::Permit;
 use tokio::time::Instant;
 
 use super::controller::Sample;
-use crate::base::fair_semaphore::Permit;
 
 /// Proposes for the member itself, without authorization or admission: maintenance, lease expiry, and the cleanup and bookkeeping
 /// of calls. Anything that a client asks to store needs a [`WriteTicket`].

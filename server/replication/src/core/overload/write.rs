@@ -6,13 +6,13 @@ use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
 use baton_recipes_core::priority::{Priority, QueueWork, SMALL_BYTES};
 use baton_state_machine::cost;
+use batond_base::base::fair_semaphore::{Demand, Permit, Shed};
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::controller::Sample;
 use super::limits::{BACKLOG_ENTRIES, BULK_FLUSH_BYTES, HEAVY_RELEASE, WAITER_BYTES};
 use super::{Class, Pool, WriteTicket, flow_of, response_budget};
-use crate::base::fair_semaphore::{Demand, Permit, Shed};
 use crate::core::{Core, ProposeError};
 
 impl WriteTicket {

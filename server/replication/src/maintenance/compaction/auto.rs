@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::CompactionRequest;
+use batond_base::config::AutoCompaction;
 use tokio::time::Instant;
 
-use crate::config::AutoCompaction;
 use crate::core::Core;
 use crate::core::proposal::INTERNAL_CALLER;
 

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use batond_storage::storage::compactor::Compactor;
 use tokio::time::sleep;
 
 use crate::core::Core;
-use crate::storage::compactor::Compactor;
 
 /// Unused space that is not worth a defragmentation, however small the data.
 const SLACK_BYTES: u64 = 64 << 20;

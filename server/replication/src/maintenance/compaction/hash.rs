@@ -1,8 +1,9 @@
-//! Hashes the history that a compaction is about to remove, for [`HashKV`](crate::storage::compaction_hashes).
+//! Hashes the history that a compaction is about to remove, for [`HashKV`](batond_storage::storage::compaction_hashes).
 
 use std::time::Duration;
 
-use crate::base::memory;
+use batond_base::base::memory;
+
 use crate::core::admission::Admission;
 use crate::core::{Core, scan};
 

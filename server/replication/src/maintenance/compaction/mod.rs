@@ -15,10 +15,11 @@ pub(crate) mod defrag;
 mod hash;
 pub(crate) mod pressure;
 
-use crate::config::Compaction;
+use batond_base::config::Compaction;
+use batond_storage::storage::compactor::{Compactor, RemoveRows};
+
 use crate::core::Core;
 use crate::core::admission::Admission;
-use crate::storage::compactor::{Compactor, RemoveRows};
 
 /// Runs the background steps for as long as it is polled.
 pub(super) async fn run(

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::CompactionRequest;
 use baton_state_machine::{ApplyError, CompactionPoint, HistorySize, HistorySurvey};
+use batond_base::base::{client_capacity, memory, new_cluster};
+use batond_base::config::{AutoCompaction, Compaction};
+use batond_storage::storage::compactor::Compactor;
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 
-use crate::base::{client_capacity, memory, new_cluster};
-use crate::config::{AutoCompaction, Compaction};
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ProposeError};
-use crate::storage::compactor::Compactor;
 
 /// History younger than this is never compacted, so that watchers and paginated reads can keep up.
 const RECENT: Duration = Duration::from_secs(3);

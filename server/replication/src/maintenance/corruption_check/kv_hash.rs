@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use baton_proto::peer::{DataHashRequest, DataHashResponse, call, reply};
+use batond_base::config::DataChecks;
 use tokio::time::sleep;
 
 use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, query_all};
-use crate::config::DataChecks;
 use crate::core::Core;
 use crate::core::scan::{self, ScanError};
 

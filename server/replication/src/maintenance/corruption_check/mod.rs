@@ -12,7 +12,8 @@ pub mod kv_hash;
 pub mod monitor;
 mod verdict;
 
-use crate::config::DataChecks;
+use batond_base::config::DataChecks;
+
 use crate::core::Core;
 
 /// Runs the configured checks whenever this member leads.

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use baton_proto::log::{BeginStateHash, CompareState};
 use baton_proto::peer::{StateHashRequest, StateHashResponse, call, reply};
+use batond_base::base::feature_level;
+use batond_base::config::DataChecks;
 use metrics::counter;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::verdict::{self, Comparison, Enforcer, Fingerprint, Verdict, query_all};
-use crate::base::feature_level;
-use crate::config::DataChecks;
 use crate::core::Core;
 use crate::core::proposal::INTERNAL_CALLER;
 
@@ -31,9 +31,9 @@ const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The hash that a member is asked for.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// See [`crate::storage::state_hash`].
+    /// See [`batond_storage::storage::state_hash`].
     Running,
-    /// See [`crate::storage::state_digest`].
+    /// See [`batond_storage::storage::state_digest`].
     Digest,
 }
 

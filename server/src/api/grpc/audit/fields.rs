@@ -1,12 +1,11 @@
 //! Selects the fields of a request or response that an audit record shows.
 
+use batond_base::telemetry::audit::bounded;
 use bytes::Bytes;
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage, Value,
 };
 use serde_json::Value as Json;
-
-use crate::telemetry::audit::bounded;
 
 /// The strings, bytes and nested messages that are shown. Any other may hold a secret or a value. Numbers, booleans and enums
 /// are always shown.

@@ -1,4 +1,4 @@
-//! Serves the calls that the [table of RPCs](crate::rpc::table) marks as audited.
+//! Serves the calls that the [table of RPCs](batond_coordination::rpc::table) marks as audited.
 //!
 //! This layer is outside authorization and the handlers, so it sees every outcome, whichever protocol the call arrived by.
 
@@ -9,6 +9,9 @@ use baton_proto::etcdserverpb::{AlarmRequest, AuthenticateRequest, LeaseRevokeRe
 use baton_proto::log::Caller;
 use baton_proto::v1::CloseSessionRequest;
 use baton_proto::v1::error::Reason;
+use batond_base::telemetry::audit::{Outcome, Record, bounded, failed_login};
+use batond_coordination::rpc::reason::reason_of;
+use batond_coordination::rpc::row::Audit;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt, stream};
 use http::{Request, Response};
@@ -19,9 +22,6 @@ use tonic::body::Body;
 use tonic::{Code, Status};
 
 use super::{Authenticator, Route, Routes, descriptor_at};
-use crate::rpc::reason::reason_of;
-use crate::rpc::row::Audit;
-use crate::telemetry::audit::{Outcome, Record, bounded, failed_login};
 
 /// Length of the prefix of a gRPC message: a compression flag and the length.
 const PREFIX_BYTES: usize = 5;

@@ -2,11 +2,11 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use batond_coordination::coordination::barriers::{barrier, latch};
+use batond_coordination::coordination::{Coordinator, check_segment};
+use batond_coordination::rpc::error::RpcError;
 
 use super::stream::{Call, Streamed, serve};
-use crate::coordination::barriers::{barrier, latch};
-use crate::coordination::{Coordinator, check_segment};
-use crate::rpc::error::RpcError;
 
 pub(super) async fn close(
     coordinator: &Coordinator,

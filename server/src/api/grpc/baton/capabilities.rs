@@ -3,14 +3,13 @@
 use baton_proto::HTTP_PATHS;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-
-use crate::base::feature_level::{
+use batond_base::base::feature_level::{
     self, WITH_CALLS, WITH_COUNTER_ADDITIONS, WITH_GUARDS, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS,
     WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSION_PRIORITIES, WITH_SESSIONS,
 };
-use crate::config::BATON_VERSION;
-use crate::coordination::Coordinator;
-use crate::rpc::error::RpcError;
+use batond_base::config::BATON_VERSION;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::rpc::error::RpcError;
 
 /// Each feature, in alphabetical order, with the cluster feature level that it needs. 0 means that it depends only on this member.
 const FEATURES: [(&str, u32); 21] = [

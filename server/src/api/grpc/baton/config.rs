@@ -1,9 +1,9 @@
 //! The handler that follows a configuration.
 
 use baton_proto::v1 as pb;
+use batond_coordination::coordination::config;
 
 use super::stream::{Call, Streamed, serve};
-use crate::coordination::config;
 
 pub(super) fn follow(call: Call, request: pb::FollowRequest) -> Streamed<pb::FollowResponse> {
     serve!(call, |coordinator, caller, responses| {

@@ -2,11 +2,11 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::coordination::discovery::directory;
+use batond_coordination::rpc::error::RpcError;
 
 use super::stream::{Call, Streamed, serve};
-use crate::coordination::Coordinator;
-use crate::coordination::discovery::directory;
-use crate::rpc::error::RpcError;
 
 pub(super) async fn find_service(
     coordinator: &Coordinator,

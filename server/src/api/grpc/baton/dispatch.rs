@@ -11,10 +11,9 @@
 macro_rules! service {
     ($($kind:ident $method:ident($rpc:ident) -> $response:ty $(as $stream:ident)? = $handler:path;)*) => {
         use tonic::{Request, Response, Status};
-
-        use crate::coordination::sessions::binding;
-        use crate::rpc::row::{Deduplication, Rpc};
-        use crate::rpc::table::baton as rpcs;
+        use batond_coordination::coordination::sessions::binding;
+        use batond_coordination::rpc::row::{Deduplication, Rpc};
+        use batond_coordination::rpc::table::baton as rpcs;
 
         crate::api::grpc::handlers::handlers!({ impl pb::baton_server::Baton for Baton {
             $($(type $stream = $response;)?)*

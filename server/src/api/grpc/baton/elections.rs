@@ -3,11 +3,11 @@
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_state_machine::Remembered;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::coordination::elections::observe;
+use batond_coordination::rpc::error::RpcError;
 
 use super::stream::{Call, Streamed, serve};
-use crate::coordination::Coordinator;
-use crate::coordination::elections::observe;
-use crate::rpc::error::RpcError;
 
 pub(super) fn observe(
     call: Call,

@@ -1,7 +1,7 @@
 //! The `baton.v1.Baton` service: the handler of each RPC. The recipes use the same keys as etcd's lock and election services and
 //! the client libraries.
 //!
-//! [`dispatch`] admits each call as its row in the [table of RPCs](crate::rpc::table) says. Where a function of `coordination`
+//! [`dispatch`] admits each call as its row in the [table of RPCs](batond_coordination::rpc::table) says. Where a function of `coordination`
 //! takes the request and returns the response, that function is the handler. The other handlers are in this module, by recipe.
 
 mod autopilot;
@@ -20,13 +20,15 @@ mod shards;
 mod stream;
 
 use baton_proto::v1 as pb;
+use batond_coordination::coordination::barriers::latch;
+use batond_coordination::coordination::inspect::{self, directories};
+use batond_coordination::coordination::job_queue::{manage, visibility};
+use batond_coordination::coordination::locks::history;
+use batond_coordination::coordination::shards::{manage as shard_groups, owners, worker};
+use batond_coordination::coordination::{
+    self, Coordinator, counter, rate_limiter, run_once, schedule,
+};
 
-use crate::coordination::barriers::latch;
-use crate::coordination::inspect::{self, directories};
-use crate::coordination::job_queue::{manage, visibility};
-use crate::coordination::locks::history;
-use crate::coordination::shards::{manage as shard_groups, owners, worker};
-use crate::coordination::{self, Coordinator, counter, rate_limiter, run_once, schedule};
 use stream::Stream;
 
 /// Implementation of the `baton.v1.Baton` service.

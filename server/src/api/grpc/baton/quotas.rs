@@ -2,9 +2,8 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-
-use crate::coordination::{Coordinator, quotas};
-use crate::rpc::error::RpcError;
+use batond_coordination::coordination::{Coordinator, quotas};
+use batond_coordination::rpc::error::RpcError;
 
 pub(super) async fn set(
     coordinator: &Coordinator,

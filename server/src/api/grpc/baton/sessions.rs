@@ -2,18 +2,18 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use batond_base::base::ack_timeout::AckTimeout;
+use batond_base::base::core_thread::pausable;
+use batond_coordination::coordination::Coordinator;
+use batond_coordination::coordination::sessions::hold::Hold;
+use batond_coordination::coordination::sessions::{self, binding};
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::metadata;
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};
 
 use super::stream::{Call, RESPONSE_BUFFER, Streamed, serve};
-use crate::base::ack_timeout::AckTimeout;
-use crate::base::core_thread::pausable;
-use crate::coordination::Coordinator;
-use crate::coordination::sessions::hold::Hold;
-use crate::coordination::sessions::{self, binding};
-use crate::rpc::error::RpcError;
-use crate::rpc::metadata;
 
 pub(super) async fn open(
     coordinator: &Coordinator,

@@ -1,9 +1,9 @@
 //! The handler that streams the owners of shards.
 
 use baton_proto::v1 as pb;
+use batond_coordination::coordination::shards::owners;
 
 use super::stream::{Call, Streamed, serve};
-use crate::coordination::shards::owners;
 
 pub(super) fn watch_owners(
     call: Call,

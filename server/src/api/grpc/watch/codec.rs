@@ -97,9 +97,9 @@ fn write(frame: &Frame, buf: &mut impl BufMut) {
 mod tests {
     use baton_proto::etcdserverpb::ResponseHeader;
     use baton_proto::mvccpb::{Event, KeyValue};
+    use batond_storage::watch::ring::encode_event;
 
     use super::*;
-    use crate::watch::ring::encode_event;
 
     #[test]
     fn a_frame_decodes_as_the_equivalent_response() {

@@ -11,13 +11,13 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::WatchRequest;
+use batond_base::telemetry::audit::Origin;
+use batond_coordination::rpc::table::watch as rpcs;
+use batond_coordination::rpc::{self, metadata};
 use futures_util::{Stream, stream};
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::rpc::table::watch as rpcs;
-use crate::rpc::{self, metadata};
-use crate::telemetry::audit::Origin;
 use codec::{Frame, WatchCodec};
 use session::{Progress, Session};
 

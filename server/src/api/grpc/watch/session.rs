@@ -18,6 +18,14 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::log::Caller;
 use baton_state_machine::State;
+use batond_base::base::chaos::{Point, reach};
+use batond_coordination::rpc;
+use batond_coordination::rpc::error::RpcError;
+use batond_coordination::rpc::header;
+use batond_replication::core::Core;
+use batond_storage::watch::{
+    Batch, Cursor, Due, Mailbox, Read, Source, Watched, Watcher, WatcherSpec,
+};
 use futures_util::FutureExt;
 use metrics::{Counter, counter, gauge};
 use prost::Message;
@@ -26,11 +34,6 @@ use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use super::codec::{Frame, fragments};
-use crate::base::chaos::{Point, reach};
-use crate::rpc;
-use crate::rpc::error::RpcError;
-use crate::rpc::header;
-use crate::watch::{Batch, Cursor, Due, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
 
 /// The watch ID of responses that concern no watcher, or the whole stream.
 const NO_WATCH_ID: i64 = -1;
@@ -495,7 +498,7 @@ impl Session {
             watch_id,
             ..WatchResponse::default()
         };
-        let bytes_max = self.rpc.limits.max_request_bytes + crate::rpc::FRAME_OVERHEAD_BYTES;
+        let bytes_max = self.rpc.limits.max_request_bytes + rpc::FRAME_OVERHEAD_BYTES;
         let events = batch.events;
         if watch.fragment && head.encoded_len() + batch.bytes >= bytes_max {
             self.outbox.extend(fragments(&head, events, bytes_max));
@@ -571,7 +574,7 @@ fn go_error_text(error: RpcError) -> String {
 
 /// Cancels a watcher whose next event was compacted. Clients detect this by `compact_revision`; the response has no cancel
 /// reason and no header revision.
-fn compacted(core: &crate::core::Core, watch_id: i64, compact_revision: i64) -> Frame {
+fn compacted(core: &Core, watch_id: i64, compact_revision: i64) -> Frame {
     let header: ResponseHeader = header::at(core, 0);
     Frame::new(WatchResponse {
         header: Some(header),

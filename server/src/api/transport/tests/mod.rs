@@ -8,6 +8,10 @@ mod tls;
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
+use batond_base::base::ack_timeout::ConnectionAckTimeout;
+use batond_base::base::core_thread;
+use batond_base::config::Url;
+use batond_base::telemetry::metrics::{Metrics, ScrapeValues};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Code;
 use tonic::transport::Channel;
@@ -18,10 +22,6 @@ use tonic_health::pb::health_client::HealthClient;
 use super::*;
 use crate::api::grpc::Routes;
 use crate::api::http::{Http, Probe};
-use crate::base::ack_timeout::ConnectionAckTimeout;
-use crate::base::core_thread;
-use crate::config::Url;
-use crate::telemetry::metrics::{Metrics, ScrapeValues};
 
 /// A server of one listener, with the health service for gRPC.
 struct Running {

@@ -4,6 +4,7 @@
 mod fixtures;
 
 use baton_test_cluster::certificates::Authority;
+use batond_base::config;
 use http_body_util::{BodyExt, Full};
 
 use super::*;

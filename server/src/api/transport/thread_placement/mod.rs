@@ -17,12 +17,12 @@ use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize, Orderin
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use batond_base::base::clock;
+use batond_base::base::core_thread::{self, Thread};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use super::wake_batch::batched;
-use crate::base::clock;
-use crate::base::core_thread::{self, Thread};
 
 /// Consecutive brief calls after which a connection may run on the core thread.
 const BRIEF_CALLS: isize = 4;

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use baton_proto::peer::JoinRequest;
 use baton_proto::peer::join_response::Phase;
+use batond_base::config::{Autopilot, Config, Url};
 
-use crate::config::{Autopilot, Config, Url};
 use crate::node::boot::Host;
 use crate::node::boot::advice::WaitLog;
 use crate::node::boot::decision::{Cluster, Reason};

@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::member_change::Kind;
+use batond_base::base::blocking;
+use batond_base::config::Config;
+use batond_replication::core::Core;
+use batond_storage::storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
 
 use super::BootError;
-use crate::base::blocking;
-use crate::config::Config;
-use crate::core::Core;
 use crate::node::founding::Founding;
-use crate::storage::autopilot_files::Marker;
 pub(in crate::node) use init::init_on;
 
 const RESIZE_RETRY_INTERVAL: Duration = Duration::from_secs(5);

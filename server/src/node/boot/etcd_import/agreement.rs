@@ -14,14 +14,14 @@ use std::time::Duration;
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Membership;
 use baton_proto::peer::{MembersResponse, Migration};
+use batond_replication::peer::{Accept, PeerNet};
+use batond_storage::storage::Identity;
 use bytes::Bytes;
 use futures_util::future::join_all;
 
 use super::ImportError;
 use crate::node::boot::peer_query::{members_at, respond_with_members};
 use crate::node::boot::{BootError, Host};
-use crate::peer::{Accept, PeerNet};
-use crate::storage::Identity;
 
 /// Pause before the members that have not confirmed are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

@@ -15,15 +15,17 @@ use std::sync::Arc;
 
 use baton_proto::peer::Migration;
 use baton_snapshot::Safeguards;
+use batond_base::config::{Bootstrap, Config};
+use batond_storage::storage::autopilot_files::Marker;
+use batond_storage::storage::etcd::{self, EtcdDir, EtcdError, Fingerprint};
+use batond_storage::storage::restore::{self, Import};
+use batond_storage::storage::wal::{Driver, Log, LogOptions};
+use batond_storage::storage::{
+    self, DataDir, DataDirError, Identity, Origin, StateStore, state_digest,
+};
 use bytes::Bytes;
 
 use super::{BootError, Host};
-use crate::config::{Bootstrap, Config};
-use crate::storage::autopilot_files::Marker;
-use crate::storage::etcd::{self, EtcdDir, EtcdError, Fingerprint};
-use crate::storage::restore::{self, Import};
-use crate::storage::wal::{Driver, Log, LogOptions};
-use crate::storage::{self, DataDir, DataDirError, Identity, Origin, StateStore, state_digest};
 use agreement::Imported;
 use replay::Missing;
 

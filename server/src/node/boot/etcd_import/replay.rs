@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use baton_proto::log::Command;
 use baton_state_machine::{State, Table, ValueCacheLimits};
+use batond_storage::storage::StateStore;
+use batond_storage::storage::etcd::Tail;
+use batond_storage::watch::ring::RingLimits;
+use batond_storage::watch::{History, Ring};
 
 use crate::node::recovery;
-use crate::storage::StateStore;
-use crate::storage::etcd::Tail;
-use crate::watch::ring::RingLimits;
-use crate::watch::{History, Ring};
 
 /// The entries whose effects a database lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

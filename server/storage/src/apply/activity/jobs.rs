@@ -5,9 +5,9 @@
 
 use baton_recipes_core::job_queue::{Dir, PREFIX, split_key};
 use baton_state_machine::{Effect, Event, EventKind};
+use batond_base::telemetry::metrics::recipes::JobEvent;
 
 use super::{AppliedEntry, Cause};
-use crate::telemetry::metrics::recipes::JobEvent;
 
 /// The effect on a queue of a job's event, or of a key's creation or deletion.
 #[derive(Debug)]

@@ -9,11 +9,11 @@ use baton_proto::etcdserverpb::RangeRequest;
 use baton_recipes_core::wait_queue::keys::{self, Range, SEMAPHORES};
 use baton_recipes_core::wait_queue::{Position, Rule, lock, semaphore};
 use baton_state_machine::{Archive, Event, KeyRange, State};
+use batond_base::telemetry::metrics::recipes::LockEvent;
 use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::{AppliedEntry, Cause};
-use crate::telemetry::metrics::recipes::LockEvent;
 
 /// The waiters and holders of all locks, elections and semaphores. Its size is proportional to their live keys.
 #[derive(Debug, Default)]

@@ -15,11 +15,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use baton_proto::log::command::Op;
 use baton_proto::v1 as pb;
 use baton_state_machine::{Archive, Effect, RevisionEvents, State};
+use batond_base::config::MetricNames;
+use batond_base::telemetry::metrics::recipes::RecipeCounts;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::config::MetricNames;
-use crate::telemetry::metrics::recipes::RecipeCounts;
 use locks::Locks;
 use timeline::Timelines;
 

@@ -6,11 +6,11 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use baton_proto::v1 as pb;
+use batond_base::telemetry::metrics::recipes::JobEvent;
 use tokio::time::Instant;
 use xxhash_rust::xxh3::xxh3_128;
 
 use super::jobs::Change;
-use crate::telemetry::metrics::recipes::JobEvent;
 
 /// Length of an interval, in milliseconds.
 pub(super) const STEP_MS: u32 = 10_000;

@@ -33,14 +33,14 @@ use std::time::Duration;
 
 use baton_proto::log::{Expire, LeaseTime};
 use baton_state_machine::Effect;
+use batond_base::base::congestion::Congestion;
+use batond_base::base::core_thread;
 use futures_util::FutureExt;
 use metrics::{Counter, counter, histogram};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::base::congestion::Congestion;
-use crate::base::core_thread;
 use cadence::Cadence;
 
 /// Time that a lease outlives its TTL. It covers the transit of the response, so the lease does not expire early for a client

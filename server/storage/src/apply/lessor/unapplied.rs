@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
+use batond_base::base::feature_level;
 use bytes::Bytes;
 
 use super::LeaseView;
-use crate::base::feature_level;
 
 /// An index over the committed entries that are not applied yet. Renewals fill it lazily, only while the apply loop lags.
 /// Committed entries never change, so it stays valid across terms.

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use batond_base::base::chaos::{Point, point};
 use futures_util::future::BoxFuture;
 use metrics::{Counter, counter};
 
@@ -12,7 +13,6 @@ use super::frame::{PAGE, SECTOR, framed_len, put_batch};
 use super::recover::{Active, BatchLocation, Progress, Segment, SegmentId, recover};
 use super::segment::{FILL_BYTES, Header, segment_len, serial_of, spare_name, spare_of};
 use super::{LogOptions, NextBatch, Op, OpenError, Shared};
-use crate::base::chaos::{Point, point};
 use crate::storage::{Disk, DiskFile, out_of_space};
 
 /// Length of the first segment.

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use baton_proto::v1 as pb;
 use baton_proto::v1::problem::{Kind, Severity};
+use batond_base::config::MetricNames;
+use batond_base::telemetry::metrics::{ByName, Text};
 use tokio::time::Instant;
 
-use crate::config::MetricNames;
 use crate::coordination::inspect::{LockStatus, Survey};
-use crate::telemetry::metrics::{ByName, Text};
 
 /// The problems of recipes. Those of the cluster itself have etcd's metrics.
 const PROBLEMS: [Kind; 14] = [

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use baton_proto::v1 as pb;
 use baton_proto::v1::problem::{Kind, Severity};
+use batond_replication::core::Core;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use crate::coordination::inspect::{problems, resource};
-use crate::core::Core;
 
 /// Shorter than the time for which a health report waits for the self-check.
 const TIMEOUT: Duration = Duration::from_millis(750);

@@ -1,11 +1,10 @@
 //! The status of a member, for its metrics and health checks.
 
 use baton_proto::etcdserverpb::AlarmType;
-
-use crate::base::cluster_version::ClusterVersion;
-use crate::base::feature_level;
-use crate::core::Core;
-use crate::telemetry::metrics::ScrapeValues;
+use batond_base::base::cluster_version::ClusterVersion;
+use batond_base::base::feature_level;
+use batond_base::telemetry::metrics::ScrapeValues;
+use batond_replication::core::Core;
 
 /// Reads the member's current status.
 pub fn scrape_values(core: &Core) -> ScrapeValues {

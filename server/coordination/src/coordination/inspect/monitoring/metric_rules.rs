@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
+use batond_base::telemetry::metrics::Samples;
+use batond_base::telemetry::metrics::recipes::{JobEvent, RecipeCounts};
 
 use super::trends::{Trend, Trends};
 use crate::coordination::inspect::problems::{self, count, roughly};
 use crate::coordination::inspect::resource;
-use crate::telemetry::metrics::Samples;
-use crate::telemetry::metrics::recipes::{JobEvent, RecipeCounts};
 
 const CERTIFICATE_DAYS_MIN: f64 = 14.0;
 const LEADER_CHANGES_MIN: u64 = 4;

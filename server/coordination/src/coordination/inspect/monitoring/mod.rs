@@ -17,15 +17,15 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, Keys};
 use baton_state_machine::{Access, KeyRange};
+use batond_base::config::NamePatterns;
+use batond_base::telemetry::metrics::{Metrics, Text};
+use batond_storage::apply::activity::Activity;
 use tokio::runtime::Handle;
 
 use super::backup::{self, Backup};
 use super::{Survey, cluster};
-use crate::apply::activity::Activity;
-use crate::config::NamePatterns;
 use crate::coordination::Coordinator;
 use crate::rpc::error::RpcError;
-use crate::telemetry::metrics::{Metrics, Text};
 pub use member::scrape_values;
 use quotas::QuotaSeries;
 

@@ -1,9 +1,8 @@
 //! The metrics of quotas.
 
 use baton_state_machine::{Quotas, queue_of_prefix};
-
-use crate::config::NamePatterns;
-use crate::telemetry::metrics::Text;
+use batond_base::config::NamePatterns;
+use batond_base::telemetry::metrics::Text;
 
 /// The labels `kind` and `name` of a quota.
 type Labels = (&'static str, String);

@@ -8,19 +8,19 @@ use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::queue_of_prefix;
+use batond_base::base::client_capacity::recent_shortage;
+use batond_base::base::memory;
+use batond_base::telemetry::metrics::{Samples, resident_bytes};
+use batond_replication::core::Core;
+use batond_replication::core::admission::exceeded_memory_limit;
 use tokio::time::{Instant, timeout};
 
 use super::ProcessInfo;
 use super::handshakes::Handshakes;
 use super::metric_rules::{self, events};
 use super::trends::Trends;
-use crate::base::client_capacity::recent_shortage;
-use crate::base::memory;
 use crate::coordination::Coordinator;
 use crate::coordination::inspect::{problems, resource};
-use crate::core::Core;
-use crate::core::admission::exceeded_memory_limit;
-use crate::telemetry::metrics::{Samples, resident_bytes};
 
 /// Longest time between two checks, which bounds the error in the time of an event.
 const INTERVAL: Duration = Duration::from_secs(15);

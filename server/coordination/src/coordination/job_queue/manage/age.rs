@@ -3,8 +3,8 @@
 use baton_recipes_core::job_queue::policy::PARKED;
 use baton_recipes_core::job_queue::{Dir, Keys, id};
 use baton_state_machine::KeyRange;
+use batond_base::base::clock::millis;
 
-use crate::base::clock::millis;
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::queue::now;
 

@@ -7,11 +7,11 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1::QueueInfo;
 use baton_recipes_core::job_queue::{Dir, Keys, Run};
 use baton_recipes_core::txn::{self, response::pairs};
+use batond_base::base::clock::millis;
+use batond_replication::core::scan;
 
-use crate::base::clock::millis;
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::queue::now;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// How long a claim may outlast its time limit. This covers the server's own enforcement, even across a failover.

@@ -8,6 +8,7 @@ use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::manage::{self, Overdue};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::txn::when;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use tokio::time::{Instant, sleep};
 
 use super::local::Local;
@@ -16,7 +17,6 @@ use crate::coordination::Coordinator;
 use crate::coordination::job_queue::Queue;
 use crate::coordination::job_queue::queue::now;
 use crate::coordination::job_queue::step::{has_job_options, select_rules};
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 /// Time after its deadline in which a worker can fail the job itself, with a stack trace.

@@ -4,12 +4,12 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::Keys;
 use baton_recipes_core::job_queue::manage::{self, ManageError, Reader};
+use batond_base::base::core_thread;
 
 use super::age::oldest_available;
 use super::claims;
 use super::local::Local;
 use super::names::queues;
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
 use crate::coordination::common::page::Filter;
 use crate::coordination::job_queue::Queue;

@@ -4,11 +4,11 @@ use baton_proto::etcdserverpb::{TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
 use baton_recipes_core::job_queue::manage::{ManageError, Reader};
 use baton_recipes_core::job_queue::{Dir, Keys};
+use batond_base::base::core_thread;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
-use crate::base::core_thread;
 use crate::coordination::Coordinator;
-use crate::core::{Core, scan};
 use crate::rpc::error::RpcError;
 
 /// Reads this member's state, without a read barrier.

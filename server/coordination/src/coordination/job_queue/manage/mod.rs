@@ -12,13 +12,14 @@ mod settings;
 mod upkeep;
 mod wait;
 
+use batond_base::base::background::join_loops;
+
 pub use change::{bulk, cancel, prepare_revival, purge, run_now};
 pub use inspect::{all_queues, get_job, get_queue, list_jobs, list_queues};
 pub(crate) use names::queues;
 pub use settings::{pause, resume, set_policy};
 pub use wait::wait_for_job;
 
-use crate::base::background::join_loops;
 use crate::coordination::Coordinator;
 use crate::coordination::common::leader_task::while_leader;
 

@@ -2,8 +2,7 @@
 
 use baton_recipes_core::job_queue::{Keys, manage};
 use baton_state_machine::KeyRange;
-
-use crate::core::Core;
+use batond_replication::core::Core;
 
 /// Iterates in key order over the queues that have keys, starting after the queue `after`. Checks no permissions.
 ///

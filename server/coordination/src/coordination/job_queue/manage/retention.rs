@@ -6,6 +6,7 @@ use baton_recipes_core::job_queue::Dir;
 use baton_recipes_core::job_queue::manage::Expiry;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_state_machine::cost;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use prost::Message;
 use tokio::time::sleep;
 
@@ -13,7 +14,6 @@ use super::local::Local;
 use super::names::queues;
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::queue::{Queue, now};
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::rpc::error::RpcError;
 
 const PAUSE_MIN: Duration = Duration::from_secs(1);

@@ -4,9 +4,9 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Policy, manage};
+use batond_base::base::feature_level::WITH_JOB_RELATIONS;
 
 use super::local::Local;
-use crate::base::feature_level::WITH_JOB_RELATIONS;
 use crate::coordination::Coordinator;
 use crate::coordination::common::dedup::with_note;
 use crate::coordination::job_queue::Queue;

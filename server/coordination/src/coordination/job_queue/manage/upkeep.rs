@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use batond_base::base::feature_level::WITH_JOB_RELATIONS;
+use batond_replication::core::proposal::INTERNAL_CALLER;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 
 use super::names::queues;
-use crate::base::feature_level::WITH_JOB_RELATIONS;
 use crate::coordination::Coordinator;
 use crate::coordination::job_queue::Queue;
 use crate::coordination::job_queue::queue::{now, read_state};
 use crate::coordination::job_queue::step::select_rules;
-use crate::core::proposal::INTERNAL_CALLER;
 
 /// Time after a due time in which an idle worker's claim saves the leader's step.
 const GRACE: Duration = Duration::from_millis(50);

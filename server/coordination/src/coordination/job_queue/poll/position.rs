@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use batond_replication::core::admission::pair_cost;
+
 use super::state::Poll;
 use crate::coordination::job_queue::detached::Detached;
 use crate::coordination::locks::wait_queue::{Position, Waiter};
-use crate::core::admission::pair_cost;
 use crate::rpc::error::RpcError;
 
 impl Poll<'_> {

@@ -14,11 +14,11 @@ use baton_recipes_core::name::check_segment;
 use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use baton_recipes_core::wait_queue::{keys, semaphore};
 use baton_state_machine::KeyRange;
+use batond_replication::core::scan;
 use bytes::Bytes;
 
 use super::wait_queue::{first_created, limit_of};
 use crate::coordination::{Coordinator, check_election, check_lock};
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 /// Number of waiters among which a fencing token is looked for first.

@@ -2,10 +2,10 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use batond_base::base::clock::millis;
 
 use super::QueueName;
 use super::waits::Edge;
-use crate::base::clock::millis;
 use crate::coordination::{Coordinator, read};
 use crate::rpc::error::RpcError;
 

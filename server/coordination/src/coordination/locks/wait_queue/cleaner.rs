@@ -7,12 +7,12 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_recipes_core::txn::{delete, if_created, if_modified, if_modified_by, nested, when};
 use baton_recipes_core::wait_queue::election::{leader_key_of, withdraw};
 use baton_recipes_core::wait_queue::keys::taken_over;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, ProposeError};
 use metrics::counter;
 use tokio::sync::mpsc;
 
 use super::key_refs::Removal;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, ProposeError};
 
 /// Maximum number of keys per log entry, which keeps applying it short.
 const BATCH_KEYS_MAX: usize = 128;

@@ -5,6 +5,7 @@ use baton_recipes_core::txn::delete;
 use baton_recipes_core::wait_queue::Position;
 use baton_recipes_core::wait_queue::election::{if_best, same_priority};
 use baton_state_machine::{KeyRange, State};
+use batond_replication::core::overload::WriteTicket;
 use bytes::Bytes;
 
 use super::WaitQueues;
@@ -13,7 +14,6 @@ use super::foreign_keys::OnForeignKey;
 use super::position::queue_of;
 use super::waiter::{WaitError, Waiter};
 use crate::coordination::common::ChangeListener;
-use crate::core::overload::WriteTicket;
 
 /// Returns the candidates with a better priority than `candidate`, and those with the same.
 fn rivals(candidate: &Position) -> (KeyRange, KeyRange) {

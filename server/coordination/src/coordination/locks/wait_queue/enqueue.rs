@@ -8,6 +8,8 @@ use baton_proto::etcdserverpb::{Compare, PutRequest, RequestOp, TxnResponse};
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::txn::{self, if_modified, op};
 use baton_recipes_core::wait_queue::{Entry, Position};
+use batond_replication::core::overload::DetachedProposer;
+use batond_replication::core::{Committed, Core, ProposeError};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -15,8 +17,6 @@ use tokio::sync::{Notify, oneshot, watch};
 
 use super::key_refs::{Claim, KeyRef, KeyRefs};
 use super::waiter::{WaitError, Waiter};
-use crate::core::overload::DetachedProposer;
-use crate::core::{Committed, Core, ProposeError};
 
 /// Maximum number of proposals in flight for the same keys while no outcome is known.
 const ATTEMPTS_MAX: usize = 4;

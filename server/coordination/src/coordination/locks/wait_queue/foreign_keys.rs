@@ -3,12 +3,12 @@
 use baton_recipes_core::wait_queue::foreign::{Checks, ForeignKey, GRACE};
 use baton_recipes_core::wait_queue::lock;
 use baton_state_machine::KeyRange;
+use batond_replication::core::scan;
 use bytes::Bytes;
 
 use super::WaitQueues;
 use super::position::queue_of;
 use super::waiter::{WaitError, Waiter};
-use crate::core::scan;
 
 /// How a waiter reacts to a foreign key that is first in its queue.
 #[derive(Clone, Copy)]

@@ -8,10 +8,9 @@ use std::time::Duration;
 
 use baton_proto::log::{EndLeases, EndedLease};
 use baton_recipes_core::wait_queue::keys::is_marker;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, ProposeError};
 use tokio::sync::mpsc;
-
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, ProposeError};
 
 /// Minimum time that a lease must be without keys.
 const IDLE: Duration = Duration::from_secs(1);

@@ -36,14 +36,14 @@ use std::time::Duration;
 
 use baton_recipes_core::txn::{put, when};
 use baton_recipes_core::wait_queue::{Rule, if_free, keys};
+use batond_base::base::core_thread;
+use batond_base::base::log_throttle::LogThrottle;
+use batond_replication::core::overload::Proposer;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, ProposeError};
 use bytes::Bytes;
 use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
-use crate::base::core_thread;
-use crate::base::log_throttle::LogThrottle;
-use crate::core::overload::Proposer;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, ProposeError};
 use deadlock::Searches;
 use enqueue::Enqueue;
 use key_refs::KeyRefs;

@@ -4,10 +4,9 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::time::Duration;
 
+use batond_replication::core::Core;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
-
-use crate::core::Core;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// Above this many samples, every second sample of the older half is dropped.

@@ -13,6 +13,9 @@ use baton_recipes_core::wait_queue::Position;
 use baton_recipes_core::wait_queue::semaphore::{self, Request};
 use baton_recipes_core::wait_queue::txn::put_again;
 use baton_state_machine::{KeyRange, State};
+use batond_base::base::core_thread::pausable;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::scan;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -20,10 +23,7 @@ use tokio::sync::Notify;
 use super::WaitQueues;
 use super::position::queue_of;
 use super::waiter::{WaitError, Waiter};
-use crate::base::core_thread::pausable;
 use crate::coordination::common::ChangeListener;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::scan;
 
 /// Parses a stored limit.
 ///

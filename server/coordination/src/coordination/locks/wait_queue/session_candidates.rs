@@ -4,6 +4,9 @@ use baton_proto::log::Caller;
 use baton_recipes_core::session_holds::{Stage, StoredHold, term_key, term_token};
 use baton_recipes_core::wait_queue::election::leader_key_of;
 use baton_state_machine::State;
+use batond_replication::core::overload::WriteTicket;
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
 use super::WaitQueues;
@@ -11,9 +14,6 @@ use super::foreign_keys::OnForeignKey;
 use super::position::{keys_under, queue_of};
 use super::waiter::{WaitError, Waiter};
 use crate::coordination::common::ChangeListener;
-use crate::core::overload::WriteTicket;
-use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, scan};
 
 /// Returns `hold` with its current stage, if it began as a candidate with a priority.
 pub fn with_stage(core: &Core, mut hold: StoredHold) -> StoredHold {

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use baton_recipes_core::wait_queue::{Position, Rule};
 use baton_state_machine::State;
+use batond_replication::core::ProposeError;
+use batond_replication::core::scan::ScanError;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::key_refs::KeyRef;
-use crate::core::ProposeError;
-use crate::core::scan::ScanError;
 
 /// Create revision of a waiter that has not joined.
 const HYPOTHETICAL: i64 = i64::MAX - 1;

@@ -1,12 +1,12 @@
 //! Resumes a position in a wait queue. A call that resumes never creates a key, so it cannot acquire under a new token.
 
 use baton_proto::etcdserverpb::RangeRequest;
+use batond_replication::core::overload::Proposer;
+use batond_replication::core::scan;
 use bytes::Bytes;
 
 use super::Hold;
 use crate::coordination::locks::wait_queue::{Claim, Position, WaitError, Waiter};
-use crate::core::overload::Proposer;
-use crate::core::scan;
 use crate::rpc::error::RpcError;
 
 impl Hold {

@@ -9,13 +9,13 @@ use baton_recipes_core::session_holds::{
 };
 use baton_recipes_core::wait_queue::keys::{nested_directory, prefix};
 use baton_state_machine::{KeyRange, State};
+use batond_base::base::core_thread;
+use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
-use crate::base::core_thread;
 use crate::coordination::locks::wait_queue::position::{keys_of, keys_under};
 use crate::coordination::locks::wait_queue::session_candidates::with_stage;
 use crate::coordination::locks::wait_queue::waiter::WaitError;
-use crate::core::{Core, scan};
 
 /// The nodes of a lease that is not a client-renewed session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

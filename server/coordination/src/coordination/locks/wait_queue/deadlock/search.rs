@@ -15,19 +15,19 @@ use baton_recipes_core::wait_queue::keys::{
 use baton_recipes_core::wait_queue::semaphore::permits_of;
 use baton_recipes_core::wait_queue::{Position, Rule, lock};
 use baton_state_machine::{KeyRange, State};
+use batond_base::base::core_thread;
+use batond_base::base::log_throttle::LogThrottle;
+use batond_replication::core::Core;
 use bytes::Bytes;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::actor::{Actor, Leases};
 use super::wait_graph::{EXCLUSIVE, Entry, Graph, Queue, Wait};
-use crate::base::core_thread;
-use crate::base::log_throttle::LogThrottle;
 use crate::coordination::locks::wait_queue::WaitQueues;
 use crate::coordination::locks::wait_queue::position::{
     blocker, keys_of, keys_under, queue_of, readers_of, successors,
 };
 use crate::coordination::locks::wait_queue::waiter::{WaitError, Waiter};
-use crate::core::Core;
 
 /// Maximum number of keys that one search visits, which bounds its memory.
 const VISITED_MAX: usize = 1_000_000;
