@@ -248,7 +248,7 @@ impl Cluster {
             points: Failpoints::default(),
             now: Arc::new(AtomicU64::new(0)),
         };
-        batond_base::base::clock::simulate(Arc::clone(&world.now));
+        batond_base::clock::simulate(Arc::clone(&world.now));
         world.points.take_over();
         let mutant = plan.server.mutant.as_deref();
         let lies = mutant == Some(LYING_DISK);

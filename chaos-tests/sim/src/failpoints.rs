@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use batond_base::base::chaos::simulate;
+use batond_base::chaos::simulate;
 use chaos_tests::history::Member;
 use chaos_tests::plan::PointAction;
 use parking_lot::Mutex;

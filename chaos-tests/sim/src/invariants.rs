@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
-use batond_storage::storage::state_hash::StateHash;
-use batond_storage::storage::wal::{LogEntry, Payload};
+use batond_storage::state_hash::StateHash;
+use batond_storage::wal::{LogEntry, Payload};
 use chaos_tests::history::Member;
 
 use crate::machine::MemberVitals;

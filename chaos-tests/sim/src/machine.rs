@@ -16,7 +16,7 @@ use batond::node::{Node, NodeOptions};
 use batond_base::config::Config;
 use batond_coordination::rpc::Limits;
 use batond_replication::core::Core;
-use batond_storage::storage::wal::Log;
+use batond_storage::wal::Log;
 use chaos_tests::history::Member;
 use chaos_tests::seed;
 use futures_util::FutureExt;

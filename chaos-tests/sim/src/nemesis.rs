@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
 use batond::node::sim::{Counts, Disks, FrameFaults, SimNet};
-use batond_storage::storage::SimDisk;
+use batond_storage::SimDisk;
 use chaos_tests::client::{Client, Dial};
 use chaos_tests::history::{FaultStep, Member, Outcome, Phase, Record, Recorder, Request};
 use chaos_tests::plan::{Fault, Plan, PlannedFault, PointAction, Target};

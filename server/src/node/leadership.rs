@@ -5,13 +5,13 @@ use std::sync::Arc;
 use baton_proto::log::Expire;
 use baton_proto::log::command::Op;
 use baton_state_machine::{State, cost};
-use batond_base::base::chaos::{Point, reach};
-use batond_base::base::core_thread::pausable;
+use batond_base::chaos::{Point, reach};
+use batond_base::core_thread::pausable;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use batond_replication::core::{Core, Leadership, ProposeError};
+use batond_storage::FAILED_DISK_HELP;
 use batond_storage::apply::activity::Activity;
 use batond_storage::apply::lessor::Lessor;
-use batond_storage::storage::FAILED_DISK_HELP;
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
 

@@ -8,12 +8,12 @@ use baton_proto::log::Command;
 use baton_proto::log::command::Op;
 use baton_proto::peer::Hello;
 use baton_state_machine::State;
-use batond_base::base::incarnation::Incarnation;
+use batond_base::incarnation::Incarnation;
 use batond_replication::core::{Core, Identity};
 use batond_replication::peer::{Lineage, LineageConflict};
-use batond_storage::storage::REPLACE_MEMBER_HELP;
-use batond_storage::storage::autopilot_files::Marker;
-use batond_storage::storage::wal::{Log, Payload};
+use batond_storage::REPLACE_MEMBER_HELP;
+use batond_storage::autopilot_files::Marker;
+use batond_storage::wal::{Log, Payload};
 use prost::Message;
 
 use super::NodeOptions;

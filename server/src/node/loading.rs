@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_state_machine::OlderHistory;
-use batond_base::base::core_thread::{self, Paused};
-use batond_base::base::time_slice::TimeSlice;
-use batond_base::base::turns;
+use batond_base::core_thread::{self, Paused};
+use batond_base::time_slice::TimeSlice;
+use batond_base::turns;
 use batond_replication::core::Core;
 use batond_storage::apply::apply_loop::ApplyLoop;
-use batond_storage::storage::load;
+use batond_storage::load;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;

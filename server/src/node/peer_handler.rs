@@ -13,9 +13,9 @@ use baton_proto::peer::{
     ReadIndexResponse, Refused, Reply, SettleResponse, TookPartResponse, call, frame, refused,
     reply,
 };
-use batond_base::base::chaos::{Point, reach};
-use batond_base::base::core_thread::pausable;
-use batond_base::base::log_throttle::LogThrottle;
+use batond_base::chaos::{Point, reach};
+use batond_base::core_thread::pausable;
+use batond_base::log_throttle::LogThrottle;
 use batond_replication::core::{Core, Shared};
 use batond_replication::maintenance::corruption_check::{kv_hash, monitor};
 use batond_replication::peer::{

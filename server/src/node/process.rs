@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_cli_common::sanitize::sanitized;
-use batond_base::base::core_thread::{self, pausable};
-use batond_base::base::{memory, platform};
 use batond_base::config::{self, Action, BATON_VERSION, Config, ConfigError, ETCD_VERSION, Url};
+use batond_base::core_thread::{self, pausable};
 use batond_base::telemetry::logging::{self, Logging};
 use batond_base::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, record_features};
 use batond_base::tls::Tls;
-use batond_coordination::coordination::inspect::monitoring::ProcessInfo;
+use batond_base::{memory, platform};
+use batond_coordination::inspect::monitoring::ProcessInfo;
 use batond_coordination::rpc::Limits;
 use batond_replication::core::Core;
 use batond_replication::maintenance::corruption_check::kv_hash;
-use batond_storage::storage::autopilot_files::Marker;
+use batond_storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -136,7 +136,7 @@ fn inspect(args: &[String]) -> ExitCode {
     let (Some(shows_entries), [dir]) = (shows_entries, &dirs[..]) else {
         return usage_error("inspect takes a data directory and an optional --entries flag");
     };
-    let found = batond_storage::storage::inspect(Path::new(dir), shows_entries);
+    let found = batond_storage::inspect(Path::new(dir), shows_entries);
     let printed = print(&format!("{found:#}\n"));
     let is_damaged = ["identity", "log", "state"].map(|part| !found[part]["error"].is_null());
     if is_damaged.contains(&true) {
@@ -184,7 +184,7 @@ fn serve(config: Config, built: &str) -> ExitCode {
     };
     abort_on_panic();
     #[cfg(feature = "chaos")]
-    if let Err(error) = batond_base::base::chaos::start() {
+    if let Err(error) = batond_base::chaos::start() {
         return usage_error(&error);
     }
     for warning in &config.warnings {

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use baton_proto::log::Publish;
 use baton_proto::log::command::Op;
-use batond_base::base::incarnation::Incarnation;
-use batond_base::base::new_cluster;
+use batond_base::incarnation::Incarnation;
+use batond_base::new_cluster;
 use batond_replication::core::Core;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use tokio::time::{Instant, sleep};

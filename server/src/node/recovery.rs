@@ -9,10 +9,10 @@ use baton_proto::peer::{FetchSnapshot, Frame, Purpose, frame};
 use baton_state_machine::{Loading, State, Table, ValueCacheLimits};
 use batond_replication::peer::Peers;
 use batond_replication::raft;
-use batond_storage::storage::load::invalid;
-use batond_storage::storage::salvage::Salvage;
-use batond_storage::storage::wal::{Log, LogId};
-use batond_storage::storage::{self, LOST_STATE_HELP, StateStore};
+use batond_storage::load::invalid;
+use batond_storage::salvage::Salvage;
+use batond_storage::wal::{Log, LogId};
+use batond_storage::{LOST_STATE_HELP, StateStore};
 use tokio::sync::oneshot;
 
 use super::NodeOptions;
@@ -47,7 +47,7 @@ pub(super) async fn recover(
     let me = options.identity.member_id;
     let defers_keys = loaded.is_none() && defers_keys(options.may_defer_keys, &**store);
     let loaded =
-        loaded.or_else(|| defers_keys.then(|| storage::load::metadata(&*store.snapshot())));
+        loaded.or_else(|| defers_keys.then(|| batond_storage::load::metadata(&*store.snapshot())));
     match open(options, peers, log, store, loaded, !defers_keys).await {
         Err(error) if error.kind() == io::ErrorKind::InvalidData => {
             tracing::warn!(%error, "the state store cannot be read; rebuilding it");
@@ -87,12 +87,12 @@ async fn open(
     has_keys: bool,
 ) -> io::Result<Recovered> {
     let read = |key: &[u8]| store.get(Table::Meta, key);
-    let (mut applied, mut membership) = storage::read_position(read)?;
+    let (mut applied, mut membership) = batond_storage::read_position(read)?;
     let purged = log.state().purged;
     if purged.is_some_and(|purged| applied.is_none_or(|a| a.index < purged.index)) {
         loaded = None;
         restore_from_peer(options, peers, log, store).await?;
-        (applied, membership) = storage::read_position(read)?;
+        (applied, membership) = batond_storage::read_position(read)?;
     }
     let (state, has_keys) = match loaded {
         Some(loaded) => (loaded?, has_keys),

@@ -11,7 +11,7 @@ use baton_state_machine::{Rev, RowChange, Table};
 use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member, Program};
 use baton_test_cluster::watcher::Stream;
-use batond_storage::storage::{DataDir, STATE_HASH_KEY, StateStore};
+use batond_storage::{DataDir, STATE_HASH_KEY, StateStore};
 use bytes::Bytes;
 use prost::Message;
 
@@ -252,7 +252,7 @@ async fn an_uncompared_state_is_saved_before_a_snapshot_that_contradicts_it() {
     tamper(&mut cluster.members[2], altered_value).await;
     let client = cluster.members[0].client();
     let index = |at: usize, position: &str| {
-        batond_storage::storage::inspect(&cluster.members[at].data_directory(), false)["log"]
+        batond_storage::inspect(&cluster.members[at].data_directory(), false)["log"]
             [position]["index"]
             .as_u64()
     };

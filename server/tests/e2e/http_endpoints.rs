@@ -5,7 +5,7 @@ use std::process::Command;
 
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Member, free_port};
-use batond_base::base::feature_level::LEVEL;
+use batond_base::feature_level::LEVEL;
 use http_body_util::BodyExt;
 
 use tonic::transport::Endpoint;

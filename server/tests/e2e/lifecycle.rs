@@ -6,8 +6,8 @@ use std::process::{Command, Stdio};
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::{Cluster, Member, free_port, poll_again};
 use baton_test_cluster::programs::etcd;
-use batond_storage::storage::RealDisk;
-use batond_storage::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
+use batond_storage::RealDisk;
+use batond_storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 use crate::baton;

@@ -14,7 +14,7 @@ use baton_client::{Client, Credentials, Error, Get, Options, Put};
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
 use baton_test_cluster::process::{Member, Program, poll_again};
-use batond_base::base::feature_level::{LEVEL, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS};
+use batond_base::feature_level::{LEVEL, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS};
 
 use self::jobs::Jobs;
 use crate::baton;

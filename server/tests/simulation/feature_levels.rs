@@ -3,7 +3,7 @@
 use baton_proto::v1::acquire_request::What;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{AcquireRequest, OpenSessionRequest, ReleaseHoldRequest};
-use batond_base::base::feature_level::{LEVEL, WITH_HOLD_TOMBSTONES, WITH_SESSIONS};
+use batond_base::feature_level::{LEVEL, WITH_HOLD_TOMBSTONES, WITH_SESSIONS};
 use tonic::Code;
 
 use crate::sim_cluster::{Cluster, MEMBERS, serve, with_cluster};

@@ -7,7 +7,7 @@ use baton_proto::v1::TakeJobsRequest;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_recipes_core::rate_limiter::{self, IDLE};
 use baton_recipes_core::wait_queue::keys::{TAKEN_OVER, release_request, taken_over};
-use batond_base::base::feature_level::WITH_MARKER_EXPIRY;
+use batond_base::feature_level::WITH_MARKER_EXPIRY;
 use batond_replication::core::Core;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;

@@ -107,7 +107,7 @@ fn a_twin_stops_when_a_survivor_returns_and_leaves_its_log_intact() {
         form_twin(&cluster).await;
         cluster.put(500).await;
         let last_entry = || {
-            batond_storage::storage::wal::survey(&cluster.disks(MEMBERS).log)
+            batond_storage::wal::survey(&cluster.disks(MEMBERS).log)
                 .state
                 .last
         };

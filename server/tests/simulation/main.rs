@@ -36,15 +36,13 @@ use baton_recipes_core::wait_queue::txn::delete_if_created;
 use baton_state_machine::{RowChange, Table};
 use batond::api::grpc::AuthInterceptor;
 use batond::node::sim::{self, Disks, SimNet};
-use batond_coordination::coordination::locks::wait_queue::{
-    Position, WaitError, WaitQueues, Waiter,
-};
+use batond_coordination::locks::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond_replication::core::Core;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use batond_replication::raft::seeded;
-use batond_storage::storage::flusher::QUEUE_BYTES_MAX;
-use batond_storage::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload, survey};
-use batond_storage::storage::{APPLIED_KEY, AllRows, MemStore, StateStore};
+use batond_storage::flusher::QUEUE_BYTES_MAX;
+use batond_storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload, survey};
+use batond_storage::{APPLIED_KEY, AllRows, MemStore, StateStore};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_proto::etcdserverpb::lease_client::LeaseClient;
 use baton_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest, PutRequest};
 use batond_replication::core::proposal::INTERNAL_CALLER;
-use batond_storage::storage::StateStore;
+use batond_storage::StateStore;
 use futures_util::future::join_all;
 use futures_util::stream;
 use tokio::time::{sleep, timeout};

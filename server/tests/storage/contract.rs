@@ -8,9 +8,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 
 use baton_state_machine::{RowChange, Table};
-use batond_storage::storage::{
-    AllRows, FjallStore, MemStore, SCAN_BYTES, Snapshot, StateStore, one_page,
-};
+use batond_storage::{AllRows, FjallStore, MemStore, SCAN_BYTES, Snapshot, StateStore, one_page};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 

@@ -6,10 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use batond::node::sim::runtime;
-use batond_storage::storage::SimDisk;
-use batond_storage::storage::wal::{
-    Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote,
-};
+use batond_storage::SimDisk;
+use batond_storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Vote};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

@@ -1,11 +1,11 @@
 //! Corruption tests of the WAL: it must either recover every acknowledged change or refuse to open.
 
 use batond::node::sim::runtime;
-use batond_storage::storage::wal::survey;
-use batond_storage::storage::wal::{
+use batond_storage::wal::survey;
+use batond_storage::wal::{
     Driver, Log, LogEntry, LogId, LogOptions, LogState, Payload, Survey, Vote,
 };
-use batond_storage::storage::{Disk, SimDisk};
+use batond_storage::{Disk, SimDisk};
 use bytes::Bytes;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};

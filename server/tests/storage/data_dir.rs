@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use baton_state_machine::{RowChange, Table};
-use batond_storage::storage::wal::{Driver, Log, LogOptions, Vote};
-use batond_storage::storage::{DataDir, DataDirError, Identity, StateStore, inspect};
+use batond_storage::wal::{Driver, Log, LogOptions, Vote};
+use batond_storage::{DataDir, DataDirError, Identity, StateStore, inspect};
 use bytes::Bytes;
 
 use crate::helpers::{append, entry, wait};

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::mpsc;
 
-use batond_storage::storage::Disk;
-use batond_storage::storage::wal::{Done, Driver, Log, LogEntry, LogId, LogOptions, Payload};
+use batond_storage::Disk;
+use batond_storage::wal::{Done, Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 pub const SMALL: u64 = 64 << 10;

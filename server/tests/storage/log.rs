@@ -4,8 +4,8 @@ use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use batond_storage::storage::wal::{Done, Driver, Log, LogOptions, OpenError, Vote};
-use batond_storage::storage::{Disk, RealDisk, SimDisk};
+use batond_storage::wal::{Done, Driver, Log, LogOptions, OpenError, Vote};
+use batond_storage::{Disk, RealDisk, SimDisk};
 
 use crate::helpers::{SMALL, all, append, done, entry, id, open, options, wait};
 

@@ -3,7 +3,7 @@
 use std::ops::Bound;
 
 use baton_state_machine::{RowChange, Table};
-use batond_storage::storage::StateStore;
+use batond_storage::StateStore;
 use bytes::Bytes;
 
 pub fn key(number: u32) -> Bytes {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use baton_state_machine::{RowChange, Table};
-use batond_storage::storage::{FjallStore, MemStore, StateError, StateStore};
+use batond_storage::{FjallStore, MemStore, StateError, StateStore};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use rand::rngs::StdRng;

@@ -1,4 +1,4 @@
 //! Fuzzes WAL record decoding.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| batond_storage::storage::wal::fuzz::records(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| batond_storage::wal::fuzz::records(input));

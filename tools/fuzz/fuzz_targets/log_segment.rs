@@ -1,4 +1,4 @@
 //! Fuzzes reading a WAL segment.
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| batond_storage::storage::wal::fuzz::segment(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| batond_storage::wal::fuzz::segment(input));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use baton_mutants::Mutant;
-use batond_base::base::chaos::arm;
+use batond_base::chaos::arm;
 use chaos_tests::mutants::{Mode, TRIALS};
 
 /// Returns the text of all files in a directory of this crate.

@@ -12,15 +12,13 @@ use baton_proto::peer::{Call, Frame, Hello, Purpose, VoteRequest, call, frame, r
 use baton_state_machine::KeyRange;
 use batond::node::NodeOptions;
 use batond::node::sim::{CLUSTER_ID, Disks, FrameFaults, options, start};
-use batond_base::base::chaos::{Point, simulate};
-use batond_coordination::coordination::locks::wait_queue::{
-    Position, WaitError, WaitQueues, Waiter,
-};
+use batond_base::chaos::{Point, simulate};
+use batond_coordination::locks::wait_queue::{Position, WaitError, WaitQueues, Waiter};
 use batond_replication::core::Core;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use batond_replication::peer::{PROTOCOL_VERSIONS, PeerStream};
-use batond_storage::storage::compactor::ReadPins;
-use batond_storage::storage::wal::{Driver, Log, LogOptions};
+use batond_storage::compactor::ReadPins;
+use batond_storage::wal::{Driver, Log, LogOptions};
 use batond_storage::watch::{Cursor, Mailbox, Read, Source, Watched, WatcherSpec};
 use bytes::Bytes;
 use futures_util::StreamExt;

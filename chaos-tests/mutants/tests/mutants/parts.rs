@@ -15,10 +15,10 @@ use baton_state_machine::{
     Applied, CompactCursor, Effect, KeyRange, Response, RowChange, State, Table,
 };
 use batond_base::auth::{Auth, AuthOptions, Tokens, UnindexedToken};
-use batond_base::base::state_lock::StateLock;
+use batond_base::state_lock::StateLock;
+use batond_storage::SimDisk;
 use batond_storage::apply::lessor::Lessor;
-use batond_storage::storage::SimDisk;
-use batond_storage::storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
+use batond_storage::wal::{Driver, Log, LogEntry, LogId, LogOptions, Payload};
 use bytes::Bytes;
 
 use crate::{is_broken_by, with_paused_clock};

@@ -24,7 +24,7 @@ pub use rate_limits::{RateLimited, RateLimits};
 pub use session_token::PresentedToken;
 pub use simple_tokens::{SimpleTokens, UnindexedToken, UnknownToken};
 
-use crate::base::state_lock::StateLock;
+use crate::state_lock::StateLock;
 
 /// Token and password settings.
 #[derive(Clone, Debug)]

@@ -9,7 +9,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::log::{Caller, GrantLease};
 use baton_proto::peer::{LeaseRemainingRequest, LeaseRenewRequest, call, reply};
 use baton_state_machine::Access;
-use batond_base::base::core_thread;
+use batond_base::core_thread;
 use batond_replication::core::ProposeError;
 use batond_replication::core::admission::lease_cost;
 use futures_util::future::{join_all, select};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use batond_base::config::{Compaction, Config, DataChecks};
-use batond_storage::storage::compactor::Pace;
+use batond_storage::compactor::Pace;
 
 /// Number of bytes by which a gRPC message may exceed the maximum request size.
 pub const FRAME_OVERHEAD_BYTES: usize = 512 << 10;

@@ -21,7 +21,7 @@ use batond_base::auth::Auth;
 use batond_replication::core::Core;
 use batond_replication::core::admission::Admission;
 use batond_storage::apply::lessor::Lessor;
-use batond_storage::storage::compactor::Compactor;
+use batond_storage::compactor::Compactor;
 
 pub use limits::FRAME_OVERHEAD_BYTES;
 pub use limits::Limits;

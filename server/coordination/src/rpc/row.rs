@@ -218,14 +218,14 @@ impl<T> Row<T> {
     }
 
     /// Normally fast enough to run on the core thread. If a call turns out to be expensive, its handler
-    /// [leaves](batond_base::base::core_thread::leave) that thread.
+    /// [leaves](batond_base::core_thread::leave) that thread.
     pub(super) const fn brief(mut self) -> Self {
         self.method.is_brief = true;
         self
     }
 
     /// Keeps running while a heavy entry holds the state lock. The handler must read the state only in
-    /// [`pausable`](batond_base::base::core_thread::pausable) futures.
+    /// [`pausable`](batond_base::core_thread::pausable) futures.
     pub(super) const fn urgent(mut self) -> Self {
         self.method.is_urgent = true;
         self

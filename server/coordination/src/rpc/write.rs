@@ -3,7 +3,7 @@
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
 use baton_recipes_core::priority::Priority;
-use batond_base::base::core_thread;
+use batond_base::core_thread;
 use batond_replication::core::Committed;
 use batond_replication::core::admission::{lease_cost, put_cost, txn_cost};
 use batond_replication::core::overload::WriteTicket;

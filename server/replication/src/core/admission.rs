@@ -9,8 +9,8 @@ use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest, RequestOp, TxnRequest};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::State;
-use batond_base::base::log_throttle::LogThrottle;
-use batond_base::base::memory;
+use batond_base::log_throttle::LogThrottle;
+use batond_base::memory;
 use metrics::counter;
 
 use super::proposal::INTERNAL_CALLER;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use baton_proto::log::command::Op;
 use baton_proto::log::{Command, LogId};
 use baton_proto::peer::{Purpose, call, reply};
-use batond_base::base::chaos::{Point, reach};
+use batond_base::chaos::{Point, reach};
 use batond_storage::apply::lessor::Lessor;
 use prost::Message;
 use tokio::sync::watch;

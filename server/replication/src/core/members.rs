@@ -12,8 +12,8 @@ use baton_proto::peer::member_change::Kind;
 use baton_proto::peer::{
     ChangeMembersRequest, ChangeMembersResponse, MemberChange, MemberRefusal, Purpose, call, reply,
 };
-use batond_base::base::feature_level;
 use batond_base::config::MemberRules;
+use batond_base::feature_level;
 
 use super::autopilot::stored_size;
 use super::{Core, Leadership, ProposeError};

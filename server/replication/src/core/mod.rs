@@ -25,21 +25,21 @@ use std::time::Duration;
 use baton_proto::log::{self, Caller};
 use baton_state_machine::{ApplyError, RowChange, Size};
 use batond_base::auth::Auth;
-use batond_base::base::incarnation::Incarnation;
-use batond_base::base::state_lock::StateLock;
 use batond_base::config::{Autopilot, MemberRules};
+use batond_base::incarnation::Incarnation;
+use batond_base::state_lock::StateLock;
 use batond_base::telemetry::metrics::RequestTimes;
 use batond_storage::apply::apply_loop::state_view;
 use batond_storage::apply::delete_notify::DeleteNotifier;
 use batond_storage::apply::lessor::LeaseView;
 use batond_storage::apply::pending_proposals::PendingProposals;
-use batond_storage::storage::compaction_hashes::CompactionHashes;
-use batond_storage::storage::compactor::{ReadPins, Removal};
-use batond_storage::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use batond_storage::storage::state_digest::StateDigests;
-use batond_storage::storage::state_hash::StateHashes;
-use batond_storage::storage::{Snapshot, StateStore};
+use batond_storage::compaction_hashes::CompactionHashes;
+use batond_storage::compactor::{ReadPins, Removal};
+use batond_storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
+use batond_storage::state_digest::StateDigests;
+use batond_storage::state_hash::StateHashes;
 use batond_storage::watch::{History, WatchHub};
+use batond_storage::{Snapshot, StateStore};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -198,7 +198,7 @@ impl Core {
     }
 
     /// Returns the applied state. Hold its lock briefly, because it blocks the apply loop, and only in a
-    /// [pausable](batond_base::base::core_thread::pausable) future.
+    /// [pausable](batond_base::core_thread::pausable) future.
     pub fn state(&self) -> &StateLock {
         &self.shared.state
     }

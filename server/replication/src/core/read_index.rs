@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use baton_proto::log;
 use baton_proto::peer::{Purpose, ReadIndexRequest, call, reply};
-use batond_base::base::chaos::{Point, reach};
+use batond_base::chaos::{Point, reach};
 use futures_util::StreamExt;
 use futures_util::future::join;
 use futures_util::stream::FuturesUnordered;

@@ -10,7 +10,7 @@ use baton_proto::log::command::Op;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::rate_limiter;
 use baton_state_machine::State;
-use batond_base::base::feature_level::{self, WITH_QUOTAS};
+use batond_base::feature_level::{self, WITH_QUOTAS};
 use bytes::Bytes;
 use metrics::counter;
 use prost::Message;

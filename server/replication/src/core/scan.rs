@@ -5,10 +5,10 @@ use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResp
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{ApplyError, HashKv, HashScan, RangeScan, State, TxnScan};
-use batond_base::base::core_thread;
-use batond_base::base::fair_semaphore::Shed;
+use batond_base::core_thread;
+use batond_base::fair_semaphore::Shed;
 use batond_storage::apply::apply_loop::INSTALL_RETRY_INTERVAL;
-use batond_storage::storage::compaction_hashes::Compaction;
+use batond_storage::compaction_hashes::Compaction;
 use batond_storage::watch::HistoryView;
 use bytes::Bytes;
 

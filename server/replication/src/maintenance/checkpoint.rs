@@ -4,7 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use baton_state_machine::CompactCursor;
-use batond_storage::storage::Checkpoint;
+use batond_storage::Checkpoint;
 
 use crate::core::Core;
 

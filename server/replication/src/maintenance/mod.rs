@@ -5,9 +5,9 @@ pub(crate) mod compaction;
 pub mod corruption_check;
 mod nospace;
 
-use batond_base::base::background::join_loops;
+use batond_base::background::join_loops;
 use batond_base::config::{Compaction, DataChecks};
-use batond_storage::storage::compactor::Compactor;
+use batond_storage::compactor::Compactor;
 
 use crate::core::Core;
 use crate::core::admission::Admission;

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use batond_storage::storage::wal::{Log, LogId, Payload};
+use batond_storage::wal::{Log, LogId, Payload};
 use bytes::Bytes;
 use tokio::sync::oneshot;
 

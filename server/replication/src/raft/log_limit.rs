@@ -11,7 +11,7 @@
 //! whole state. Unless the operator has chosen that number, the log therefore [retains](retain) as many bytes as the state has, up
 //! to the minimum size of a span.
 
-use batond_storage::storage::wal::WeakLog;
+use batond_storage::wal::WeakLog;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::storage::RaftStateMachine;
 use tokio::sync::watch;

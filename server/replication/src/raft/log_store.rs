@@ -4,8 +4,8 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
 
-use batond_base::base::chaos::{Point, reach};
-use batond_storage::storage::wal::{self as wal, Log};
+use batond_base::chaos::{Point, reach};
+use batond_storage::wal::{self as wal, Log};
 use futures_util::{Stream, TryStreamExt, stream};
 use openraft::EntryPayload;
 use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
@@ -204,8 +204,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 #[cfg(test)]
 mod tests {
     use baton_proto::log;
-    use batond_storage::storage::SimDisk;
-    use batond_storage::storage::wal::{Driver, LogOptions};
+    use batond_storage::SimDisk;
+    use batond_storage::wal::{Driver, LogOptions};
 
     use super::super::types::{EncodedCommand, log_id};
     use super::*;

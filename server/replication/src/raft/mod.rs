@@ -31,11 +31,11 @@ use baton_proto::peer::{
     AppendRequest, AppendResponse, Call, Frame, Purpose, Reply, SnapshotResult, TransferRequest,
     TransferResponse, call, frame, reply,
 };
-use batond_base::base::core_thread::pausable;
+use batond_base::core_thread::pausable;
 use batond_storage::apply::apply_loop::ApplyLoop;
-use batond_storage::storage::flusher::Flusher;
-use batond_storage::storage::wal::{Log, WeakLog};
-use batond_storage::storage::{Replacement, StateStore, out_of_space};
+use batond_storage::flusher::Flusher;
+use batond_storage::wal::{Log, WeakLog};
+use batond_storage::{Replacement, StateStore, out_of_space};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::BoxStream;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::peer::{self, Frame, Purpose, call, frame, reply};
-use batond_base::base::memory;
-use batond_storage::storage::wal::WeakLog;
+use batond_base::memory;
+use batond_storage::wal::WeakLog;
 use futures_util::{FutureExt, Stream, StreamExt};
 use metrics::counter;
 use openraft::RPCTypes;

@@ -7,10 +7,10 @@ use std::sync::Arc;
 use baton_proto::log;
 use baton_proto::peer::{Frame, SnapshotChunk, SnapshotEnd, SnapshotRow, SnapshotStart, frame};
 use baton_state_machine::Table;
-use batond_base::base::chaos::{Point, reach};
+use batond_base::chaos::{Point, reach};
 use batond_storage::apply::apply_loop::Prepared;
-use batond_storage::storage::state_hash;
-use batond_storage::storage::{
+use batond_storage::state_hash;
+use batond_storage::{
     Pages, Replacement, Row, STATE_HASH_KEY, Snapshot as View, StateStore, read_position,
 };
 use bytes::Bytes;
@@ -214,7 +214,7 @@ impl Seen {
 #[cfg(test)]
 mod tests {
     use baton_state_machine::RowChange;
-    use batond_storage::storage::{APPLIED_KEY, AllRows, FjallStore, MemStore, SCAN_BYTES};
+    use batond_storage::{APPLIED_KEY, AllRows, FjallStore, MemStore, SCAN_BYTES};
     use futures_util::FutureExt;
     use futures_util::stream::iter;
     use prost::Message;

@@ -4,11 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use baton_state_machine::Table;
-use batond_base::base::chaos::{Point, reach};
-use batond_base::base::feature_level;
+use batond_base::chaos::{Point, reach};
+use batond_base::feature_level;
 use batond_storage::apply::apply_loop::{ApplyLoop, Entry, Payload};
-use batond_storage::storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
-use batond_storage::storage::{self, read_position};
+use batond_storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
+use batond_storage::read_position;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -49,7 +49,7 @@ pub struct StateMachine {
 ///
 /// # Errors
 /// The view's applied position cannot be read.
-pub fn snapshot_of(view: Arc<dyn storage::Snapshot>) -> io::Result<Snapshot> {
+pub fn snapshot_of(view: Arc<dyn batond_storage::Snapshot>) -> io::Result<Snapshot> {
     let (applied, membership) = read_position(|key| view.get(Table::Meta, key))?;
     Ok(Snapshot {
         meta: SnapshotMeta {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use baton_proto::{log, peer};
-use batond_storage::storage::wal;
+use batond_storage::wal;
 use bytes::Bytes;
 use openraft::EntryPayload;
 use openraft::impls::leader_id_std;

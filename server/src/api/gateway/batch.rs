@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use batond_base::base::core_thread::pausable;
+use batond_base::core_thread::pausable;
 use batond_coordination::rpc::metadata::REQUEST_ID;
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, request};

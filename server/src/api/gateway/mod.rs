@@ -22,8 +22,8 @@ use std::convert::Infallible;
 use std::sync::Arc;
 
 use baton_proto::v1::error::Reason;
-use batond_base::base::ack_timeout::AckTimeout;
-use batond_base::base::core_thread::pausable;
+use batond_base::ack_timeout::AckTimeout;
+use batond_base::core_thread::pausable;
 use batond_base::telemetry::audit::Origin;
 use batond_coordination::rpc::metadata::{TIMEOUT_FORMAT, parse_timeout};
 use batond_coordination::rpc::reason::with_reason;

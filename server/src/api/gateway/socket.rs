@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use batond_base::base::ack_timeout::AckTimeout;
+use batond_base::ack_timeout::AckTimeout;
 use batond_base::telemetry::audit::Origin;
 use futures_util::{SinkExt, StreamExt, stream};
 use http::header::{

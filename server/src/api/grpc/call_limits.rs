@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use batond_base::base::log_throttle::LogThrottle;
+use batond_base::log_throttle::LogThrottle;
 use batond_base::telemetry::metrics::Call;
 use tonic::Status;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::v1::baton_server::Baton as _;
-use batond_base::base::core_thread;
+use batond_base::core_thread;
 use batond_base::telemetry::metrics::Calls;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata::{

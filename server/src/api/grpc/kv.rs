@@ -5,7 +5,7 @@ use baton_proto::etcdserverpb::compare::CompareTarget;
 use baton_proto::etcdserverpb::request_op::Request as Operation;
 use baton_proto::log::Caller;
 use baton_state_machine::{State, cost};
-use batond_base::base::core_thread;
+use batond_base::core_thread;
 use batond_coordination::rpc::Context;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::table::kv as rpcs;

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use baton_proto::etcdserverpb as pb;
 use baton_state_machine::Access;
-use batond_coordination::coordination::Coordinator;
-use batond_coordination::coordination::sessions::binding::StreamBinding;
+use batond_coordination::Coordinator;
 use batond_coordination::rpc::Context;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::table::lease as rpcs;
 use batond_coordination::rpc::{header, metadata};
+use batond_coordination::sessions::binding::StreamBinding;
 use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 

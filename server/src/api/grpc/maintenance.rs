@@ -4,9 +4,9 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::etcdserverpb::AlarmType;
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::downgrade_request::DowngradeAction;
-use batond_base::base::cluster_version::ClusterVersion;
-use batond_base::base::feature_level;
+use batond_base::cluster_version::ClusterVersion;
 use batond_base::config::ETCD_VERSION;
+use batond_base::feature_level;
 use batond_coordination::rpc::Context;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::header;
@@ -148,7 +148,7 @@ handlers!({
                 Ok(()) => Ok(Response::new(pb::DefragmentResponse { header: None })),
                 Err(error) => {
                     tracing::error!(%error, "defragmentation failed");
-                    Err(match batond_storage::storage::out_of_space(&error) {
+                    Err(match batond_storage::out_of_space(&error) {
                         true => RpcError::ReclaimNeedsSpace.into(),
                         false => RpcError::ReclaimFailed.into(),
                     })

@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::SnapshotResponse;
 use baton_proto::log::LogId;
-use batond_base::base::clock;
-use batond_base::base::cluster_version::ClusterVersion;
+use batond_base::clock;
+use batond_base::cluster_version::ClusterVersion;
 use batond_coordination::rpc::error::RpcError;
 use batond_replication::core::Core;
-use batond_storage::storage::backup::Backup;
+use batond_storage::backup::Backup;
 use bytes::{Bytes, BytesMut};
 use metrics::histogram;
 use ring::digest::{Context, SHA256};

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use baton_proto::etcdserverpb::Member;
 use batond_base::config::ETCD_VERSION;
 use batond_base::telemetry::metrics::{self, Metrics};
-use batond_storage::storage::state_hash::StateHash;
+use batond_storage::state_hash::StateHash;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, UPGRADE, X_CONTENT_TYPE_OPTIONS};
@@ -141,7 +141,7 @@ impl Http {
             // Pages read the state, so they must not block this thread while a heavy entry holds its lock.
             match is_rpc {
                 true => Box::pin(response),
-                false => Box::pin(batond_base::base::core_thread::pausable(response)),
+                false => Box::pin(batond_base::core_thread::pausable(response)),
             }
         })
     }
@@ -287,12 +287,12 @@ impl Http {
 #[cfg(feature = "chaos")]
 fn chaos_points(request: &request::Parts) -> HttpResponse {
     if request.method == Method::PUT {
-        let armed = batond_base::base::chaos::arm(query(request, "arm").next().unwrap_or_default());
+        let armed = batond_base::chaos::arm(query(request, "arm").next().unwrap_or_default());
         if let Err(what) = armed {
             return error(StatusCode::BAD_REQUEST, what);
         }
     }
-    json(batond_base::base::chaos::points().to_string() + "\n")
+    json(batond_base::chaos::points().to_string() + "\n")
 }
 
 /// Runs `pending` for a GET, and rejects other methods. A health check also runs for OPTIONS, which HAProxy sends by default.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use batond_coordination::coordination::inspect::monitoring::scrape_values;
+use batond_coordination::inspect::monitoring::scrape_values;
 use batond_coordination::rpc::error::RpcError;
 use http::StatusCode;
 

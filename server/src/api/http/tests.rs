@@ -1,7 +1,7 @@
 //! Tests of the HTTP endpoints against a fake member.
 
 use baton_proto::log::LogId;
-use batond_base::base::cluster_version::ClusterVersion;
+use batond_base::cluster_version::ClusterVersion;
 use batond_base::telemetry::metrics::ScrapeValues;
 
 use super::*;

@@ -15,9 +15,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use batond_base::base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
-use batond_base::base::congestion::Congestion;
-use batond_base::base::{memory, platform};
+use batond_base::client_capacity::{self, CALL_BYTES, CONNECTION_BYTES, Charge, Demand};
+use batond_base::congestion::Congestion;
+use batond_base::{memory, platform};
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::sync::Notify;

@@ -5,7 +5,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use baton_proto::v1::error::Reason;
-use batond_base::base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
+use batond_base::core_thread::{self, BRIEF_BYTES, OFFLOAD_BYTES};
 use batond_base::telemetry::metrics::{Call, Calls, Received};
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata::{CLIENT_API_VERSION, parse_timeout};

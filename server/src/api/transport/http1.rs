@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use batond_base::base::client_capacity::{Charge, HTTP1_REQUEST_BYTES};
+use batond_base::client_capacity::{Charge, HTTP1_REQUEST_BYTES};
 use bytes::Bytes;
 use futures_util::TryFutureExt;
 use http::header::{CONNECTION, CONTENT_LENGTH};

@@ -10,9 +10,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use batond_base::base::ack_timeout::ConnectionAckTimeout;
-use batond_base::base::{core_thread, platform};
+use batond_base::ack_timeout::ConnectionAckTimeout;
 use batond_base::config::Url;
+use batond_base::{core_thread, platform};
 use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpSocket, UnixSocket};

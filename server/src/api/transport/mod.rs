@@ -30,10 +30,10 @@ use std::time::Duration;
 
 use baton_proto::HTTP_PATHS;
 use baton_proto::v1::error::Reason;
-use batond_base::base::ack_timeout::AckTimeout;
-use batond_base::base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
-use batond_base::base::congestion::Congestion;
+use batond_base::ack_timeout::AckTimeout;
+use batond_base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
 use batond_base::config::Config;
+use batond_base::congestion::Congestion;
 use batond_base::telemetry::metrics::Calls;
 use batond_base::tls::Tls;
 use batond_coordination::rpc::reason::with_reason;

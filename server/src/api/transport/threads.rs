@@ -5,7 +5,7 @@ use std::io;
 use std::sync::{Arc, Barrier};
 use std::thread::JoinHandle;
 
-use batond_base::base::core_thread;
+use batond_base::core_thread;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 

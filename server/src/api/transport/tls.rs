@@ -5,8 +5,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use batond_base::base::ack_timeout::ConnectionAckTimeout;
-use batond_base::base::turns;
+use batond_base::ack_timeout::ConnectionAckTimeout;
+use batond_base::turns;
 use rustix::net::RecvFlags;
 use tokio::io::Interest;
 use tokio_rustls::server::TlsStream;

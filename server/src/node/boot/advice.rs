@@ -89,7 +89,7 @@ impl Reason {
                 "this data directory is a copy that lists no other member, but another member of its cluster is running. Start \
                  this member with its current data directory. If that is lost, see docs/recovery.md#a-member-has-lost-its-data"
             }
-            Self::DataLost | Self::Stale => batond_storage::storage::REPLACE_MEMBER_HELP,
+            Self::DataLost | Self::Stale => batond_storage::REPLACE_MEMBER_HELP,
             Self::Twin => crate::node::lineage::TWIN_HELP,
         }
     }

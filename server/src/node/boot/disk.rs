@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use batond_base::config::Config;
-use batond_storage::storage::autopilot_files::Marker;
+use batond_storage::autopilot_files::Marker;
 use serde::{Deserialize, Serialize};
 
 use super::Host;

@@ -7,7 +7,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::peer::{Hello, MembersResponse, TookPartRequest, call, reply};
 use batond_base::config::{Bootstrap, BootstrapMember, Config, InitialClusterState, member_id};
 use batond_replication::peer::PeerNet;
-use batond_storage::storage::{Identity, Origin};
+use batond_storage::{Identity, Origin};
 use futures_util::future::join_all;
 
 use super::decision::{Action, Cluster, Disk, Evidence, Listing, Mode, Peers, Reason, decide};

@@ -7,12 +7,12 @@ use baton_proto::log::command::Op;
 use baton_proto::log::{BumpRevision, Membership, Node, membership::Voters};
 use baton_snapshot::Safeguards;
 use baton_state_machine::Table;
-use batond_base::base::clock::unix_time;
+use batond_base::clock::unix_time;
 use batond_base::config::Config;
-use batond_storage::storage::autopilot_files::Marker;
-use batond_storage::storage::restore::{append, command};
-use batond_storage::storage::wal::{Log, Payload};
-use batond_storage::storage::{DataDir, StateStore, inheritance, read_position};
+use batond_storage::autopilot_files::Marker;
+use batond_storage::restore::{append, command};
+use batond_storage::wal::{Log, Payload};
+use batond_storage::{DataDir, StateStore, inheritance, read_position};
 use prost::Message;
 
 use super::{disk, inquiry};

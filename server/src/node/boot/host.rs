@@ -8,8 +8,8 @@ use std::time::UNIX_EPOCH;
 use batond_base::config::Config;
 use batond_base::tls::Tls;
 use batond_replication::peer::{Accept, GrpcNet, PeerNet};
-use batond_storage::storage::wal::{Driver, Log, LogOptions, OpenError};
-use batond_storage::storage::{self, DataDir, StateError, StateStore};
+use batond_storage::wal::{Driver, Log, LogOptions, OpenError};
+use batond_storage::{DataDir, StateError, StateStore};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
@@ -103,7 +103,7 @@ impl Host for RealHost {
     }
 
     fn open_state(&self, data_dir: &Path) -> Result<Arc<dyn StateStore>, StateError> {
-        Ok(Arc::new(storage::open_state(data_dir)?))
+        Ok(Arc::new(batond_storage::open_state(data_dir)?))
     }
 
     fn has_threads(&self) -> bool {

@@ -9,8 +9,8 @@ use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, MembersResponse};
 use batond_base::config::{Config, Url};
 use batond_replication::peer::{self, PeerStream};
-use batond_storage::storage::autopilot_files::Marker;
-use batond_storage::storage::{Identity, Origin, inheritance};
+use batond_storage::autopilot_files::Marker;
+use batond_storage::{Identity, Origin, inheritance};
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 

@@ -27,20 +27,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_state_machine::{State, Table, ValueCacheLimits};
-use batond_base::base::core_thread::pausable;
-use batond_base::base::{blocking, feature_level};
 use batond_base::config::{self, Config};
+use batond_base::core_thread::pausable;
 use batond_base::telemetry::metrics::Calls;
 use batond_base::tls::Tls;
+use batond_base::{blocking, feature_level};
 use batond_replication::core::Identity;
 use batond_replication::raft::RaftOptions;
 use batond_storage::apply::apply_thread::ApplyThread;
-use batond_storage::storage::autopilot_files::{Marker, retire};
-use batond_storage::storage::restore::{self, RestoreError};
-use batond_storage::storage::wal::{LogOptions, OpenError};
-use batond_storage::storage::{
-    self, DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, REPLACE_MEMBER_HELP,
-    StateError, StateStore, inheritance,
+use batond_storage::autopilot_files::{Marker, retire};
+use batond_storage::restore::{self, RestoreError};
+use batond_storage::wal::{LogOptions, OpenError};
+use batond_storage::{
+    DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, REPLACE_MEMBER_HELP, StateError,
+    StateStore, inheritance,
 };
 use tokio::runtime::Handle;
 
@@ -212,7 +212,7 @@ pub async fn start(
 ) -> Result<Member, BootError> {
     autopilot::check_peers(config)?;
     let host = Arc::new(RealHost::new(config, peer_listeners, background)?);
-    if !matches!(storage::read_identity(&config.data_dir), Ok(Some(_))) {
+    if !matches!(batond_storage::read_identity(&config.data_dir), Ok(Some(_))) {
         on_first_start();
     }
     let peer_tls = host.tls.clone();
@@ -245,7 +245,7 @@ async fn open_data_dir(
     host: &dyn Host,
 ) -> Result<(DataDir, Option<Membership>), BootError> {
     let path = &config.data_dir;
-    let bootstraps = storage::read_identity(path)?.is_none() && config.autopilot.is_none();
+    let bootstraps = batond_storage::read_identity(path)?.is_none() && config.autopilot.is_none();
     let open = || -> Result<DataDir, BootError> {
         let data_dir = DataDir::open(path)?;
         etcd_import::check_original(config, &data_dir)?;
@@ -379,8 +379,8 @@ pub(super) async fn start_on(
     let state = state.unwrap_or_else(|| Ok((host.open_state(data_dir.path())?, None)));
     let (store, loaded) = quarantine_if_damaged(state, &*host, &data_dir, can_rebuild)?;
     if found.is_none() && log.state().purged.is_some() {
-        let (applied, _) =
-            storage::read_position(|key| store.get(Table::Meta, key)).map_err(BootError::Start)?;
+        let (applied, _) = batond_storage::read_position(|key| store.get(Table::Meta, key))
+            .map_err(BootError::Start)?;
         applied.ok_or(BootError::LogWithoutState)?;
     }
     let starting = force_new_cluster::StartingMember {
@@ -496,7 +496,7 @@ pub(super) async fn start_on(
 /// Fails if the data directory lost its identity and the flags yield an ID that is not in the stored membership. Such a
 /// member would wait for its peers forever.
 fn check_stored_membership(store: &dyn StateStore, member: u64) -> io::Result<()> {
-    let (_, stored) = storage::read_position(|key| store.get(Table::Meta, key))?;
+    let (_, stored) = batond_storage::read_position(|key| store.get(Table::Meta, key))?;
     let nodes = stored.membership.unwrap_or_default().nodes;
     if nodes.is_empty() || nodes.contains_key(&member) {
         return Ok(());
@@ -516,7 +516,7 @@ fn check_stored_membership(store: &dyn StateStore, member: u64) -> io::Result<()
 /// Builds a member's options from its configuration and the members' peer URLs. All its randomness derives from `seed`.
 pub fn options(
     config: &Config,
-    identity: storage::Identity,
+    identity: batond_storage::Identity,
     members: BTreeMap<u64, Vec<String>>,
     seed: u64,
 ) -> NodeOptions {
@@ -567,7 +567,7 @@ pub fn options(
 fn known_members(
     config: &Config,
     data_dir: &DataDir,
-    found: storage::Identity,
+    found: batond_storage::Identity,
 ) -> BTreeMap<u64, Vec<String>> {
     match data_dir.members() {
         Ok(Some(members)) => return members,
@@ -598,7 +598,7 @@ fn read_state(
         if !host.has_threads() || recovery::defers_keys(may_defer_keys, &*store) {
             return Ok((store, None));
         }
-        let loaded = match storage::load::from_checkpoint(&*store.snapshot(), values) {
+        let loaded = match batond_storage::load::from_checkpoint(&*store.snapshot(), values) {
             Some(state) => Ok(state),
             None => runtime.block_on(recovery::load(&*store, values)),
         };
@@ -631,10 +631,7 @@ fn quarantine_if_damaged(
 
 /// Runs the flusher on a dedicated thread, because state store writes block.
 #[allow(clippy::disallowed_methods, reason = "the real driver of the flusher")]
-fn drive_flusher(
-    work: batond_storage::storage::flusher::Work,
-    fatal: &(dyn Fn(String) + Send + Sync),
-) {
+fn drive_flusher(work: batond_storage::flusher::Work, fatal: &(dyn Fn(String) + Send + Sync)) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_time()
         .build();

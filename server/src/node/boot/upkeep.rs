@@ -5,9 +5,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use batond_base::base::blocking;
+use batond_base::blocking;
 use batond_replication::core::Core;
-use batond_storage::storage::{self, DataDir};
+use batond_storage::DataDir;
 use tokio::runtime::Handle;
 
 const SALVAGE_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -34,7 +34,7 @@ pub(super) async fn save_members(data_dir: Arc<DataDir>, core: Core) {
 pub(super) async fn count_saved_states(dir: PathBuf, core: Core) {
     loop {
         let dir = dir.clone();
-        let count = move || storage::salvage::saved_states(&dir).map_or(0, Iterator::count);
+        let count = move || batond_storage::salvage::saved_states(&dir).map_or(0, Iterator::count);
         if let Ok(count) = blocking::spawn(&Handle::current(), count).await {
             core.set_saved_states(count);
         }

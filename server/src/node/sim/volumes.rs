@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fs, io};
 
-use batond_storage::storage::{AllRows, MemStore, StateStore};
+use batond_storage::{AllRows, MemStore, StateStore};
 use parking_lot::Mutex;
 use tempfile::TempDir;
 

@@ -19,9 +19,9 @@ use baton_proto::log::{self, Command};
 use baton_state_machine::{
     Applied, Effect, RevisionEvents, RowChange, Size, State, Table, ValueCacheLimits, cost,
 };
-use batond_base::base::chaos::{Point, point, reach};
-use batond_base::base::state_lock::StateLock;
-use batond_base::base::{core_thread, feature_level};
+use batond_base::chaos::{Point, point, reach};
+use batond_base::state_lock::StateLock;
+use batond_base::{core_thread, feature_level};
 use bytes::Bytes;
 use futures_util::{FutureExt, TryFutureExt};
 use metrics::{Histogram, counter, histogram};
@@ -35,16 +35,15 @@ use super::apply_thread::ApplyThread;
 use super::delete_notify::DeleteNotifier;
 use super::lessor::LeaseView;
 use super::pending_proposals::{Outcome, PendingProposals};
-use crate::storage::compactor::Removal;
-use crate::storage::flusher::Flusher;
-use crate::storage::salvage;
-use crate::storage::state_digest::StateDigests;
-use crate::storage::state_hash::{self, StateHashes};
-use crate::storage::{
-    self, APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, Snapshot, StateStore,
-    read_position,
-};
+use crate::compactor::Removal;
+use crate::flusher::Flusher;
+use crate::salvage;
+use crate::state_digest::StateDigests;
+use crate::state_hash::{self, StateHashes};
 use crate::watch::{History, WatchHub};
+use crate::{
+    APPLIED_KEY, MEMBERSHIP_KEY, Replacement, STATE_HASH_KEY, Snapshot, StateStore, read_position,
+};
 
 /// The payload of a Raft log entry.
 #[allow(
@@ -647,7 +646,7 @@ fn load(
     last: log::LogId,
     values: ValueCacheLimits,
 ) -> io::Result<(State, log::StoredMembership, Option<log::StoredStateHash>)> {
-    let state = storage::load::whole(view, values)?;
+    let state = crate::load::whole(view, values)?;
     let (_, membership) = read_position(|key| view.get(Table::Meta, key))?;
     let hash = view.get(Table::Meta, STATE_HASH_KEY)?;
     let hash = state_hash::decode(hash, last)?;
@@ -699,10 +698,10 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::storage::flusher::{Hooks, Work};
-    use crate::storage::{MemStore, Row, one_page};
+    use crate::flusher::{Hooks, Work};
     use crate::watch::Ring;
     use crate::watch::ring::RingLimits;
+    use crate::{MemStore, Row, one_page};
 
     fn command(op: Op) -> Command {
         Command {

@@ -6,7 +6,7 @@
 use std::io;
 use std::sync::mpsc::{self, Sender};
 
-use crate::storage::flusher::with_result;
+use crate::flusher::with_result;
 
 /// Minimum number of client threads for offloading large batches. Serving a request costs four times as much as applying it, so
 /// with fewer client threads the apply thread would only compete with them for CPU.

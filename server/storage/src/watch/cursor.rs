@@ -6,15 +6,15 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{Archive, EventKind, HistoryScan, KeyRange, PastEvent};
-use batond_base::base::chaos::{Point, reach};
-use batond_base::base::state_lock::StateLock;
-use batond_base::base::time_slice::TimeSlice;
+use batond_base::chaos::{Point, reach};
+use batond_base::state_lock::StateLock;
+use batond_base::time_slice::TimeSlice;
 use bytes::Bytes;
 
 use super::history::History;
 use super::hub::{Due, Registered, Watcher};
 use super::ring::{FindPair, Recorded, encode_event};
-use crate::storage::compactor::{Pin, ReadPins};
+use crate::compactor::{Pin, ReadPins};
 
 /// Maximum number of revisions per read of the ring, and per batch that [`Cursor::read`] returns.
 const REVISIONS_MAX: usize = 1000;

@@ -13,7 +13,7 @@ use baton_state_machine::{
     CompactCursor, Event, EventKind, Loading, RevisionEvents, RowChange, State, Table,
     ValueCacheLimits,
 };
-use batond_base::base::state_lock::StateLock;
+use batond_base::state_lock::StateLock;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
@@ -24,7 +24,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::ring::RingLimits;
 use super::*;
-use crate::storage::compactor::ReadPins;
+use crate::compactor::ReadPins;
 
 type Rows = Arc<Mutex<BTreeMap<(Table, Bytes), Bytes>>>;
 

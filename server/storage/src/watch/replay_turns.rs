@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use batond_base::base::time_slice::TimeSlice;
+use batond_base::time_slice::TimeSlice;
 use tokio::sync::Mutex;
 
 /// Length of a turn: short for a renewal, and long enough for a replay to outpace the writers.

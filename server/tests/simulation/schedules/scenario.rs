@@ -9,7 +9,7 @@ use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::schedule::Missed;
 use baton_recipes_core::job_queue::{Dir, Keys, id};
 use batond::api::grpc::AuthInterceptor;
-use batond_base::base::clock;
+use batond_base::clock;
 use tokio::time::sleep;
 
 use crate::sim_cluster::{Cluster, MEMBERS, all_keys, serve, successor, with_cluster};

@@ -30,7 +30,7 @@ pub use process::resident_bytes;
 pub use samples::Samples;
 pub use text::Text;
 
-use crate::base::cluster_version::ClusterVersion;
+use crate::cluster_version::ClusterVersion;
 use crate::config::{BATON_VERSION, ETCD_VERSION, Feature};
 
 /// Content type of the Prometheus text format.

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 use baton_proto::etcdserverpb::Member;
 use baton_proto::log::LogId;
 use baton_proto::peer::member_change::Kind;
-use batond_base::base::feature_level::{self, WITH_AUTOPILOT};
 use batond_base::config::Autopilot;
+use batond_base::feature_level::{self, WITH_AUTOPILOT};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 

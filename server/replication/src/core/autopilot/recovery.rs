@@ -3,7 +3,7 @@
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::member_change::Kind;
 use batond_base::config::member_id;
-use batond_storage::storage::inheritance::Inheritance;
+use batond_storage::inheritance::Inheritance;
 use tokio::time::sleep;
 
 use crate::core::Core;

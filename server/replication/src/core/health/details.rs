@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::peer::{Contact, HealthDetails, HealthReport};
-use batond_base::base::clock::millis;
+use batond_base::clock::millis;
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 

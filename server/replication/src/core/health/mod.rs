@@ -17,9 +17,9 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use baton_proto::peer::HealthReport;
-use batond_base::base::client_capacity::recent_shortage;
-use batond_base::base::clock::{millis, unix_time};
-use batond_base::base::cluster_clock::{ClusterClock, SKEW_MAX_MS};
+use batond_base::client_capacity::recent_shortage;
+use batond_base::clock::{millis, unix_time};
+use batond_base::cluster_clock::{ClusterClock, SKEW_MAX_MS};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};

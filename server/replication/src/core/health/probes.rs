@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use baton_proto::peer::{HealthReport, HealthRequest, Purpose, call, reply};
-use batond_base::base::clock::{millis, uptime};
-use batond_base::base::cluster_clock::{Reading, SKEW_MAX_MS};
+use batond_base::clock::{millis, uptime};
+use batond_base::cluster_clock::{Reading, SKEW_MAX_MS};
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 

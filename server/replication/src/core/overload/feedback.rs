@@ -124,7 +124,7 @@ impl Core {
 
 #[cfg(test)]
 mod tests {
-    use batond_base::base::fair_semaphore::{Demand, Flow};
+    use batond_base::fair_semaphore::{Demand, Flow};
 
     use super::super::{Overload, Pool};
     use super::*;

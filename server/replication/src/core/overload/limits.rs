@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use baton_state_machine::cost;
-use batond_storage::storage::flusher::QUEUE_BYTES_MAX;
+use batond_storage::flusher::QUEUE_BYTES_MAX;
 
 /// Time between two steps of the controller. A TTL of 3 s leaves time for many steps.
 pub(super) const INTERVAL: Duration = Duration::from_millis(100);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use baton_state_machine::State;
-use batond_base::base::time_slice::TimeSlice;
+use batond_base::time_slice::TimeSlice;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{PAUSE_FACTOR, PAUSE_MAX, WINDOW_MIN};

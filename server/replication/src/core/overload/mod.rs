@@ -19,9 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::log::Caller;
-use batond_base::base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
-use batond_base::base::log_throttle::LogThrottle;
-use batond_base::base::{core_thread, memory, turns};
+use batond_base::fair_semaphore::{Demand, FairSemaphore, Flow, Permit, QueueLimits, Shed};
+use batond_base::log_throttle::LogThrottle;
+use batond_base::{core_thread, memory, turns};
 use metrics::{Gauge, counter, gauge};
 use parking_lot::Mutex;
 use tokio::time::sleep;

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use baton_proto::log::Caller;
-use batond_base::base::core_thread::BRIEF_BYTES;
-use batond_base::base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
-use batond_base::base::time_slice::TimeSlice;
+use batond_base::core_thread::BRIEF_BYTES;
+use batond_base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
+use batond_base::time_slice::TimeSlice;
 
 use super::limits::{MEDIUM_READ, SMALL_READ, Size};
 use super::{Overload, Pool, flow_of};

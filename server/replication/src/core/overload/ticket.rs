@@ -1,7 +1,7 @@
 //! Proof of admission, without which a client's write cannot be proposed.
 
 use baton_proto::log::Caller;
-use batond_base::base::fair_semaphore::Permit;
+use batond_base::fair_semaphore::Permit;
 use tokio::time::Instant;
 
 use super::controller::Sample;

@@ -6,7 +6,7 @@ use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
 use baton_recipes_core::priority::{Priority, QueueWork, SMALL_BYTES};
 use baton_state_machine::cost;
-use batond_base::base::fair_semaphore::{Demand, Permit, Shed};
+use batond_base::fair_semaphore::{Demand, Permit, Shed};
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 

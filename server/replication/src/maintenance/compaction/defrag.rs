@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use batond_storage::storage::compactor::Compactor;
+use batond_storage::compactor::Compactor;
 use tokio::time::sleep;
 
 use crate::core::Core;

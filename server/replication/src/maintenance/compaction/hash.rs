@@ -1,8 +1,8 @@
-//! Hashes the history that a compaction is about to remove, for [`HashKV`](batond_storage::storage::compaction_hashes).
+//! Hashes the history that a compaction is about to remove, for [`HashKV`](batond_storage::compaction_hashes).
 
 use std::time::Duration;
 
-use batond_base::base::memory;
+use batond_base::memory;
 
 use crate::core::admission::Admission;
 use crate::core::{Core, scan};

@@ -16,7 +16,7 @@ mod hash;
 pub(crate) mod pressure;
 
 use batond_base::config::Compaction;
-use batond_storage::storage::compactor::{Compactor, RemoveRows};
+use batond_storage::compactor::{Compactor, RemoveRows};
 
 use crate::core::Core;
 use crate::core::admission::Admission;

@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::CompactionRequest;
 use baton_state_machine::{ApplyError, CompactionPoint, HistorySize, HistorySurvey};
-use batond_base::base::{client_capacity, memory, new_cluster};
 use batond_base::config::{AutoCompaction, Compaction};
-use batond_storage::storage::compactor::Compactor;
+use batond_base::{client_capacity, memory, new_cluster};
+use batond_storage::compactor::Compactor;
 use metrics::{counter, gauge};
 use tokio::time::Instant;
 

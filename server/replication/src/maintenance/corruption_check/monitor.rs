@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use baton_proto::log::{BeginStateHash, CompareState};
 use baton_proto::peer::{StateHashRequest, StateHashResponse, call, reply};
-use batond_base::base::feature_level;
 use batond_base::config::DataChecks;
+use batond_base::feature_level;
 use metrics::counter;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -31,9 +31,9 @@ const DIGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The hash that a member is asked for.
 #[derive(Clone, Copy, Debug)]
 pub enum Kind {
-    /// See [`batond_storage::storage::state_hash`].
+    /// See [`batond_storage::state_hash`].
     Running,
-    /// See [`batond_storage::storage::state_digest`].
+    /// See [`batond_storage::state_digest`].
     Digest,
 }
 

@@ -4,7 +4,7 @@ use baton_proto::log::Caller;
 use baton_proto::peer::member_change::Kind;
 use baton_proto::v1 as pb;
 use batond_base::config::EXPECTED_SIZES;
-use batond_coordination::coordination::Coordinator;
+use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 
 use crate::api::grpc::auth_interceptor::Authenticator;

@@ -2,9 +2,9 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::barriers::{barrier, latch};
-use batond_coordination::coordination::{Coordinator, check_segment};
+use batond_coordination::barriers::{barrier, latch};
 use batond_coordination::rpc::error::RpcError;
+use batond_coordination::{Coordinator, check_segment};
 
 use super::stream::{Call, Streamed, serve};
 

@@ -3,12 +3,12 @@
 use baton_proto::HTTP_PATHS;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use batond_base::base::feature_level::{
+use batond_base::config::BATON_VERSION;
+use batond_base::feature_level::{
     self, WITH_CALLS, WITH_COUNTER_ADDITIONS, WITH_GUARDS, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS,
     WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSION_PRIORITIES, WITH_SESSIONS,
 };
-use batond_base::config::BATON_VERSION;
-use batond_coordination::coordination::Coordinator;
+use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 
 /// Each feature, in alphabetical order, with the cluster feature level that it needs. 0 means that it depends only on this member.

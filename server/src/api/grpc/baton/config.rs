@@ -1,7 +1,7 @@
 //! The handler that follows a configuration.
 
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::config;
+use batond_coordination::config;
 
 use super::stream::{Call, Streamed, serve};
 

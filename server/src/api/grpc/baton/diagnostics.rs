@@ -2,7 +2,7 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::Coordinator;
+use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 
 pub(super) async fn get(

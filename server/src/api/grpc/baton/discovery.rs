@@ -2,8 +2,8 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::Coordinator;
-use batond_coordination::coordination::discovery::directory;
+use batond_coordination::Coordinator;
+use batond_coordination::discovery::directory;
 use batond_coordination::rpc::error::RpcError;
 
 use super::stream::{Call, Streamed, serve};

@@ -11,7 +11,7 @@
 macro_rules! service {
     ($($kind:ident $method:ident($rpc:ident) -> $response:ty $(as $stream:ident)? = $handler:path;)*) => {
         use tonic::{Request, Response, Status};
-        use batond_coordination::coordination::sessions::binding;
+        use batond_coordination::sessions::binding;
         use batond_coordination::rpc::row::{Deduplication, Rpc};
         use batond_coordination::rpc::table::baton as rpcs;
 

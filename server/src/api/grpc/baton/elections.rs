@@ -3,8 +3,8 @@
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_state_machine::Remembered;
-use batond_coordination::coordination::Coordinator;
-use batond_coordination::coordination::elections::observe;
+use batond_coordination::Coordinator;
+use batond_coordination::elections::observe;
 use batond_coordination::rpc::error::RpcError;
 
 use super::stream::{Call, Streamed, serve};

@@ -2,8 +2,8 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::Coordinator;
-use batond_coordination::coordination::job_queue::{Queue, manage, poll, select, visibility};
+use batond_coordination::Coordinator;
+use batond_coordination::job_queue::{Queue, manage, poll, select, visibility};
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata;
 use tonic::{Request, Response};

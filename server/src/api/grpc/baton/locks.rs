@@ -3,9 +3,9 @@
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::why_request;
-use batond_coordination::coordination::Coordinator;
-use batond_coordination::coordination::job_queue::Queue;
-use batond_coordination::coordination::locks::{history, write_guards};
+use batond_coordination::Coordinator;
+use batond_coordination::job_queue::Queue;
+use batond_coordination::locks::{history, write_guards};
 use batond_coordination::rpc::error::RpcError;
 
 pub(super) async fn line(

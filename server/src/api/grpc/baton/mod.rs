@@ -20,14 +20,12 @@ mod shards;
 mod stream;
 
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::barriers::latch;
-use batond_coordination::coordination::inspect::{self, directories};
-use batond_coordination::coordination::job_queue::{manage, visibility};
-use batond_coordination::coordination::locks::history;
-use batond_coordination::coordination::shards::{manage as shard_groups, owners, worker};
-use batond_coordination::coordination::{
-    self, Coordinator, counter, rate_limiter, run_once, schedule,
-};
+use batond_coordination::barriers::latch;
+use batond_coordination::inspect::{self, directories};
+use batond_coordination::job_queue::{manage, visibility};
+use batond_coordination::locks::history;
+use batond_coordination::shards::{manage as shard_groups, owners, worker};
+use batond_coordination::{Coordinator, counter, rate_limiter, run_once, schedule};
 
 use stream::Stream;
 
@@ -162,10 +160,10 @@ dispatch::service! {
     // Sessions and holds
     raw open_session(OpenSession) -> pb::OpenSessionResponse = sessions::open;
     raw renew_session(RenewSession) -> pb::RenewSessionResponse = sessions::renew;
-    unary close_session(CloseSession) -> pb::CloseSessionResponse = coordination::sessions::close;
+    unary close_session(CloseSession) -> pb::CloseSessionResponse = batond_coordination::sessions::close;
     stream watch_session(WatchSession) -> sessions::WatchStream as WatchSessionStream = sessions::watch;
-    unary acquire(Acquire) -> pb::HoldStatus = coordination::sessions::acquire;
-    unary release_hold(ReleaseHold) -> pb::ReleaseHoldResponse = coordination::sessions::release;
+    unary acquire(Acquire) -> pb::HoldStatus = batond_coordination::sessions::acquire;
+    unary release_hold(ReleaseHold) -> pb::ReleaseHoldResponse = batond_coordination::sessions::release;
     raw hold(Hold) -> Stream<pb::HoldResponse> as HoldStream = sessions::hold;
 
     // Shard groups

@@ -2,8 +2,8 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::{Coordinator, quotas};
 use batond_coordination::rpc::error::RpcError;
+use batond_coordination::{Coordinator, quotas};
 
 pub(super) async fn set(
     coordinator: &Coordinator,

@@ -2,13 +2,13 @@
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
-use batond_base::base::ack_timeout::AckTimeout;
-use batond_base::base::core_thread::pausable;
-use batond_coordination::coordination::Coordinator;
-use batond_coordination::coordination::sessions::hold::Hold;
-use batond_coordination::coordination::sessions::{self, binding};
+use batond_base::ack_timeout::AckTimeout;
+use batond_base::core_thread::pausable;
+use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata;
+use batond_coordination::sessions::hold::Hold;
+use batond_coordination::sessions::{self, binding};
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
 use tonic::{Request, Response, Status};

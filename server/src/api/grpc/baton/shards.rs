@@ -1,7 +1,7 @@
 //! The handler that streams the owners of shards.
 
 use baton_proto::v1 as pb;
-use batond_coordination::coordination::shards::owners;
+use batond_coordination::shards::owners;
 
 use super::stream::{Call, Streamed, serve};
 

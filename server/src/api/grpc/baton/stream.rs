@@ -2,8 +2,8 @@
 
 use baton_proto::log::Caller;
 use baton_state_machine::State;
-use batond_base::base::client_capacity::{self, Demand};
-use batond_coordination::coordination::Coordinator;
+use batond_base::client_capacity::{self, Demand};
+use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata;
 use tokio_stream::wrappers::ReceiverStream;
@@ -56,7 +56,7 @@ macro_rules! serve {
         super::stream::admit()?;
         let call = $call;
         let (sender, receiver) = tokio::sync::mpsc::channel(super::stream::RESPONSE_BUFFER);
-        tokio::spawn(batond_base::base::core_thread::pausable(async move {
+        tokio::spawn(batond_base::core_thread::pausable(async move {
             let ($coordinator, $caller, $responses) = (&call.coordinator, &call.caller, &sender);
             let ended = tokio::select! {
                 biased;

@@ -18,7 +18,7 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::log::Caller;
 use baton_state_machine::State;
-use batond_base::base::chaos::{Point, reach};
+use batond_base::chaos::{Point, reach};
 use batond_coordination::rpc;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::header;

@@ -8,9 +8,9 @@ mod tls;
 use std::net::TcpStream;
 use std::os::unix::net::UnixStream;
 
-use batond_base::base::ack_timeout::ConnectionAckTimeout;
-use batond_base::base::core_thread;
+use batond_base::ack_timeout::ConnectionAckTimeout;
 use batond_base::config::Url;
+use batond_base::core_thread;
 use batond_base::telemetry::metrics::{Metrics, ScrapeValues};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tonic::Code;

@@ -17,8 +17,8 @@ use std::sync::atomic::{AtomicBool, AtomicIsize, AtomicU64, AtomicUsize, Orderin
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use batond_base::base::clock;
-use batond_base::base::core_thread::{self, Thread};
+use batond_base::clock;
+use batond_base::core_thread::{self, Thread};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 

@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::member_change::Kind;
-use batond_base::base::blocking;
+use batond_base::blocking;
 use batond_base::config::Config;
 use batond_replication::core::Core;
-use batond_storage::storage::autopilot_files::Marker;
+use batond_storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
 
 use super::BootError;

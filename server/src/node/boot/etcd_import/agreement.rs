@@ -15,7 +15,7 @@ use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Membership;
 use baton_proto::peer::{MembersResponse, Migration};
 use batond_replication::peer::{Accept, PeerNet};
-use batond_storage::storage::Identity;
+use batond_storage::Identity;
 use bytes::Bytes;
 use futures_util::future::join_all;
 

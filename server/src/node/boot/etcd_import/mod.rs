@@ -16,13 +16,11 @@ use std::sync::Arc;
 use baton_proto::peer::Migration;
 use baton_snapshot::Safeguards;
 use batond_base::config::{Bootstrap, Config};
-use batond_storage::storage::autopilot_files::Marker;
-use batond_storage::storage::etcd::{self, EtcdDir, EtcdError, Fingerprint};
-use batond_storage::storage::restore::{self, Import};
-use batond_storage::storage::wal::{Driver, Log, LogOptions};
-use batond_storage::storage::{
-    self, DataDir, DataDirError, Identity, Origin, StateStore, state_digest,
-};
+use batond_storage::autopilot_files::Marker;
+use batond_storage::etcd::{self, EtcdDir, EtcdError, Fingerprint};
+use batond_storage::restore::{self, Import};
+use batond_storage::wal::{Driver, Log, LogOptions};
+use batond_storage::{DataDir, DataDirError, Identity, Origin, StateStore, state_digest};
 use bytes::Bytes;
 
 use super::{BootError, Host};
@@ -120,7 +118,7 @@ fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> ImportErro
 /// Imports etcd's data and claims the data directory, unless the directory is already claimed or has no such data.
 pub(super) async fn run(config: &Config, host: &dyn Host) -> Result<(), BootError> {
     let path = &config.data_dir;
-    let refusal = match storage::read_identity(path) {
+    let refusal = match batond_storage::read_identity(path) {
         Err(refusal @ DataDirError::Etcd { .. }) if etcd::has_database(path) => refusal,
         _ => return Ok(()),
     };

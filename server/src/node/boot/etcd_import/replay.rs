@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use baton_proto::log::Command;
 use baton_state_machine::{State, Table, ValueCacheLimits};
-use batond_storage::storage::StateStore;
-use batond_storage::storage::etcd::Tail;
+use batond_storage::StateStore;
+use batond_storage::etcd::Tail;
 use batond_storage::watch::ring::RingLimits;
 use batond_storage::watch::{History, Ring};
 

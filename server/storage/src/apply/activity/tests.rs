@@ -12,7 +12,7 @@ use baton_recipes_core::job_queue::{
 use baton_recipes_core::txn::{delete, delete_prefix, put, when};
 use baton_recipes_core::wait_queue::{Position, keys, semaphore};
 use baton_state_machine::Rev;
-use batond_base::base::feature_level::WITH_QUEUE_RULES;
+use batond_base::feature_level::WITH_QUEUE_RULES;
 use batond_base::telemetry::metrics::Text;
 use bytes::Bytes;
 

@@ -33,8 +33,8 @@ use std::time::Duration;
 
 use baton_proto::log::{Expire, LeaseTime};
 use baton_state_machine::Effect;
-use batond_base::base::congestion::Congestion;
-use batond_base::base::core_thread;
+use batond_base::congestion::Congestion;
+use batond_base::core_thread;
 use futures_util::FutureExt;
 use metrics::{Counter, counter, histogram};
 use parking_lot::{Mutex, MutexGuard};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
-use batond_base::base::feature_level;
+use batond_base::feature_level;
 use bytes::Bytes;
 
 use super::LeaseView;

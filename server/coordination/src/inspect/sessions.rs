@@ -1,0 +1,184 @@
+//! The ListSessions and DescribeSession RPCs.
+
+use std::collections::BTreeSet;
+
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+use baton_proto::v1::resource::Kind;
+use baton_recipes_core::job_queue::manage::page_size;
+use baton_recipes_core::wait_queue::keys::LeaseHex;
+use baton_recipes_core::wait_queue::{Position, lock};
+use bytes::Bytes;
+use tokio::task::consume_budget;
+
+use super::directories::instance_at;
+use super::leased_key::LeasedKey;
+use super::resource;
+use super::viewer::Viewer;
+use crate::Coordinator;
+use crate::common::page::{Filter, invalid_cursor};
+use crate::locks::wait_queue::WaitError;
+use crate::rpc::error::RpcError;
+
+/// Maximum number of uses of a session in a list, and in its description.
+const LISTED_USES: usize = 4;
+const DESCRIBED_USES: usize = 1000;
+
+/// Number of keys of one session that a list and a description look at. Most keys of a client-renewed session are not uses.
+const LISTED_KEYS: usize = 1000;
+const DESCRIBED_KEYS: usize = 100_000;
+
+/// The ListSessions RPC: returns one page of the leases visible to the caller, ordered by ID.
+pub async fn list(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::ListSessionsRequest,
+) -> Result<pb::ListSessionsResponse, RpcError> {
+    let mut from = match &*request.after {
+        "" => Some(i64::MIN),
+        cursor => {
+            let last: i64 = cursor.parse().map_err(|_| invalid_cursor(cursor))?;
+            last.checked_add(1)
+        }
+    };
+    let viewer = Viewer::linearizable(coordinator, caller).await?;
+    let filter = Filter::new(&request.filter);
+    let labeled = viewer.labeled(&filter).await?;
+    let first_from = |from| Some(viewer.core().state().read().leases_from(from).next()?.0);
+    let (mut ids, mut page) = (BTreeSet::new(), pb::ListSessionsResponse::default());
+    while let Some(id) = from.and_then(first_from) {
+        from = id.checked_add(1);
+        consume_budget().await;
+        let is_match = labeled.contains(&id) || filter.matches(&LeaseHex(id).to_string());
+        if !is_match || !is_visible(&viewer, id) {
+            continue;
+        }
+        if ids.len() == page_size(request.most) {
+            page.next = ids.last().map(i64::to_string).unwrap_or_default();
+            break;
+        }
+        ids.insert(id);
+    }
+    for mut session in viewer.sessions(ids).await?.into_values() {
+        add_uses(&viewer, &mut session, LISTED_KEYS, LISTED_USES).await?;
+        page.sessions.push(session);
+    }
+    Ok(page)
+}
+
+/// The DescribeSession RPC: describes a lease. A lease hidden from the caller counts as not found.
+pub async fn describe(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    request: pb::DescribeSessionRequest,
+) -> Result<pb::SessionInfo, RpcError> {
+    let (viewer, id) = (
+        Viewer::linearizable(coordinator, caller).await?,
+        request.session,
+    );
+    let ids = is_visible(&viewer, id).then_some(id).into_iter().collect();
+    let Some(mut session) = viewer.sessions(ids).await?.remove(&id) else {
+        let why = format!("session {} has ended or never existed", LeaseHex(id));
+        return Err(RpcError::NotFound(why.into()));
+    };
+    add_uses(&viewer, &mut session, DESCRIBED_KEYS, DESCRIBED_USES).await?;
+    Ok(session)
+}
+
+/// Returns the first `limit` keys of a lease, or `None` if the lease does not exist.
+fn keys_of(viewer: &Viewer<'_>, id: i64, limit: usize) -> Option<Vec<Bytes>> {
+    let state = viewer.core().state().read();
+    Some(state.lease(id)?.keys.iter().take(limit).cloned().collect())
+}
+
+fn is_visible(viewer: &Viewer<'_>, id: i64) -> bool {
+    if viewer.sees_everything {
+        return keys_of(viewer, id, 0).is_some();
+    }
+    let keys = keys_of(viewer, id, LISTED_KEYS).unwrap_or_default();
+    // Every role that may use sessions may read their own keys, so those do not count.
+    let is_use = |key: &&Bytes| LeasedKey::parse(key, id).is_some();
+    keys.iter()
+        .filter(is_use)
+        .any(|key| viewer.may_read_key(key))
+}
+
+async fn add_uses(
+    viewer: &Viewer<'_>,
+    session: &mut pb::SessionInfo,
+    keys_max: usize,
+    uses_max: usize,
+) -> Result<(), RpcError> {
+    let keys = keys_of(viewer, session.session, keys_max + 1).unwrap_or_default();
+    session.truncated = keys.len() > keys_max;
+    for key in keys {
+        consume_budget().await;
+        let Some(found) = use_of(viewer, &key, session.session).await? else {
+            continue;
+        };
+        if session.uses.len() == uses_max {
+            session.truncated = true;
+            break;
+        }
+        session.uses.push(found);
+    }
+    Ok(())
+}
+
+async fn use_of(
+    viewer: &Viewer<'_>,
+    key: &Bytes,
+    lease: i64,
+) -> Result<Option<pb::SessionUse>, RpcError> {
+    let core = viewer.core();
+    let created = |key: &[u8]| core.state().read().create_revision(key);
+    let parsed = LeasedKey::parse(key, lease).filter(|_| viewer.may_read_key(key));
+    let (Some(parsed), Some(fencing_token)) = (parsed, created(key)) else {
+        return Ok(None);
+    };
+    let (resource, waits, id) = match parsed {
+        LeasedKey::Waiter(name) => {
+            let Some(position) = Position::parse(key, lease) else {
+                return Ok(None);
+            };
+            // A leading candidate and a writer that may downgrade have a second key, which stands for the same use.
+            let twin = match lock::is_reader(&name, key) {
+                true => Some(Position::exclusive(name.as_bytes(), lease).key)
+                    .filter(|writer| created(writer) == Some(fencing_token)),
+                false => position.leader().map(|leader| leader.key),
+            };
+            if twin.is_some_and(|twin| created(&twin).is_some()) {
+                return Ok(None);
+            }
+            let wait_queues = &viewer.coordinator.wait_queues;
+            let waits = match wait_queues.is_waiting(&position, fencing_token).await {
+                // A malformed limit must not hide all other sessions.
+                Err(WaitError::InvalidLimit) => true,
+                waits => waits?,
+            };
+            (resource::of_wait_queue(&name), waits, String::new())
+        }
+        LeasedKey::Entry { directory, id } => match instance_at(core, key).await? {
+            Some((service, instance)) => {
+                (resource::new(Kind::Service, service), false, instance.id)
+            }
+            None => (resource::new(Kind::Group, directory), false, id.to_owned()),
+        },
+        LeasedKey::Claim { queue, job } => (resource::new(Kind::Queue, queue), false, job),
+        LeasedKey::IdleWorker { queue } => (resource::new(Kind::Queue, queue), true, String::new()),
+        LeasedKey::ShardWorker { group, id } => {
+            (resource::new(Kind::ShardGroup, group), false, id.to_owned())
+        }
+        LeasedKey::Participant { barrier, id } => (
+            resource::new(Kind::DoubleBarrier, barrier),
+            false,
+            id.to_owned(),
+        ),
+    };
+    Ok(Some(pb::SessionUse {
+        resource: Some(resource),
+        waits,
+        fencing_token,
+        id,
+    }))
+}

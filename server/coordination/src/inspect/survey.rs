@@ -1,0 +1,217 @@
+//! A summary of every resource, from this member's state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+use std::time::Duration;
+
+use baton_proto::v1 as pb;
+use baton_recipes_core::txn::prefix_end;
+use baton_recipes_core::wait_queue::keys::{self, SEMAPHORES};
+use baton_state_machine::KeyRange;
+use batond_base::core_thread;
+use batond_replication::core::Core;
+use bytes::Bytes;
+use tokio::runtime::Handle;
+use tokio::sync::Mutex;
+use tokio::task::{consume_budget, yield_now};
+use tokio::time::Instant;
+
+use super::directories::classify;
+use super::leased_key::LeasedKey;
+use super::lock_status::{LockStatus, read_status};
+use crate::locks::wait_queue::AllWaits;
+use crate::rpc::error::RpcError;
+use crate::{Coordinator, job_queue, schedule, shards};
+
+/// Number of leases and keys that are visited per acquisition of the state's lock.
+const STEP: usize = 512;
+
+/// A survey is reused only if it has visited more entries than this and has taken longer than [`REUSED_ABOVE`].
+const SMALL_MAX: usize = 1000;
+const REUSED_ABOVE: Duration = Duration::from_millis(100);
+/// A survey is reused for this many times its duration, which bounds the share of CPU time that polling clients can take.
+const REUSE_FACTOR: u32 = 10;
+const REUSE_MAX: Duration = Duration::from_secs(30);
+
+/// A summary of every resource. Its parts are read one after the other, not at one revision. Each list is sorted by name.
+#[derive(Debug)]
+pub(crate) struct Survey {
+    /// The locks and elections that are in use, and all semaphores.
+    pub locks: Vec<LockStatus>,
+    pub queues: Vec<pb::QueueInfo>,
+    /// Without their payloads.
+    pub schedules: Vec<pb::ScheduleInfo>,
+    pub services: Vec<pb::ServiceInfo>,
+    pub shard_groups: Vec<pb::ShardGroupSummary>,
+    pub(super) groups: Vec<pb::GroupInfo>,
+    /// Names of the double barriers that have a participant.
+    pub(super) barriers: BTreeSet<String>,
+    /// `None` if the wait-for graph is too large to search.
+    pub(super) waits: Option<AllWaits>,
+}
+
+/// The last survey if it was expensive, and the time until which it is reused. The lock also serializes surveys.
+#[derive(Debug, Default)]
+pub(crate) struct SurveyCache(Arc<Mutex<Cached>>);
+
+type Cached = Option<(Arc<Survey>, Instant)>;
+
+impl Coordinator {
+    /// Surveys this member's state, without a read barrier or authorization.
+    pub(crate) async fn survey(&self) -> Result<Arc<Survey>, RpcError> {
+        let mut cached = Arc::clone(&self.surveys.0).lock_owned().await;
+        if let Some((survey, _)) = cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
+            return Ok(Arc::clone(survey));
+        }
+        core_thread::leave().await;
+        // A survey outlives a caller that times out, so that the retry finds it.
+        let coordinator = self.clone();
+        let survey = async move { coordinator.survey_into(&mut cached).await };
+        // An explicit runtime keeps the survey off the core thread, even for a caller that cannot leave it.
+        let runtime = self.process.as_ref().map(|it| it.background.clone());
+        let runtime = runtime.unwrap_or_else(Handle::current);
+        let survey = runtime.spawn(core_thread::pausable(survey)).await;
+        survey.unwrap_or(Err(RpcError::Stopped))
+    }
+
+    async fn survey_into(&self, cached: &mut Cached) -> Result<Arc<Survey>, RpcError> {
+        *cached = None;
+        let started = Instant::now();
+        let census = Census::take(self.core()).await;
+        let visited = census.visited;
+        let survey = Arc::new(Box::pin(census.survey(self)).await?);
+        let size = visited + survey.locks.len() + survey.queues.len() + survey.schedules.len();
+        let took = started.elapsed();
+        if size > SMALL_MAX && took > REUSED_ABOVE {
+            let until = Instant::now() + REUSE_MAX.min(took * REUSE_FACTOR);
+            *cached = Some((Arc::clone(&survey), until));
+        }
+        Ok(survey)
+    }
+}
+
+/// The names that occur in the keys of all leases.
+#[derive(Default)]
+struct Census {
+    wait_queues: BTreeSet<String>,
+    /// The directories of services and groups, each with one of its keys and the number of its keys.
+    directories: BTreeMap<String, (Bytes, u32)>,
+    barriers: BTreeSet<String>,
+    visited: usize,
+}
+
+impl Census {
+    async fn take(core: &Core) -> Self {
+        let mut census = Self::default();
+        let mut resume = Some((i64::MIN, Bound::Unbounded));
+        while let Some((lease, after)) = resume {
+            resume = census.step(core, lease, after);
+            yield_now().await;
+        }
+        for semaphore in semaphores(core) {
+            census.wait_queues.insert(semaphore);
+            consume_budget().await;
+        }
+        census
+    }
+
+    /// Visits some keys, beginning in the lease `from` at `start`. Returns where to continue.
+    fn step(&mut self, core: &Core, from: i64, start: Bound<Bytes>) -> Option<(i64, Bound<Bytes>)> {
+        let (state, end) = (core.state().read(), self.visited + STEP);
+        for (id, lease) in state.leases_from(from) {
+            self.visited += 1;
+            if self.visited >= end {
+                return Some((id, Bound::Unbounded));
+            }
+            let start = match id == from {
+                true => start.as_ref(),
+                false => Bound::Unbounded,
+            };
+            for key in lease.keys.range::<Bytes, _>((start, Bound::Unbounded)) {
+                self.add(key, id);
+                if self.visited >= end {
+                    return Some((id, Bound::Excluded(key.clone())));
+                }
+            }
+        }
+        None
+    }
+
+    fn add(&mut self, key: &Bytes, lease: i64) {
+        self.visited += 1;
+        match LeasedKey::parse(key, lease) {
+            Some(LeasedKey::Waiter(name)) => drop(self.wait_queues.insert(name)),
+            Some(LeasedKey::Entry { directory, .. }) => {
+                let entry = self.directories.entry(directory.to_owned());
+                entry.or_insert_with(|| (key.clone(), 0)).1 += 1;
+            }
+            Some(LeasedKey::Participant { barrier, .. }) => {
+                self.barriers.insert(barrier.to_owned());
+            }
+            _ => {}
+        }
+    }
+
+    async fn survey(self, coordinator: &Coordinator) -> Result<Survey, RpcError> {
+        let core = coordinator.core();
+        let (mut locks, mut waiters) = (Vec::new(), Vec::new());
+        for name in self.wait_queues {
+            let queue = read_status(core, name).await?;
+            let status = LockStatus::new(coordinator, &queue).await?;
+            // A lock may have been released since the census.
+            if status.holders + status.waiters > 0 || status.limit > 0 {
+                waiters.extend(
+                    queue
+                        .waiters()
+                        .map(|it| (it.pair.lease, it.pair.create_revision)),
+                );
+                locks.push(status);
+            }
+            consume_budget().await;
+        }
+        locks.sort_by(|a, b| a.order().cmp(&b.order()));
+        let (services, groups) = classify(core, self.directories).await?;
+        Ok(Survey {
+            locks,
+            queues: job_queue::manage::all_queues(coordinator).await?,
+            schedules: schedule::all(core).await?,
+            services,
+            shard_groups: shards::summary::all(core).await?,
+            groups,
+            barriers: self.barriers,
+            waits: coordinator.wait_queues.all_waits(&waiters).await?,
+        })
+    }
+}
+
+impl LockStatus {
+    /// Returns the key by which locks are sorted. A lock and a semaphore can have the same name.
+    pub(super) fn order(&self) -> (&str, bool) {
+        (&self.resource.name, self.is_semaphore())
+    }
+}
+
+/// Iterates over the directories of the semaphores that have keys. Each costs one index lookup.
+fn semaphores(core: &Core) -> impl Iterator<Item = String> + Send + use<'_> {
+    let (mut start, end) = (Bytes::from(SEMAPHORES), prefix_end(SEMAPHORES.as_bytes()));
+    std::iter::from_fn(move || {
+        loop {
+            let (state, rest) = (
+                core.state().read(),
+                KeyRange::new(start.clone(), end.clone()),
+            );
+            let first = state.by_directory(&rest).next()?;
+            let Some(len) = first[SEMAPHORES.len()..].iter().position(|it| *it == b'/') else {
+                // Skips the keys that are directly under the prefix, which form one directory.
+                start = [SEMAPHORES.as_bytes(), b"\0"].concat().into();
+                continue;
+            };
+            let directory = &first[..SEMAPHORES.len() + len];
+            start = keys::range(directory).1;
+            if let Ok(directory) = str::from_utf8(directory) {
+                return Some(directory.to_owned());
+            }
+        }
+    })
+}

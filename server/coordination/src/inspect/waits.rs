@@ -1,0 +1,92 @@
+//! The GetWaitGraph RPC, and the wait-for graph in the responses of the inspection calls.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
+use baton_proto::log::Caller;
+use baton_proto::v1 as pb;
+
+use super::resource;
+use super::viewer::Viewer;
+use crate::Coordinator;
+use crate::locks::status::waits::{Edge, VisibleWaits};
+use crate::locks::wait_queue::Actor;
+use crate::rpc::error::RpcError;
+
+/// The GetWaitGraph RPC: returns the cluster's wait-for graph, as far as the caller may see it.
+pub async fn graph(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    _: pb::GetWaitGraphRequest,
+) -> Result<pb::WaitGraph, RpcError> {
+    let viewer = Viewer::linearizable(coordinator, caller).await?;
+    let survey = coordinator.survey().await?;
+    let waits = survey.waits.as_ref();
+    render(
+        &viewer,
+        waits.map(|it| coordinator.visible_waits(caller, it)),
+    )
+    .await
+}
+
+/// Converts a graph, which is `None` if it was too large to search. Omits the deadlocks that have no readable edge.
+pub(super) async fn render(
+    viewer: &Viewer<'_>,
+    all: Option<VisibleWaits>,
+) -> Result<pb::WaitGraph, RpcError> {
+    let mut graph = pb::WaitGraph::default();
+    let Some(all) = all else {
+        graph.incomplete = true;
+        return Ok(graph);
+    };
+    graph.truncated = all.is_truncated;
+    let mut renderer = Renderer {
+        viewer,
+        labels: BTreeMap::new(),
+    };
+    for edge in &all.edges {
+        graph.edges.push(renderer.edge(edge).await?);
+    }
+    for cycle in &all.deadlocks {
+        if cycle.iter().any(|edge| edge.is_readable) {
+            let mut edges = Vec::with_capacity(cycle.len());
+            for edge in cycle {
+                edges.push(renderer.edge(edge).await?);
+            }
+            graph.deadlocks.push(pb::Deadlock { edges });
+        }
+    }
+    Ok(graph)
+}
+
+struct Renderer<'a> {
+    viewer: &'a Viewer<'a>,
+    /// By session.
+    labels: BTreeMap<i64, String>,
+}
+
+impl Renderer<'_> {
+    async fn edge(&mut self, edge: &Edge) -> Result<pb::WaitEdge, RpcError> {
+        let (wait, is_readable) = (&edge.wait, edge.is_readable);
+        let token = self.viewer.core().state().read().create_revision(&wait.key);
+        Ok(pb::WaitEdge {
+            waiter: Some(self.node(wait.actor).await?),
+            blocker: Some(self.node(wait.behind).await?),
+            resource: is_readable.then(|| resource::of_wait_queue(&wait.name)),
+            fencing_token: token.filter(|_| is_readable).unwrap_or(0),
+        })
+    }
+
+    async fn node(&mut self, actor: Actor) -> Result<pb::WaitNode, RpcError> {
+        let (coordinator, caller) = (self.viewer.coordinator, self.viewer.caller);
+        let label = match self.labels.entry(actor.session) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => new.insert(coordinator.label_of(caller, actor.session).await?),
+        };
+        Ok(pb::WaitNode {
+            session: actor.session,
+            hold: actor.token.unwrap_or(0),
+            label: label.clone(),
+        })
+    }
+}

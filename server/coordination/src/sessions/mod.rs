@@ -1,0 +1,178 @@
+//! Client-renewed sessions, whose holds outlive any connection.
+//!
+//! All of a session is in the store ([`baton_recipes_core::session_holds`]), so any member serves any of its calls. No member
+//! ends a hold on its own, not even after a failed call: a concurrent retry may already have told the client that it holds.
+
+mod acquire;
+pub mod binding;
+mod close;
+pub mod hold;
+mod release;
+mod status;
+mod stream_pacer;
+mod target;
+mod watch;
+
+use std::time::Duration;
+
+use baton_proto::etcdserverpb::RequestOp;
+use baton_proto::log::{BindSession, Caller, OpenSession};
+use baton_proto::mvccpb::KeyValue;
+use baton_proto::v1 as pb;
+use baton_recipes_core::hold_ids;
+use baton_recipes_core::priority::Priority;
+use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX, ended_key};
+use baton_state_machine::Access;
+use batond_base::client_capacity::{self, Demand};
+use batond_base::feature_level::{WITH_HOLD_TOMBSTONES, WITH_SESSION_COMMANDS, WITH_SESSIONS};
+use batond_replication::core::admission::{lease_cost, txn_cost};
+use batond_replication::core::scan;
+use bytes::Bytes;
+
+use super::Coordinator;
+use super::common::lease::{Session, check_session, millis, safe_after_renewal, ttl_or_default};
+use crate::rpc::error::RpcError;
+
+pub use acquire::acquire;
+pub use close::close;
+pub use release::release;
+pub(super) use stream_pacer::StreamPacer;
+pub use watch::watch;
+
+/// Grants a lease and writes the keys that make it a session.
+pub async fn open(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    token_hash: Bytes,
+    request: pb::OpenSessionRequest,
+) -> Result<pb::OpenSessionResponse, RpcError> {
+    if request.label.len() > LABEL_BYTES_MAX {
+        let size = request.label.len();
+        let why = format!("`label` has {size} bytes, but the maximum is {LABEL_BYTES_MAX}");
+        return Err(RpcError::InvalidSessionRequest(why.into()));
+    }
+    client_capacity::admit(Demand::Session).map_err(|_| RpcError::MemberFull)?;
+    if !supports(coordinator, WITH_SESSIONS).await? {
+        return Err(RpcError::SessionsUnsupported);
+    }
+    let open = OpenSession {
+        lease: coordinator.rpc.lease_ids.draw(),
+        ttl_ms: ttl_or_default(request.ttl_ms),
+        label: request.label.into(),
+        token_hash,
+    };
+    let opened = match coordinator.has_level(WITH_SESSION_COMMANDS) {
+        true => open_at_once(coordinator, caller, open).await,
+        false => Box::pin(open_in_steps(coordinator, caller, open)).await,
+    };
+    let (session, ttl) = opened.map_err(|error| match error {
+        RpcError::PermissionDenied => RpcError::SessionDenied,
+        error => error,
+    })?;
+    Ok(pb::OpenSessionResponse {
+        session,
+        ttl_ms: millis(ttl),
+        safe_ms: millis(safe_after_renewal(ttl)),
+        cluster_incarnation: coordinator.core().session_incarnation(),
+    })
+}
+
+/// Opens a session with one entry. Returns its lease and TTL.
+async fn open_at_once(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    open: OpenSession,
+) -> Result<(i64, Duration), RpcError> {
+    let (rpc, lease, ttl_ms) = (&coordinator.rpc, open.lease, open.ttl_ms);
+    rpc.check_hold_ttl("ttl_ms", ttl_ms)?;
+    let cost = lease_cost() + txn_cost(&session_holds::open(lease, open.label.clone()));
+    rpc.write_planned(caller, open, Priority::Acquire, cost)
+        .await?;
+    Ok((lease, Duration::from_millis(ttl_ms.into())))
+}
+
+/// Like [`open_at_once`], with entries that older members understand. The grant draws its own ID.
+async fn open_in_steps(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    open: OpenSession,
+) -> Result<(i64, Duration), RpcError> {
+    let session = Session::open(coordinator, caller, 0, open.ttl_ms).await?;
+    let txn = session_holds::open(session.lease, open.label);
+    let cost = txn_cost(&txn);
+    let written = coordinator
+        .rpc
+        .write_planned(caller, txn, Priority::Acquire, cost);
+    let bind = BindSession {
+        lease: session.lease,
+        token_hash: open.token_hash,
+        opens: true,
+    };
+    let (written, bound) = tokio::join!(written, binding::bind(coordinator, caller, bind));
+    if let Err(error) = written.and(bound) {
+        coordinator.wait_queues.end_session(session.lease);
+        return Err(error);
+    }
+    Ok((session.lease, session.ttl))
+}
+
+/// Renews a session. Must not wait for the state's lock: see [`batond_base::core_thread`].
+pub async fn renew(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    token_hash: Bytes,
+    attempt_timeout: Option<Duration>,
+    request: pb::RenewSessionRequest,
+) -> Result<pb::RenewSessionResponse, RpcError> {
+    let (rpc, lease) = (&coordinator.rpc, check_session(request.session)?);
+    rpc.check_lease(caller, Access::Write, lease)?;
+    if rpc.renew_in_batch(lease, attempt_timeout).await? == 0 {
+        return Err(RpcError::LeaseNotFound);
+    }
+    binding::refresh(coordinator, caller, lease, token_hash);
+    Ok(pb::RenewSessionResponse {
+        safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
+        cluster_incarnation: coordinator.core().session_incarnation(),
+    })
+}
+
+/// Whether the cluster has reached a feature level.
+async fn supports(coordinator: &Coordinator, level: u32) -> Result<bool, RpcError> {
+    if !coordinator.has_level(level) {
+        // This member may lag.
+        coordinator.core().read_barrier().await?;
+    }
+    Ok(coordinator.has_level(level))
+}
+
+/// Plans the retirement of a hold's ID from this member's state, which may be outdated.
+async fn retire(
+    coordinator: &Coordinator,
+    lease: i64,
+    id: u64,
+) -> Result<Vec<RequestOp>, RpcError> {
+    if !coordinator.has_level(WITH_HOLD_TOMBSTONES) {
+        return Ok(vec![hold_ids::retire_up_to(lease, id)]);
+    }
+    let watermark = read(coordinator, &ended_key(lease)).await?;
+    let state = coordinator.core().state().read();
+    Ok(state.retirement(lease, id, &watermark.unwrap_or_default().value))
+}
+
+/// Reads a key from this member's state, without the overhead of a scan if its value is in memory.
+async fn read(coordinator: &Coordinator, key: &Bytes) -> Result<Option<KeyValue>, RpcError> {
+    let cached = coordinator.core().state().read().cached_pair(key);
+    match cached {
+        Some(pair) => Ok(Some(pair)),
+        None => Ok(Box::pin(scan::pair(coordinator.core(), key)).await?),
+    }
+}
+
+fn check_id(id: u64) -> Result<u64, RpcError> {
+    match id {
+        0 => Err(RpcError::InvalidSessionRequest(
+            "`id` is required: number the holds of a session from 1".into(),
+        )),
+        id => Ok(id),
+    }
+}
