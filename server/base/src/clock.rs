@@ -7,6 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::time::{ClockId, clock_gettime};
 
+use crate::platform::UPTIME_CLOCK;
+
 thread_local! {
     static SIMULATED: RefCell<Option<Arc<AtomicU64>>> = const { RefCell::new(None) };
 }
@@ -39,7 +41,7 @@ pub fn process_time() -> Duration {
 
 /// Returns the time since boot, including time spent suspended.
 pub fn uptime() -> Duration {
-    simulated().unwrap_or_else(baton_client::platform::uptime)
+    simulated().unwrap_or_else(|| read(UPTIME_CLOCK))
 }
 
 /// Returns the wall time since the Unix epoch. It is not monotonic.

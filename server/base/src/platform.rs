@@ -10,6 +10,13 @@ use std::os::unix::net::SocketAddr;
 use std::{fs, io};
 
 use rustix::process::{Pid, getpriority_process, setpriority_process};
+use rustix::time::ClockId;
+
+/// The monotonic clock that counts the time for which the machine is suspended.
+#[cfg(target_os = "linux")]
+pub(crate) const UPTIME_CLOCK: ClockId = ClockId::Boottime;
+#[cfg(not(target_os = "linux"))]
+pub(crate) const UPTIME_CLOCK: ClockId = ClockId::Monotonic;
 
 /// `OPEN_MAX` of macOS, which reports an unlimited hard limit of open files, but may reject a soft limit above this.
 const OPEN_MAX: u64 = 10_240;

@@ -1,9 +1,9 @@
 //! Discovery settings: bootstrapping from DNS SRV records or from a registry in another cluster.
 
+use std::fmt;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-
-use baton_client::{Credentials, Domain};
 
 use super::settings::Settings;
 use super::tls::{KeyPair, file, key_pair};
@@ -15,6 +15,32 @@ pub enum Discovery {
     Dns(Domain),
     /// A registry in another cluster.
     Registry(Registry),
+}
+
+/// A DNS domain whose SRV records list the members.
+#[derive(Clone, Debug)]
+pub struct Domain {
+    /// The domain name.
+    pub name: String,
+    /// Suffix of the SRV service name, or empty.
+    pub cluster: String,
+    /// The DNS server to query instead of the system's.
+    pub nameserver: Option<SocketAddr>,
+}
+
+/// A user of the discovery cluster.
+#[derive(Clone)]
+pub struct Credentials {
+    /// The user's name.
+    pub user: String,
+    /// The user's password, which `Debug` omits.
+    pub password: String,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.user.fmt(f)
+    }
 }
 
 /// A discovery cluster, running etcd or Baton, with which the members of a new cluster register.
@@ -79,7 +105,7 @@ impl Discovery {
     }
 }
 
-fn nameserver(settings: &Settings) -> Result<Option<std::net::SocketAddr>, String> {
+fn nameserver(settings: &Settings) -> Result<Option<SocketAddr>, String> {
     let flag = "discovery-srv-nameserver";
     match settings.text(flag) {
         "" => Ok(None),

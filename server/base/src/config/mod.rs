@@ -38,7 +38,7 @@ pub use bootstrap::{Bootstrap, BootstrapMember, cluster_id, member_id};
 pub use compaction::{AutoCompaction, Compaction};
 pub use data_checks::DataChecks;
 pub use dev::{Dev, DevCluster};
-pub use discovery::{Discovery, Registry};
+pub use discovery::{Credentials, Discovery, Domain, Registry};
 pub use first_start::{FirstStart, InitialClusterState};
 pub use gates::Feature;
 pub use log::{Log, LogFormat, LogLevel, LogOutput};

@@ -1,7 +1,6 @@
 //! Resolves the initial membership of a new cluster through DNS or a discovery registry.
 
-use baton_client::Domain;
-use batond_base::config::{Bootstrap, Config, Discovery, Url, is_same_address};
+use batond_base::config::{Bootstrap, Config, Discovery, Domain, Url, is_same_address};
 
 use super::BootError;
 use super::registry;
@@ -33,7 +32,12 @@ pub(super) async fn bootstrap(config: &Config) -> Result<Bootstrap, BootError> {
 
 /// Resolves the members from a domain's SRV records.
 async fn by_dns(config: &Config, domain: &Domain) -> Result<Bootstrap, String> {
-    let urls = domain.urls("etcd-server").await;
+    let resolver = baton_client::Domain {
+        name: domain.name.clone(),
+        cluster: domain.cluster.clone(),
+        nameserver: domain.nameserver,
+    };
+    let urls = resolver.urls("etcd-server").await;
     let urls = urls.map_err(|error| format!("--discovery-srv={}: {error}", domain.name))?;
     let own = &config.addresses.advertise_peers;
     let mut members = Vec::new();

@@ -10,7 +10,7 @@
 use std::time::Duration;
 
 use baton_cli_common::sanitize::url_list_error;
-use baton_client::{Client, Error, Get, Identity, Options, Put, Tls, Watch};
+use baton_client::{Client, Credentials, Error, Get, Identity, Options, Put, Tls, Watch};
 use batond_base::config::{Bootstrap, Config, Registry, member_id};
 
 /// Minimum keepalive interval. Servers disconnect clients that ping more often.
@@ -173,7 +173,10 @@ fn client(registry: &Registry) -> Result<Client, Error> {
         keep_alive: registry.keep_alive.max(KEEP_ALIVE_MIN),
         keep_alive_timeout: registry.keep_alive_timeout,
         tls,
-        credentials: registry.credentials.clone(),
+        credentials: registry.credentials.as_ref().map(|it| Credentials {
+            user: it.user.clone(),
+            password: it.password.clone(),
+        }),
         ..Options::default()
     };
     Client::with_options(&registry.endpoints, options)
