@@ -198,11 +198,18 @@ fn line(format: LogFormat, event: &Event<'_>, timestamp: &str) -> String {
     }
 }
 
-/// Formats the call site as `directory/file:line`.
+/// Formats the call site as `directory/file:line`. Log filters match on it, so the root directory
+/// of a server layer is named after the layer, not `src`.
 fn caller(metadata: &Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or("unknown");
     let start = file.rmatch_indices('/').nth(1).map_or(0, |(at, _)| at + 1);
-    format!("{}:{}", &file[start..], metadata.line().unwrap_or(0))
+    let (path, line) = (&file[start..], metadata.line().unwrap_or(0));
+    let package = metadata.module_path().and_then(|it| it.split("::").next());
+    let layer = package.and_then(|it| it.strip_prefix("batond_"));
+    match (layer, path.strip_prefix("src/")) {
+        (Some(layer), Some(file)) => format!("{layer}/{file}:{line}"),
+        _ => format!("{path}:{line}"),
+    }
 }
 
 fn json(text: &str) -> serde_json::Value {
