@@ -3,5 +3,6 @@
 
 pub mod core;
 pub mod maintenance;
+pub mod node;
 pub mod peer;
 pub mod raft;

@@ -22,6 +22,7 @@ use batond_coordination::inspect::monitoring::ProcessInfo;
 use batond_coordination::rpc::Limits;
 use batond_replication::core::Core;
 use batond_replication::maintenance::corruption_check::kv_hash;
+use batond_replication::node::{REMOVED_MEMBER_ERROR, REMOVED_MEMBER_HELP};
 use batond_storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
 use tokio::signal::unix::{SignalKind, signal};
@@ -42,7 +43,6 @@ use crate::api::transport::{
 };
 use crate::api::ui;
 use crate::api::v2::{self, V2};
-use crate::node::{REMOVED_MEMBER_ERROR, REMOVED_MEMBER_HELP};
 
 /// Interval for returning freed memory to the OS.
 const MEMORY_INTERVAL: Duration = Duration::from_secs(5);
@@ -390,7 +390,11 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
             http.add(ui::PREFIX, ui::into_handler(Box::new(members)));
         }
     }
-    let v2_watchers = Arc::clone(node.v2_watchers());
+    let v2_watchers = Arc::<v2::Watchers>::default();
+    node.observe(Box::new({
+        let v2_watchers = Arc::clone(&v2_watchers);
+        move |effects| v2_watchers.effects(effects)
+    }));
     if config.enable_v2 {
         let v2 = V2::new(
             core.clone(),

@@ -39,7 +39,7 @@ impl Reason {
             Self::NotAdmitted => {
                 "the cluster is running; waiting for its leader to admit this member under a new ID"
             }
-            Self::NotAdded => crate::node::REMOVED_MEMBER_HELP,
+            Self::NotAdded => batond_replication::node::REMOVED_MEMBER_HELP,
             Self::Migrating => {
                 "the other members are migrating from etcd, but this member's data directory has no etcd data; waiting. Restart \
                  this member with etcd's --data-dir and --migrate-from-etcd. If its data is lost, go back to etcd and remove \
@@ -90,7 +90,7 @@ impl Reason {
                  this member with its current data directory. If that is lost, see docs/recovery.md#a-member-has-lost-its-data"
             }
             Self::DataLost | Self::Stale => batond_storage::REPLACE_MEMBER_HELP,
-            Self::Twin => crate::node::lineage::TWIN_HELP,
+            Self::Twin => batond_replication::node::TWIN_HELP,
         }
     }
 }

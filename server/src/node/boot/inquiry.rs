@@ -8,6 +8,7 @@ use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, MembersResponse};
 use batond_base::config::{Config, Url};
+use batond_replication::node::founders;
 use batond_replication::peer::{self, PeerStream};
 use batond_storage::autopilot_files::Marker;
 use batond_storage::{Identity, Origin, inheritance};
@@ -24,7 +25,6 @@ use super::patrol::INTRODUCTION_INTERVAL;
 use super::responder::Responder;
 use super::survey::{INTERVAL, Survey};
 use super::{BootError, Host, disk, join_listener};
-use crate::node::founding::founders;
 
 /// Returns the member's new identity, or `None` if it starts with its data, which lists `members`.
 pub(super) async fn resolve(

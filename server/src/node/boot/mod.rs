@@ -33,6 +33,7 @@ use batond_base::telemetry::metrics::Calls;
 use batond_base::tls::Tls;
 use batond_base::{blocking, feature_level};
 use batond_replication::core::Identity;
+use batond_replication::node::{ClusterTokens, Node, NodeOptions, Parts, recovery};
 use batond_replication::raft::RaftOptions;
 use batond_storage::apply::apply_thread::ApplyThread;
 use batond_storage::autopilot_files::{Marker, retire};
@@ -46,7 +47,6 @@ use tokio::runtime::Handle;
 
 use crate::api::http::Handler;
 use crate::api::transport::{ConnectionLimiter, Listener, Server};
-use crate::node::{ClusterTokens, Node, NodeOptions, Parts, recovery};
 pub(super) use autopilot::init_on;
 use etcd_import::ImportError;
 use first_start::Membership;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, Purpose, call, reply};
+use batond_replication::node::TOKEN_MISMATCH;
 use batond_replication::peer::{Accept, PeerStream};
 use batond_storage::Identity;
 use batond_storage::autopilot_files::Marker;
@@ -15,7 +16,6 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::peer_query;
-use crate::node::peer_handler::TOKEN_MISMATCH;
 
 /// How long a member backs a claimant that has fallen silent, which may be loading its data.
 const BACKING_TIME: Duration = Duration::from_secs(30);

@@ -13,6 +13,7 @@ use baton_snapshot::{Database, Restored, Safeguards};
 use batond_base::config::{self, Action, Config};
 use batond_base::core_thread::pausable;
 use batond_replication::core::Core;
+use batond_replication::node::Node;
 use batond_replication::peer::{Accept, PeerNet, PeerStream};
 use batond_storage::backup::Backup;
 use batond_storage::wal::{Driver, Log, LogOptions, OpenError};
@@ -29,7 +30,7 @@ use super::server_log::ServerLog;
 use super::{SimNet, Volumes};
 use crate::api::transport::Listener;
 use crate::node::boot::{self, BootError, Host};
-use crate::node::{Node, process};
+use crate::node::process;
 
 /// A machine of the [`SimNet`] that dials its peers by URL. Clones share the same host.
 #[derive(Clone)]

@@ -9,6 +9,8 @@ use std::time::Duration;
 
 use baton_state_machine::ValueCacheLimits;
 use batond_base::config::Config;
+use batond_replication::node::recovery::SMALL_STORE_BYTES;
+use batond_replication::node::{Node, NodeOptions, Parts};
 use batond_replication::raft::seeded;
 use batond_storage::wal::{Driver, Log, LogOptions};
 use batond_storage::{Identity, MemStore, SimDisk};
@@ -20,8 +22,6 @@ use tokio::sync::watch;
 
 use super::SimNet;
 use crate::node::boot;
-use crate::node::recovery::SMALL_STORE_BYTES;
-use crate::node::{Node, NodeOptions, Parts};
 
 /// Cluster ID of all simulated members.
 pub const CLUSTER_ID: u64 = 0xba70;

@@ -13,11 +13,11 @@ use baton_proto::peer::member_change::Kind;
 use batond_base::blocking;
 use batond_base::config::Config;
 use batond_replication::core::Core;
+use batond_replication::node::Founding;
 use batond_storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
 
 use super::BootError;
-use crate::node::founding::Founding;
 pub(in crate::node) use init::init_on;
 
 const RESIZE_RETRY_INTERVAL: Duration = Duration::from_secs(5);

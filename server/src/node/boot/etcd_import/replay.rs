@@ -9,12 +9,11 @@ use std::sync::Arc;
 
 use baton_proto::log::Command;
 use baton_state_machine::{State, Table, ValueCacheLimits};
+use batond_replication::node::recovery;
 use batond_storage::StateStore;
 use batond_storage::etcd::Tail;
 use batond_storage::watch::ring::RingLimits;
 use batond_storage::watch::{History, Ring};
-
-use crate::node::recovery;
 
 /// The entries whose effects a database lacks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

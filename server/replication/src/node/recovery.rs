@@ -7,8 +7,6 @@ use std::time::Duration;
 use baton_proto::log::{self, StoredMembership};
 use baton_proto::peer::{FetchSnapshot, Frame, Purpose, frame};
 use baton_state_machine::{Loading, State, Table, ValueCacheLimits};
-use batond_replication::peer::Peers;
-use batond_replication::raft;
 use batond_storage::load::invalid;
 use batond_storage::salvage::Salvage;
 use batond_storage::wal::{Log, LogId};
@@ -17,12 +15,14 @@ use tokio::sync::oneshot;
 
 use super::NodeOptions;
 use super::lineage::is_state_foreign;
+use crate::peer::Peers;
+use crate::raft;
 
 /// Number of rows to read ahead: about a megabyte.
 const READ_AHEAD_ROWS: usize = 4096;
 
 /// A store below this size loads so fast that its member gains nothing from voting earlier.
-pub(super) const SMALL_STORE_BYTES: u64 = 1 << 20;
+pub const SMALL_STORE_BYTES: u64 = 1 << 20;
 
 /// The applied state and its log position.
 pub(super) struct Recovered {
@@ -72,7 +72,7 @@ pub(super) async fn recover(
 }
 
 /// Whether a member that `may` start Raft before it loads the keys of `store` does so.
-pub(super) fn defers_keys(may: bool, store: &dyn StateStore) -> bool {
+pub fn defers_keys(may: bool, store: &dyn StateStore) -> bool {
     may && store.disk_bytes() >= SMALL_STORE_BYTES
 }
 
@@ -248,7 +248,7 @@ async fn fetch(
 }
 
 /// Loads the applied state from the store, reading the next batch of rows while processing the current one.
-pub(crate) async fn load(store: &dyn StateStore, values: ValueCacheLimits) -> io::Result<State> {
+pub async fn load(store: &dyn StateStore, values: ValueCacheLimits) -> io::Result<State> {
     let view = store.snapshot();
     let mut loading = Loading::keeping(values);
     for table in [Table::Rev, Table::Meta] {

@@ -6,11 +6,11 @@ use baton_proto::log::Publish;
 use baton_proto::log::command::Op;
 use batond_base::incarnation::Incarnation;
 use batond_base::new_cluster;
-use batond_replication::core::Core;
-use batond_replication::core::proposal::INTERNAL_CALLER;
 use tokio::time::{Instant, sleep};
 
 use super::NodeOptions;
+use crate::core::Core;
+use crate::core::proposal::INTERNAL_CALLER;
 
 /// Pause while this member waits for other founders.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -9,8 +9,6 @@ use baton_proto::log::command::Op;
 use baton_proto::peer::Hello;
 use baton_state_machine::State;
 use batond_base::incarnation::Incarnation;
-use batond_replication::core::{Core, Identity};
-use batond_replication::peer::{Lineage, LineageConflict};
 use batond_storage::REPLACE_MEMBER_HELP;
 use batond_storage::autopilot_files::Marker;
 use batond_storage::wal::{Log, Payload};
@@ -18,8 +16,11 @@ use prost::Message;
 
 use super::NodeOptions;
 use super::recovery::Recovered;
+use crate::core::{Core, Identity};
+use crate::peer::{Lineage, LineageConflict};
 
-pub(super) const TWIN_HELP: &str = "See docs/recovery.md#a-member-has-lost-its-data";
+/// Advice for the operator of a member that has bootstrapped a second cluster.
+pub const TWIN_HELP: &str = "See docs/recovery.md#a-member-has-lost-its-data";
 
 /// Size of one read from the WAL.
 const READ_BYTES: usize = 1 << 20;

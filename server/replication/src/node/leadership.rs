@@ -7,13 +7,14 @@ use baton_proto::log::command::Op;
 use baton_state_machine::{State, cost};
 use batond_base::chaos::{Point, reach};
 use batond_base::core_thread::pausable;
-use batond_replication::core::proposal::INTERNAL_CALLER;
-use batond_replication::core::{Core, Leadership, ProposeError};
 use batond_storage::FAILED_DISK_HELP;
 use batond_storage::apply::activity::Activity;
 use batond_storage::apply::lessor::Lessor;
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
+
+use crate::core::proposal::INTERNAL_CALLER;
+use crate::core::{Core, Leadership, ProposeError};
 
 /// Number of leases that a new leader loads between yields. No heartbeat is sent during a batch.
 const LEASE_BATCH: usize = 4096;

@@ -12,12 +12,13 @@ use baton_state_machine::OlderHistory;
 use batond_base::core_thread::{self, Paused};
 use batond_base::time_slice::TimeSlice;
 use batond_base::turns;
-use batond_replication::core::Core;
 use batond_storage::apply::apply_loop::ApplyLoop;
 use batond_storage::load;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
+
+use crate::core::Core;
 
 /// Time after the member is ready in which it leaves the CPU to catching up and to its returning clients.
 const HISTORY_DELAY: Duration = Duration::from_secs(1);

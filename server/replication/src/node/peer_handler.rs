@@ -16,12 +16,6 @@ use baton_proto::peer::{
 use batond_base::chaos::{Point, reach};
 use batond_base::core_thread::pausable;
 use batond_base::log_throttle::LogThrottle;
-use batond_replication::core::{Core, Shared};
-use batond_replication::maintenance::corruption_check::{kv_hash, monitor};
-use batond_replication::peer::{
-    Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer,
-};
-use batond_replication::raft::{self, ChangeMembersError, Proposed, ReadRequester};
 use batond_storage::apply::lessor::Lessor;
 use futures_util::StreamExt;
 use parking_lot::Mutex;
@@ -29,12 +23,16 @@ use tokio::runtime::Handle;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::lineage;
+use crate::core::{Core, Shared};
+use crate::maintenance::corruption_check::{kv_hash, monitor};
+use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
+use crate::raft::{self, ChangeMembersError, Proposed, ReadRequester};
 
 /// How long a membership query waits for quorum. The caller's own timeout is not much longer.
 const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The refusal for a joining member of another cluster.
-pub(super) const TOKEN_MISMATCH: &str = "the peer has a different --initial-cluster-token";
+pub const TOKEN_MISMATCH: &str = "the peer has a different --initial-cluster-token";
 
 /// The values of `--initial-cluster-token` that tell this cluster from a new one at the same addresses.
 #[derive(Clone, Debug, Default)]
@@ -71,7 +69,7 @@ struct Member {
 
 impl Acceptor {
     /// Must be called within the runtime that is to carry the traffic.
-    pub fn new(
+    pub(super) fn new(
         core: Core,
         lessor: Arc<Lessor>,
         tokens: ClusterTokens,

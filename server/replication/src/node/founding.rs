@@ -5,12 +5,13 @@ use baton_proto::etcdserverpb::{
 };
 use baton_proto::peer::member_change::Kind;
 use baton_state_machine::ROOT;
-use batond_replication::core::proposal::{INTERNAL_CALLER, Proposal};
-use batond_replication::core::{Core, ProposeError};
 use tokio::time::sleep;
 
+use crate::core::proposal::{INTERNAL_CALLER, Proposal};
+use crate::core::{Core, ProposeError};
+
 /// Returns the number of members that a creation waits for. Three tolerate the loss of one disk.
-pub(super) fn founders(expected_size: u32) -> usize {
+pub fn founders(expected_size: u32) -> usize {
     expected_size.min(3) as usize
 }
 
