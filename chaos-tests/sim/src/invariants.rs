@@ -66,14 +66,14 @@ impl Invariants {
         let (Some(core), Some(log)) = (&vitals.core, &vitals.log) else {
             return None;
         };
-        let view = core.view();
+        let view = core.membership().raft_view();
         // After a WAL failure or the end of Raft, a member may report a term that it neither persisted nor sent.
         if vitals.failed.is_some() || view.failed {
             return None;
         }
         self.looks += 1;
         let member = core.member_id();
-        let status = core.raft_status();
+        let status = core.membership().raft_status();
         let now = RaftPosition {
             start,
             leads: view.leads,
@@ -126,7 +126,7 @@ impl Invariants {
             for entry in entries.unwrap_or_default() {
                 self.committed(member, &entry);
             }
-            for hash in core.state_hashes().since(from) {
+            for hash in core.maintenance().state_hashes().since(from) {
                 if hash.id.index.is_multiple_of(SAMPLED) {
                     self.samples.push((machine, hash));
                 }

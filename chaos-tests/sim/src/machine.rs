@@ -206,7 +206,7 @@ impl Machine {
         if let Some(process) = self.process.take() {
             // The real server persists the membership on every change.
             if let (Some(members), Some(core)) = (&mut self.joined, process.vitals().core) {
-                members.clone_from(&core.peer_urls().borrow());
+                members.clone_from(&core.membership().peer_urls().borrow());
             }
             process.vitals.lock().clone_from(&MemberVitals::default());
         }
@@ -338,7 +338,7 @@ async fn live(
         vitals.log = Some(log);
     }
     let listener = start_services(&world, &node);
-    let mut removed = node.core().removed();
+    let mut removed = node.core().membership().removed();
     let was_removed = tokio::select! {
         biased;
         () = stop.notified() => false,

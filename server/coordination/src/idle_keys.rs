@@ -118,7 +118,7 @@ async fn round(
         let worked = started.elapsed();
         reading += worked;
         delete_all(core, &obsolete).await?;
-        core.yield_to_sessions(worked).await;
+        core.maintenance().yield_to_sessions(worked).await;
         tokio::task::yield_now().await;
     }
 }

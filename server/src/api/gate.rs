@@ -56,7 +56,7 @@ impl Gate {
         if self.phase() != Phase::Starting {
             return Ok(());
         }
-        let has_leader = || self.core.leadership().borrow().leader != 0;
+        let has_leader = || self.core.membership().leadership().borrow().leader != 0;
         // As with etcd, a script may send its first request before a new cluster's first election.
         if has_leader() || self.core.applied_index() == 0 {
             let limit = WAIT_TIMEOUTS * self.core.identity().election_timeout;

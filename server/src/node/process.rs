@@ -345,7 +345,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
         _ = stop_requested.wait_for(|requested| *requested) => return Ok(Exit::Stop),
     };
     let core = member.node.core().clone();
-    let mut differs = core.divergence();
+    let mut differs = core.health().divergence();
     let calls = Calls::new(config.extensive_metrics);
     let node = &member.node;
     let (lessor, auth) = (Arc::clone(node.lessor()), Arc::clone(node.auth()));
@@ -500,14 +500,14 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
     let exit = end(config, &core, &mut stop_requested, &mut differs).await;
     gate.enter(Phase::Stopping);
     if *stop_requested.borrow() {
-        pausable(async { core.announce_stop() }).await;
+        pausable(async { core.membership().announce_stop() }).await;
     }
     match exit {
         Exit::Stop => notify_supervisor("STOPPING=1"),
         Exit::Restart => clients.begin_shutdown(),
     }
     // Keep serving clients until a new leader can take their requests, then let in-flight requests finish.
-    let is_only_voter = core.voters() == [core.member_id()];
+    let is_only_voter = core.membership().voters() == [core.member_id()];
     let drains = *stop_requested.borrow() && !*differs.borrow() && !is_only_voter;
     // A new leader needs two renewals of each lease before it can tell a late one, so it could not pace the drain.
     let drains_first = drains && handlers.limiter.needs_long_drain();
@@ -515,7 +515,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
         member.node.hand_over().await;
     }
     if drains {
-        let has_transfer_failed = !drains_first && core.is_leader();
+        let has_transfer_failed = !drains_first && core.membership().is_leader();
         tokio::select! {
             () = clients.drain(&handlers.limiter, member.node.lessor().congestion()) => {}
             _ = differs.wait_for(|differs| *differs) => {}
@@ -548,7 +548,7 @@ pub(super) async fn end(
 ) -> Exit {
     tokio::select! {
         _ = stop_requested.wait_for(|requested| *requested) => Exit::Stop,
-        rejoins = core.until_removed() => {
+        rejoins = core.membership().until_removed() => {
             if rejoins && mark_removed(config) {
                 return Exit::Restart;
             }
@@ -578,7 +578,7 @@ pub(super) fn mark_removed(config: &Config) -> bool {
 async fn until_leaderless(core: &Core) {
     loop {
         tokio::time::sleep(2 * core.identity().election_timeout).await;
-        if core.leadership().borrow().leader == 0 {
+        if core.membership().leadership().borrow().leader == 0 {
             return;
         }
     }
@@ -737,7 +737,7 @@ async fn release_free_memory() -> Infallible {
 }
 
 async fn count_leader_changes(core: Core) {
-    let mut leadership = core.leadership();
+    let mut leadership = core.membership().leadership();
     let mut last_term = None;
     loop {
         // A leader that falls silent and returns in the same term is not a change.

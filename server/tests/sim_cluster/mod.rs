@@ -179,7 +179,7 @@ impl Cluster {
     pub fn compare_hashes(&self) {
         let mut seen = self.hashes.lock();
         for (id, core) in self.cores() {
-            for hash in core.state_hashes().since(0) {
+            for hash in core.maintenance().state_hashes().since(0) {
                 let first = seen.entry(hash.id.index).or_insert(hash);
                 assert_eq!(hash, *first, "the state of member {id} has diverged");
             }
@@ -210,7 +210,7 @@ impl Cluster {
 
     pub fn leader(&self) -> u64 {
         let cores = self.cores();
-        let leader = cores.iter().find(|(_, core)| core.is_leader());
+        let leader = cores.iter().find(|(_, core)| core.membership().is_leader());
         leader.expect("the cluster has a leader").0
     }
 }
@@ -278,7 +278,7 @@ pub fn with_seeds<F: Future<Output = ()>>(seeds: u64, scenario: impl Fn(u64, Arc
 
 /// Waits until the member knows a leader other than `old`, and returns that leader.
 pub async fn successor(core: &Core, old: u64) -> u64 {
-    let mut leadership = core.leadership();
+    let mut leadership = core.membership().leadership();
     let elected = leadership.wait_for(|l| l.leader != 0 && l.leader != old);
     elected.await.expect("the member is running").leader
 }

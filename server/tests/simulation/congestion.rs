@@ -59,7 +59,7 @@ impl Session {
 
 fn narrowed(cluster: &Cluster) -> Vec<u64> {
     let cores = cluster.cores().into_iter();
-    let narrowed = cores.filter(|(_, core)| core.load().window_share() < 1.0);
+    let narrowed = cores.filter(|(_, core)| core.health().load().window_share() < 1.0);
     narrowed.map(|(id, _)| id).collect()
 }
 

@@ -31,7 +31,7 @@ pub async fn under_load(cluster: &Arc<Cluster>) -> [u64; 3] {
 }
 
 pub async fn until_out_of_service(core: &Core, expected: bool) {
-    let mut is_out = core.out_of_service();
+    let mut is_out = core.health().out_of_service();
     let reached = timeout(15 * ELECTION, is_out.wait_for(|it| *it == expected));
     reached.await.expect("the verdict changes").unwrap();
 }
@@ -82,7 +82,7 @@ fn a_member_stays_out_of_service_until_its_disk_recovers() {
         let core = cluster.core(follower).unwrap();
         cluster.disks(follower).slow_down(3 * ELECTION);
         until_out_of_service(&core, true).await;
-        let mut is_out = core.out_of_service();
+        let mut is_out = core.health().out_of_service();
         assert!(
             timeout(60 * ELECTION, is_out.wait_for(|it| !it))
                 .await
@@ -115,7 +115,13 @@ fn the_overview_of_another_member_names_the_unhealthy_one() {
 fn no_member_leaves_when_all_disks_are_slow() {
     with_seeds(3, |seed, cluster| async move {
         under_load(&cluster).await;
-        let watch = |(_, core): (u64, Core)| (core.out_of_service(), core.raft_status().term, core);
+        let watch = |(_, core): (u64, Core)| {
+            (
+                core.health().out_of_service(),
+                core.membership().raft_status().term,
+                core,
+            )
+        };
         let before = Vec::from_iter(cluster.cores().into_iter().map(watch));
         for delay in [2 + seed as u32, 0] {
             for id in 1..=MEMBERS {
@@ -127,7 +133,10 @@ fn no_member_leaves_when_all_disks_are_slow() {
         }
         for (is_out, term, core) in before {
             assert_eq!(
-                (is_out.has_changed().unwrap(), core.raft_status().term),
+                (
+                    is_out.has_changed().unwrap(),
+                    core.membership().raft_status().term
+                ),
                 (false, term)
             );
         }
@@ -143,7 +152,7 @@ fn a_hung_member_that_the_quorum_needs_reports_the_problem_but_stays_in_service(
         }
         cluster.disks(roles[0]).hang(true);
         sleep(12 * ELECTION).await;
-        let report = cluster.core(roles[0]).unwrap().health_report();
+        let report = cluster.core(roles[0]).unwrap().health().report();
         assert!(
             report.problem.contains("WAL") && !report.is_out_of_service,
             "{report:?}"

@@ -24,7 +24,7 @@ async fn put(core: &Core, key: &str) -> Result<(), ProposeError> {
 
 /// Returns the leader and the term as seen by `member`.
 fn leader_and_term(cluster: &Cluster, member: u64) -> (u64, u64) {
-    let status = cluster.core(member).unwrap().raft_status();
+    let status = cluster.core(member).unwrap().membership().raft_status();
     (status.leader, status.term)
 }
 
@@ -33,14 +33,19 @@ fn leader_and_term(cluster: &Cluster, member: u64) -> (u64, u64) {
 fn a_rejoining_member_does_not_disrupt_the_leader() {
     with_seeds(5, |_, cluster| async move {
         let leader = cluster.leader();
-        let term = cluster.core(leader).unwrap().raft_status().term;
+        let term = cluster
+            .core(leader)
+            .unwrap()
+            .membership()
+            .raft_status()
+            .term;
         let isolated = leader % MEMBERS + 1;
         cluster.isolate(isolated);
         sleep(20 * ELECTION).await;
         cluster.heal();
         sleep(5 * ELECTION).await;
         for (id, core) in cluster.cores() {
-            let status = core.raft_status();
+            let status = core.membership().raft_status();
             assert_eq!((status.leader, status.term), (leader, term), "member {id}");
         }
     });
@@ -72,13 +77,15 @@ fn a_leader_partitioned_right_after_its_election_steps_down() {
         cluster.crash(cluster.leader()).await;
         let elected = loop {
             let mut cores = cluster.cores().into_iter();
-            if let Some((id, _)) = cores.find(|(id, c)| c.leadership().borrow().leader == *id) {
+            if let Some((id, _)) =
+                cores.find(|(id, c)| c.membership().leadership().borrow().leader == *id)
+            {
                 break id;
             }
             sleep(Duration::from_micros(50)).await;
         };
         cluster.isolate(elected);
-        let mut leadership = cluster.core(elected).unwrap().leadership();
+        let mut leadership = cluster.core(elected).unwrap().membership().leadership();
         let stepped_down = leadership.wait_for(|l| l.leader != elected);
         let stepped_down = timeout(5 * ELECTION, stepped_down).await;
         assert!(stepped_down.is_ok(), "seed {seed}: member {elected}");
@@ -148,7 +155,12 @@ fn a_leader_that_accepts_no_connections_still_serves() {
 fn renewals_reach_a_leader_that_accepts_no_connections() {
     with_seeds(5, |_, cluster| async move {
         let leader = cluster.leader();
-        let term = cluster.core(leader).unwrap().raft_status().term;
+        let term = cluster
+            .core(leader)
+            .unwrap()
+            .membership()
+            .raft_status()
+            .term;
         let renewals = || {
             let followers = cluster.cores().into_iter().filter(|(id, _)| *id != leader);
             let renew = call::Question::LeaseRenew(LeaseRenewRequest {
@@ -158,7 +170,7 @@ fn renewals_reach_a_leader_that_accepts_no_connections() {
             });
             let renewals = followers.map(|(_, core)| {
                 let renew = renew.clone();
-                async move { core.forward_to_leader(renew).await }
+                async move { core.leases().forward_to_leader(renew).await }
             });
             timeout(ELECTION, join_all(renewals))
         };
@@ -287,9 +299,12 @@ fn a_new_leader_can_transfer_leadership_at_once() {
         cluster.disks(third).slow_down(ELECTION / 20);
         let onwards = async {
             successor(&second, first.member_id()).await;
-            second.transfer_leader(third).await
+            second.membership().transfer_leader(third).await
         };
-        let (_, next) = tokio::join!(first.transfer_leader(second.member_id()), onwards);
+        let (_, next) = tokio::join!(
+            first.membership().transfer_leader(second.member_id()),
+            onwards
+        );
         assert_eq!(next, Ok(third), "seed {seed}");
     });
 }
@@ -348,7 +363,7 @@ fn a_stopping_leader_hands_over_although_any_two_followers_have_just_gone() {
         let member = cluster.members.lock().get_mut(&leader).unwrap().node.take();
         let member = member.unwrap();
         member.hand_over().await;
-        let next = member.core().raft_status().leader;
+        let next = member.core().membership().raft_status().leader;
         assert!([follower(2), follower(3)].contains(&next), "seed {seed}");
     });
 }

@@ -168,13 +168,13 @@ fn the_lease_clock_stops_while_the_leader_has_no_quorum() {
         let core = cluster.core(leader).unwrap();
         let put = core.propose(INTERNAL_CALLER, put_request("key"));
         assert!(timeout(TICK, put).await.is_err());
-        let term = core.term().await;
+        let term = core.membership().term().await;
         sleep(TTL * (2 + seed as u32)).await;
         let returned = Instant::now();
         for id in followers().take(MEMBERS as usize / 2) {
             cluster.start_member(id).await;
         }
-        let mut leadership = core.leadership();
+        let mut leadership = core.membership().leadership();
         let leadership = *leadership.wait_for(|it| it.leader != 0).await.unwrap();
         assert_eq!(leadership.term, term);
         lease.client = LeaseClient::new(serve(&cluster, leader));

@@ -62,13 +62,13 @@ fn lease_expiry_is_proposed_once_while_the_leader_has_no_quorum() {
     with_seeds(2, |seed, cluster| async move {
         let leader_id = cluster.leader();
         let leader = cluster.core(leader_id).unwrap();
-        let term = leader.raft_status().term;
+        let term = leader.membership().raft_status().term;
         let grant = LeaseGrantRequest { id: 7, ttl: 2 };
         leader
             .propose(INTERNAL_CALLER, grant)
             .await
             .expect("a grant");
-        let before = leader.raft_status().applied;
+        let before = leader.membership().raft_status().applied;
         // The expiry is proposed before the leader can notice that it has lost quorum.
         sleep(Duration::from_millis(1500)).await;
         for id in (1..=MEMBERS).filter(|id| *id != leader_id) {
@@ -80,7 +80,7 @@ fn lease_expiry_is_proposed_once_while_the_leader_has_no_quorum() {
             cluster.start_member(id).await;
         }
         sleep(5 * ELECTION).await;
-        let status = leader.raft_status();
+        let status = leader.membership().raft_status();
         assert!(leader.state().read().lease(7).is_none());
         // Each new leader appends one blank entry.
         let new_terms = status.term - term;
@@ -146,7 +146,12 @@ impl Cluster {
 
     /// Writes until the leader has purged entries that the partitioned `member` needs.
     async fn purge_beyond(&self, member: u64) {
-        let applied_index = self.core(member).unwrap().raft_status().applied;
+        let applied_index = self
+            .core(member)
+            .unwrap()
+            .membership()
+            .raft_status()
+            .applied;
         while self.purged(self.leader()) <= Some(applied_index) {
             self.put(100).await;
             sleep(ELECTION).await;
@@ -250,7 +255,11 @@ fn forwarded_proposals_wait_for_the_flush_backlog_of_the_leader() {
             key: vec![0; usize::try_from(QUEUE_BYTES_MAX).unwrap()].into(),
             value: None,
         };
-        cluster.core(leader).unwrap().remove_rows(vec![rows]);
+        cluster
+            .core(leader)
+            .unwrap()
+            .maintenance()
+            .remove_rows(vec![rows]);
         let waiting = timeout(ELECTION, put()).await;
         assert!(waiting.is_err(), "{waiting:?}");
     });
@@ -289,7 +298,7 @@ impl Cluster {
     /// Returns how many entries a member's applied index is behind the leader's.
     fn lag(&self, member: u64) -> u64 {
         let [leader, member] = [self.leader(), member].map(|id| self.core(id).unwrap());
-        leader.raft_status().applied - member.raft_status().applied
+        leader.membership().raft_status().applied - member.membership().raft_status().applied
     }
 }
 
@@ -426,14 +435,19 @@ fn a_member_that_lost_acknowledged_entries_stops_without_disrupting_the_leader()
             member.disks.log = log;
             member.disks.state = state;
         }
-        let term = cluster.core(leader).unwrap().raft_status().term;
+        let term = cluster
+            .core(leader)
+            .unwrap()
+            .membership()
+            .raft_status()
+            .term;
         cluster.start_member(victim).await;
         cluster.put(1).await;
         sleep(ELECTION).await;
         assert!(cluster.has_lost_entries(victim));
         let core = cluster.core(leader).unwrap();
         core.read_barrier().await.expect("a linearizable read");
-        assert_eq!(core.raft_status().term, term);
+        assert_eq!(core.membership().raft_status().term, term);
     });
 }
 
@@ -509,7 +523,7 @@ fn a_lost_enqueue_does_not_keep_the_key_of_a_later_call() {
         let core = cluster.core(leader).unwrap();
         grant_leases(&core, &[1, 2]).await;
         let holder = enter(&cluster.wait_queues(leader), "job", 2).await.unwrap();
-        let term = core.raft_status().term;
+        let term = core.membership().raft_status().term;
         let lagging = leader % MEMBERS + 1;
         cluster.net.cut(|a, b| a == lagging && b == leader);
         let queues = cluster.wait_queues(lagging);
@@ -523,7 +537,11 @@ fn a_lost_enqueue_does_not_keep_the_key_of_a_later_call() {
         cluster.heal();
         let again = timeout(60 * ELECTION, enter(&queues, "job", 1));
         let waiting = again.await.expect("the link is restored").unwrap();
-        assert_eq!(core.raft_status().term, term, "the leader still leads");
+        assert_eq!(
+            core.membership().raft_status().term,
+            term,
+            "the leader still leads"
+        );
         drop(waiting);
         sleep(20 * ELECTION).await;
         core.read_barrier().await.expect("a linearizable read");
@@ -540,7 +558,7 @@ fn calls_cancelled_without_a_leader_leak_no_tasks_or_keys() {
         grant_leases(&core, &[1]).await;
         cluster.net.cut(|_, _| true);
         let isolated = leader % MEMBERS + 1;
-        let mut leadership = cluster.core(isolated).unwrap().leadership();
+        let mut leadership = cluster.core(isolated).unwrap().membership().leadership();
         leadership.wait_for(|l| l.leader == 0).await.unwrap();
         let tasks = tokio::runtime::Handle::current().metrics();
         let running = tasks.num_alive_tasks();

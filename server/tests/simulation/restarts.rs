@@ -34,7 +34,7 @@ async fn with_large_store(cluster: &Cluster) -> [u64; 4] {
     let followers = [0, 1, 2, 3].map(|nth| (leader + nth) % MEMBERS + 1);
     sleep(ELECTION).await;
     let first = cluster.core(followers[0]).unwrap();
-    first.state_view().await.unwrap();
+    first.maintenance().state_view().await.unwrap();
     followers
 }
 
@@ -131,7 +131,7 @@ fn a_member_that_was_slow_to_load_is_in_service_once_it_is_ready() {
         until_out_of_service(&core, true).await;
         cluster.disks(loading).hang_flusher(false);
         cluster.publish(&cluster.options(loading, 0)).await;
-        assert!(!core.is_out_of_service());
+        assert!(!core.health().is_out_of_service());
     });
 }
 
@@ -141,7 +141,7 @@ async fn crash_leader_with_tail(cluster: &Cluster, tail: u64) -> u64 {
     let old = cluster.leader();
     let [follower, ..] = with_large_store(cluster).await;
     let core = cluster.core(old).unwrap();
-    core.state_view().await.unwrap();
+    core.maintenance().state_view().await.unwrap();
     cluster.disks(old).state.sync().unwrap();
     cluster.disks(old).hang_flusher(true);
     let put = |n| core.propose(INTERNAL_CALLER, put_request(format!("old/{n}")));

@@ -12,7 +12,10 @@ fn each_command_takes_effect_once_and_in_few_entries_although_the_leader_fails()
         let leader = cluster.leader();
         let core = cluster.core(leader % MEMBERS + 1).unwrap();
         core.read_barrier().await.unwrap();
-        let (revision, index) = (core.state().read().revision(), core.raft_status().applied);
+        let (revision, index) = (
+            core.state().read().revision(),
+            core.membership().raft_status().applied,
+        );
         match seed % 3 {
             0 => {}
             1 => cluster.isolate(leader),
@@ -25,7 +28,7 @@ fn each_command_takes_effect_once_and_in_few_entries_although_the_leader_fails()
         core.read_barrier().await.unwrap();
         assert_eq!(core.state().read().revision(), revision + 200);
         // One entry would not be light.
-        let entries = core.raft_status().applied - index;
+        let entries = core.membership().raft_status().applied - index;
         assert!((2..20).contains(&entries), "{entries} entries");
     });
 }

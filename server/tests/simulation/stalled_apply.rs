@@ -182,7 +182,10 @@ fn a_new_leader_renews_before_it_has_caught_up() {
         let old = cluster.leader();
         let new = old % MEMBERS + 1;
         stall(&cluster, new, |_| {}).await;
-        assert_eq!(core(&cluster, old).transfer_leader(new).await, Ok(new));
+        assert_eq!(
+            core(&cluster, old).membership().transfer_leader(new).await,
+            Ok(new)
+        );
         hold(&cluster, TTL / 3).await;
         resume(&cluster, new).await;
         assert!(exists(&cluster, new, LEASE));

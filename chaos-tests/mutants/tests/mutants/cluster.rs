@@ -294,7 +294,10 @@ fn a_member_that_catches_up_by_snapshot_under_load_equals_the_leader() {
             let successor = behind % MEMBERS + 1;
             cluster.disks(successor).hang_flusher(true);
             put(&core, "unflushed").await;
-            core.transfer_leader(successor).await.expect("a new leader");
+            core.membership()
+                .transfer_leader(successor)
+                .await
+                .expect("a new leader");
             cluster.heal();
             tokio::time::sleep(3 * ELECTION).await;
             cluster.disks(successor).hang_flusher(false);
@@ -339,7 +342,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
             let renew = async {
                 for _ in 0..4 {
                     tokio::time::sleep(ELECTION).await;
-                    core.renew_local(&lessor, &[7], None).await;
+                    core.leases().renew_local(&lessor, &[7], None).await;
                 }
                 assert_eq!(cluster.leader(), id, "the leader changed");
                 hang_flushers(false);
@@ -473,7 +476,7 @@ fn concurrent_member_additions_both_take_effect() {
             stabilize(&cluster).await;
             let add = async |id, after| {
                 tokio::time::sleep(Duration::from_millis(after)).await;
-                core.change_members(new_member(id)).await
+                core.membership().change(new_member(id)).await
             };
             let (one, other) = tokio::join!(add(71, 0), add(72, 100));
             one.and(other).expect("both are added");
@@ -491,10 +494,17 @@ fn a_member_removed_while_partitioned_learns_of_its_removal() {
             let away = follower(&cluster);
             cluster.isolate(away);
             tokio::time::sleep(2 * ELECTION).await;
-            let removed = leader(&cluster).change_members(Kind::Remove(away)).await;
+            let removed = leader(&cluster)
+                .membership()
+                .change(Kind::Remove(away))
+                .await;
             removed.expect("the member is removed");
             cluster.heal();
-            let mut removal = cluster.core(away).expect("the member is running").removed();
+            let mut removal = cluster
+                .core(away)
+                .expect("the member is running")
+                .membership()
+                .removed();
             let removal = removal.wait_for(|removal| *removal);
             tokio::time::timeout(10 * ELECTION, removal).await.is_ok()
         })
@@ -513,7 +523,7 @@ fn a_joining_member_does_not_bootstrap_its_own_cluster() {
             let started = start(&options, &Disks::new(13), &cluster.net, fatal).await;
             let (node, _) = started.expect("the member starts");
             tokio::time::sleep(5 * ELECTION).await;
-            !node.core().is_leader()
+            !node.core().membership().is_leader()
         })
     });
 }
@@ -546,7 +556,7 @@ fn is_detected(mutant: Mutant, on_leader: bool) {
         let core = leader(&cluster);
         let evicted = || -> Vec<u64> {
             let cores = cluster.cores().into_iter();
-            let evicted = cores.filter(|(_, core)| *core.divergence().borrow());
+            let evicted = cores.filter(|(_, core)| *core.health().divergence().borrow());
             evicted.map(|(id, _)| id).collect()
         };
         assert!(evicted().is_empty(), "a false alarm");

@@ -115,7 +115,7 @@ impl Operator {
         self.size = if self.size == 3 { 5 } else { 3 };
         self.fleet.resize(leader, self.size);
         self.require("the cluster is resized", |it| {
-            let size = |host: &Member| it.fleet.core(*host)?.expected_size();
+            let size = |host: &Member| it.fleet.core(*host)?.membership().expected_size();
             it.members.iter().all(|host| size(host) == Some(it.size))
         })
         .await?;

@@ -160,9 +160,9 @@ impl Operator {
         ids.len() == hosts.len()
             && cores().all(|core| {
                 core.is_ready()
-                    && core.voters().len() == self.size
-                    && core.voters().iter().all(|id| ids.contains(id))
-                    && core.expected_size() == Some(self.size)
+                    && core.membership().voters().len() == self.size
+                    && core.membership().voters().iter().all(|id| ids.contains(id))
+                    && core.membership().expected_size() == Some(self.size)
             })
     }
 
@@ -178,7 +178,11 @@ impl Operator {
     }
 
     fn leader(&self) -> Option<Member> {
-        let leads = |host: &Member| self.fleet.core(*host).is_some_and(|it| it.is_leader());
+        let leads = |host: &Member| {
+            self.fleet
+                .core(*host)
+                .is_some_and(|it| it.membership().is_leader())
+        };
         self.members.iter().copied().find(leads)
     }
 

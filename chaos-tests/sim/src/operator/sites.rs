@@ -101,7 +101,7 @@ impl Operator {
     fn ids_and_terms(&self) -> BTreeMap<u64, u64> {
         let cores = self.members.iter().filter_map(|it| self.fleet.core(*it));
         cores
-            .map(|it| (it.member_id(), it.leadership().borrow().term))
+            .map(|it| (it.member_id(), it.membership().leadership().borrow().term))
             .collect()
     }
 
@@ -113,7 +113,14 @@ impl Operator {
             ));
         }
         let cores = self.members.iter().filter_map(|it| self.fleet.core(*it));
-        let urls = cores.flat_map(|it| it.peer_urls().borrow().clone().into_values().flatten());
+        let urls = cores.flat_map(|it| {
+            it.membership()
+                .peer_urls()
+                .borrow()
+                .clone()
+                .into_values()
+                .flatten()
+        });
         let urls = BTreeSet::from_iter(urls);
         if let Some(host) = staging
             .iter()

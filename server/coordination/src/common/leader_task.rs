@@ -8,7 +8,7 @@ use batond_replication::core::Core;
 /// A deposed leader may not know it yet, and a new leader's state may lag, so `work` must guard its writes with conditions.
 pub(crate) async fn while_leader<F: Future<Output = ()>>(core: &Core, work: impl Fn() -> F) {
     let _ = core.ready().wait_for(|is_ready| *is_ready).await;
-    let (mut leadership, member) = (core.leadership(), core.member_id());
+    let (mut leadership, member) = (core.membership().leadership(), core.member_id());
     loop {
         let elected = leadership.wait_for(|now| now.leader == member);
         let Ok(term) = elected.await.map(|now| now.term) else {

@@ -65,10 +65,12 @@ impl<'a> Cluster<'a> {
     fn add_status(&self, member: &mut pb::ClusterMember) {
         let (core, id) = (self.core, member.id);
         let Some(report) = self.reports.get(&id) else {
-            member.last_contact_ms = self.contact_ms(id).or(core.since_probed(id).map(millis));
+            member.last_contact_ms = self
+                .contact_ms(id)
+                .or(core.health().since_probed(id).map(millis));
             return;
         };
-        let leader = *core.reported_leader().borrow();
+        let leader = *core.health().reported_leader().borrow();
         let is_corrupt = core
             .state()
             .read()
@@ -76,7 +78,7 @@ impl<'a> Cluster<'a> {
             .contains(&(id, AlarmType::Corrupt));
         let newest = self.reports.values().map(|it| it.applied).max();
         member.reachable = true;
-        member.leader = id == leader.unwrap_or(core.raft_status().leader);
+        member.leader = id == leader.unwrap_or(core.membership().raft_status().leader);
         member.healthy = report.problem.is_empty() && !is_corrupt && self.has_leader(id, report);
         // The report of an earlier release is empty.
         member.lag = newest
@@ -99,7 +101,7 @@ impl<'a> Cluster<'a> {
 
     /// Whether a member and the leader hear from each other, as far as their releases report it.
     fn has_leader(&self, id: u64, report: &HealthReport) -> bool {
-        let silence_max = millis(self.core.stall_threshold());
+        let silence_max = millis(self.core.health().stall_threshold());
         report.details.as_ref().is_none_or(|it| it.leader != 0)
             && self.contact_ms(id).is_none_or(|ms| ms < silence_max)
     }
@@ -140,7 +142,12 @@ impl<'a> Cluster<'a> {
         found.extend(self.self_checks());
         found.extend(self.alarms());
         let voters = self.voters().count();
-        if let Some(expected) = self.core.expected_size().filter(|it| *it != voters) {
+        if let Some(expected) = self
+            .core
+            .membership()
+            .expected_size()
+            .filter(|it| *it != voters)
+        {
             let voters = count(voters as u64, "voter");
             let message = format!("the cluster has {voters}, but autopilot expects {expected}");
             found.push(problems::of_cluster(
@@ -207,7 +214,7 @@ impl<'a> Cluster<'a> {
 
 /// Writes the failure tolerance. It comes from the periodic probes, so that a scrape never waits for a member that is down.
 pub(super) fn write_gauges(text: &mut Text, core: &Core) {
-    let cluster = Cluster::new(core, listed_members(core), core.recent_health_reports());
+    let cluster = Cluster::new(core, listed_members(core), core.health().recent_reports());
     let mut gauge = |name: &str, help: &str, value: usize| {
         text.family(name, "gauge", help);
         text.sample(name, &[], value);
@@ -217,6 +224,7 @@ pub(super) fn write_gauges(text: &mut Text, core: &Core) {
     gauge("baton_cluster_failure_tolerance", help, tolerance);
     let help = "Autopilot's expected size, or else the number of voters, healthy or not.";
     let expected = core
+        .membership()
         .expected_size()
         .unwrap_or_else(|| cluster.voters().count());
     gauge("baton_cluster_expected_voters", help, expected);
@@ -224,7 +232,7 @@ pub(super) fn write_gauges(text: &mut Text, core: &Core) {
 
 fn listed_members(core: &Core) -> Vec<pb::ClusterMember> {
     // After a crash without quorum, the applied state can lag behind Raft's membership.
-    let voters = core.shared.raft.voters();
+    let voters = core.membership().voters();
     let state = core.state().read();
     let members = state.members().iter();
     let members = members.map(|(id, member)| pb::ClusterMember {
@@ -249,7 +257,7 @@ fn listed_members(core: &Core) -> Vec<pb::ClusterMember> {
 /// Returns a member's health, or `None` if the member is unreachable.
 async fn health_of(core: &Core, member: u64) -> Option<HealthReport> {
     let is_mixed = feature_level::of_cluster(&core.state().read()) < WITH_HEALTH_REPORTS;
-    let reply = timeout(PROBE_TIMEOUT, core.detailed_health_of(member)).await;
+    let reply = timeout(PROBE_TIMEOUT, core.health().detailed_report_of(member)).await;
     match reply.ok()? {
         Ok(report) => Some(report),
         // An earlier release reports nothing, but a refusal is a response too.

@@ -33,7 +33,7 @@ pub async fn get(
         Cluster::probe(core)
     );
     // A member is out of service only while its peers have quorum.
-    let has_quorum = matches!(barrier, Ok(Ok(()))) || core.is_out_of_service();
+    let has_quorum = matches!(barrier, Ok(Ok(()))) || core.health().is_out_of_service();
     let viewer = Viewer::local(coordinator, caller).await?;
     let survey = coordinator.survey().await?;
     let backup = Backup::last(core).await;
@@ -48,7 +48,7 @@ pub async fn get(
         } else {
             0
         }),
-        expected_size: core.expected_size().unwrap_or(0) as u32,
+        expected_size: core.membership().expected_size().unwrap_or(0) as u32,
         backup_age_ms: backup.filter(|it| it.is_complete).map(|it| millis(it.age)),
         store_bytes,
         quota_bytes: core.identity().quota_bytes.unwrap_or(0),
@@ -85,10 +85,11 @@ pub async fn quorum(
     _: pb::GetQuorumRequest,
 ) -> Result<pb::Quorum, RpcError> {
     let core = coordinator.core();
-    let problems = match core.raft_status().leader != 0 || core.is_out_of_service() {
-        true => Vec::new(),
-        false => Cluster::probe(core).await.outage(),
-    };
+    let problems =
+        match core.membership().raft_status().leader != 0 || core.health().is_out_of_service() {
+            true => Vec::new(),
+            false => Cluster::probe(core).await.outage(),
+        };
     Ok(pb::Quorum { problems })
 }
 

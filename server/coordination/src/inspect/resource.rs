@@ -23,15 +23,7 @@ pub(super) fn member(core: &Core, id: u64) -> Resource {
         .members()
         .get(&id)
         .map(|it| it.name.clone());
-    let unapplied = || {
-        core.shared
-            .peers
-            .lineage()
-            .lock()
-            .unapplied_names
-            .get(&id)
-            .cloned()
-    };
+    let unapplied = || core.membership().unapplied_name(id);
     let name = applied.filter(|it| !it.is_empty()).or_else(unapplied);
     new(Kind::Member, name.unwrap_or_else(|| format!("{id:x}")))
 }

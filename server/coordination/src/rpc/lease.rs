@@ -56,11 +56,16 @@ impl Ids {
 impl Renew for Context {
     /// Renews one or more leases locally or through the leader, retrying across leader changes.
     async fn renew_all(&self, ids: &[i64]) -> Result<Vec<i64>, RpcError> {
-        let timer = self.core.time_renewals();
+        let timer = self.core.leases().time_renewals();
         let attempts = async {
             loop {
-                let ttls = match self.core.is_leader() {
-                    true => self.core.renew_local(&self.lessor, ids, None).await,
+                let ttls = match self.core.membership().is_leader() {
+                    true => {
+                        self.core
+                            .leases()
+                            .renew_local(&self.lessor, ids, None)
+                            .await
+                    }
                     false => Box::pin(self.renew_at_leader(ids)).await,
                 };
                 if let Some(ttls) = ttls {
@@ -68,7 +73,7 @@ impl Renew for Context {
                 }
                 tokio::time::sleep(RETRY_DELAY).await;
                 // Each attempt sends Raft a message, and thousands of them would delay the election.
-                let mut leadership = self.core.leadership();
+                let mut leadership = self.core.membership().leadership();
                 let _ = Box::pin(leadership.wait_for(|l| l.leader != 0)).await;
             }
         };
@@ -158,7 +163,7 @@ impl Context {
         tokio::select! {
             biased;
             renewed = self.renewals.renew(self, id, ttl) => renewed,
-            () = self.core.until_renewal_retry(attempt_timeout) => Err(RpcError::AwaitingLeader),
+            () = self.core.leases().until_renewal_retry(attempt_timeout) => Err(RpcError::AwaitingLeader),
         }
     }
 
@@ -174,7 +179,7 @@ impl Context {
 
     /// Renews without this member's Raft, which a hung disk blocks. Never returns while this member is in service.
     async fn renew_at_reported_leader(&self, ids: &[i64]) -> Vec<i64> {
-        let mut reported = self.core.reported_leader();
+        let mut reported = self.core.health().reported_leader();
         loop {
             let leader = reported
                 .wait_for(Option::is_some)
@@ -189,7 +194,7 @@ impl Context {
                     more_ids: more.to_vec(),
                 });
                 if let Ok(reply::Answer::LeaseRenew(reply)) =
-                    Box::pin(self.core.forward_renewal(leader, question)).await
+                    Box::pin(self.core.leases().forward_renewal(leader, question)).await
                 {
                     return [vec![reply.ttl], reply.more_ttls].concat();
                 }
@@ -199,10 +204,10 @@ impl Context {
     }
 
     async fn renew_at_leader(&self, ids: &[i64]) -> Option<Vec<i64>> {
-        let term = self.core.term().await;
+        let term = self.core.membership().term().await;
         let forward = |id: i64, more_ids: Vec<i64>| async move {
             let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term, more_ids });
-            match self.core.forward_to_leader(question).await {
+            match self.core.leases().forward_to_leader(question).await {
                 Ok(reply::Answer::LeaseRenew(reply)) => Some(reply),
                 _ => None,
             }
@@ -227,15 +232,15 @@ impl Context {
     pub async fn remaining(&self, id: i64) -> Result<Option<i64>, RpcError> {
         let attempts = async {
             loop {
-                if self.core.is_leader() {
-                    let remaining = self.core.remaining_local(&self.lessor, id).await;
+                if self.core.membership().is_leader() {
+                    let remaining = self.core.leases().remaining_local(&self.lessor, id).await;
                     if let Some(remaining) = remaining {
                         return remaining.map(|left| left.as_secs().cast_signed());
                     }
                 } else {
                     let question = call::Question::LeaseRemaining(LeaseRemainingRequest { id });
                     if let Ok(reply::Answer::LeaseRemaining(reply)) =
-                        self.core.forward_to_leader(question).await
+                        self.core.leases().forward_to_leader(question).await
                     {
                         return reply.found.then_some(reply.remaining);
                     }

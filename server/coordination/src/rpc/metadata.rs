@@ -46,7 +46,7 @@ impl Context {
             Deduplication::OnApply => request_id(metadata)?,
             _ => Bytes::new(),
         };
-        let status = core.raft_status();
+        let status = core.membership().raft_status();
         if status.is_learner && !(R::ROW.is_served_by_learner)(request.get_ref()) {
             return Err(RpcError::NotForLearner);
         }
@@ -55,11 +55,11 @@ impl Context {
             return Err(RpcError::InvalidClientApiVersion);
         }
         // A member is out of service only while its peers have quorum.
-        if requires_leader(metadata) && status.leader == 0 && !core.is_out_of_service() {
+        if requires_leader(metadata) && status.leader == 0 && !core.health().is_out_of_service() {
             return Err(RpcError::NoLeader);
         }
         let caller = request.extensions().get::<Caller>();
-        let limits = &core.shared.auth.rate_limits;
+        let limits = &core.auth().rate_limits;
         if let Some(caller) = caller
             && !limits.is_empty()
             && R::ROW.is_rate_limited(request.get_ref())
@@ -153,10 +153,10 @@ pub(crate) fn require_leader(metadata: &mut MetadataMap) {
 
 /// Whether this member refuses an RPC because it is out of service.
 pub fn is_out_of_service_for(core: &Core, method: Method) -> bool {
-    core.is_out_of_service()
+    core.health().is_out_of_service()
         && match method.out_of_service {
             OutOfService::Served => false,
-            OutOfService::Renewal => !core.serves_renewals(),
+            OutOfService::Renewal => !core.leases().serves_renewals(),
             OutOfService::Refused => true,
         }
 }
@@ -165,7 +165,7 @@ pub fn is_out_of_service_for(core: &Core, method: Method) -> bool {
 /// missing for three election timeouts.
 pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
     let election_timeout = core.identity().election_timeout;
-    let leadership = core.leadership();
+    let leadership = core.membership().leadership();
     let leader_lost = async {
         if requires_leader {
             leader_lost(leadership, election_timeout * 3).await;
@@ -177,7 +177,7 @@ pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
     tokio::select! {
         _ = stopping.wait_for(|stopping| *stopping) => RpcError::Stopped,
         () = leader_lost => RpcError::LeaderLost,
-        () = core.until_clients_must_leave() => RpcError::OutOfService,
+        () = core.health().until_clients_must_leave() => RpcError::OutOfService,
     }
 }
 

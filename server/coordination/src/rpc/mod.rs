@@ -50,11 +50,7 @@ impl Context {
     /// Creates a context with its own compactor, admission control and lease ID generator.
     pub fn new(core: Core, lessor: Arc<Lessor>, auth: Arc<Auth>, limits: Limits) -> Self {
         Self {
-            compactor: Arc::new(Compactor::new(
-                limits.compaction_pace,
-                core.pins().clone(),
-                core.shared.removal.clone(),
-            )),
+            compactor: Arc::new(core.maintenance().compactor(limits.compaction_pace)),
             admission: Admission::new(core.clone()),
             lease_ids: Arc::new(lease::Ids::new(core.seed())),
             renewals: Arc::default(),

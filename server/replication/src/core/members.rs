@@ -14,6 +14,7 @@ use baton_proto::peer::{
 };
 use batond_base::config::MemberRules;
 use batond_base::feature_level;
+use tokio::sync::watch;
 
 use super::autopilot::stored_size;
 use super::{Core, Leadership, ProposeError};
@@ -45,21 +46,27 @@ enum ChangeOutcome {
     Unknown,
 }
 
-impl Core {
+/// The members and their leader, as this member sees them, and the changes to both.
+#[derive(Clone, Copy)]
+pub struct Membership<'a> {
+    pub(super) core: &'a Core,
+}
+
+impl Membership<'_> {
     /// Changes the membership and returns the resulting members.
     ///
     /// # Errors
     /// See [`MembersError`].
-    pub async fn change_members(&self, change: Kind) -> Result<Vec<Member>, MembersError> {
-        let mut stopping = self.stopping();
-        let limit = self.shared.identity.request_timeout;
+    pub async fn change(self, change: Kind) -> Result<Vec<Member>, MembersError> {
+        let mut stopping = self.core.stopping();
+        let limit = self.core.shared.identity.request_timeout;
         tokio::select! {
             biased;
-            changed = self.change_until_known(&change) => changed?,
+            changed = self.core.change_until_known(&change) => changed?,
             _ = stopping.wait_for(|stopping| *stopping) => return Err(ProposeError::Stopped.into()),
             () = tokio::time::sleep(limit) => return Err(ProposeError::Timeout.into()),
         }
-        let state = self.state().read();
+        let state = self.core.state().read();
         // A removed member may never receive the entry that removes it.
         let stay = state
             .members()
@@ -68,6 +75,29 @@ impl Core {
         Ok(stay.cloned().collect())
     }
 
+    /// Whether the member `id` was permanently removed from the cluster.
+    pub fn was_removed(self, id: u64) -> bool {
+        self.core.shared.membership.lock().removed.contains(&id)
+    }
+
+    /// Watches the peer URLs of all members.
+    pub fn peer_urls(self) -> watch::Receiver<BTreeMap<u64, Vec<String>>> {
+        self.core.shared.peers.members()
+    }
+
+    /// Becomes true once this member is known to have been removed from the cluster.
+    pub fn removed(self) -> watch::Receiver<bool> {
+        self.core.shared.peers.removed()
+    }
+
+    /// Returns the name that a member has published in an entry that is not applied here yet.
+    pub fn unapplied_name(self, id: u64) -> Option<String> {
+        let lineage = self.core.shared.peers.lineage();
+        lineage.lock().unapplied_names.get(&id).cloned()
+    }
+}
+
+impl Core {
     async fn change_until_known(&self, change: &Kind) -> Result<(), MembersError> {
         // A leader of an earlier release would misread the change, and for example add an observer as a learner.
         let level = level_of(change);
@@ -155,13 +185,8 @@ impl Core {
         }
     }
 
-    /// Whether the member `id` was permanently removed from the cluster.
-    pub fn was_removed(&self, id: u64) -> bool {
-        self.shared.membership.lock().removed.contains(&id)
-    }
-
     /// Waits until this member is promoted, if `is_joining` accepts its node. Otherwise returns at once.
-    pub async fn wait_until_voter(&self, is_joining: fn(&Node) -> bool) {
+    pub(crate) async fn wait_until_voter(&self, is_joining: fn(&Node) -> bool) {
         let mut applied = self.shared.applied.clone();
         let voted = applied.wait_for(|_| {
             let joining = joining(&self.shared.membership.lock(), is_joining);
@@ -171,11 +196,11 @@ impl Core {
     }
 
     /// While this member leads, promotes each joining member to voter as soon as it has caught up. Never returns.
-    pub async fn promote_new_members(self) {
+    pub(crate) async fn promote_new_members(self) {
         let mut tick = tokio::time::interval(self.shared.identity.election_timeout / 5);
         loop {
             tick.tick().await;
-            if !self.is_leader() {
+            if !self.membership().is_leader() {
                 continue;
             }
             let (base, ids) = {
@@ -203,7 +228,7 @@ impl Core {
     ///
     /// # Errors
     /// See [`ChangeMembersError`]. `Overtaken` is retried and never returned.
-    pub async fn change_members_local(
+    pub(crate) async fn change_members_local(
         &self,
         term: u64,
         change: &Kind,
@@ -221,7 +246,7 @@ impl Core {
                         .identity()
                         .autopilot
                         .as_ref()
-                        .map(|_| self.expected_size().unwrap_or(usize::MAX)),
+                        .map(|_| self.membership().expected_size().unwrap_or(usize::MAX)),
                     connected: &|id| self.shared.peers.connected_for(id),
                     progress: &|id| self.shared.raft.progress(id),
                 };
@@ -239,8 +264,8 @@ impl Core {
                 self.shared.membership.lock().log_id
             };
             if removes(change, self.member_id())
-                && let Some(&to) = self.successors().first()
-                && self.transfer_leader(to).await.is_ok()
+                && let Some(&to) = self.membership().successors().first()
+                && self.membership().transfer_leader(to).await.is_ok()
             {
                 // The new leader removes this member, which avoids waiting for an election timeout.
                 return Err(ChangeMembersError::NotLeader);
@@ -252,7 +277,7 @@ impl Core {
                         index,
                     });
                 }
-                Err(ChangeMembersError::Overtaken) if self.is_leader() => {
+                Err(ChangeMembersError::Overtaken) if self.membership().is_leader() => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 Err(ChangeMembersError::Overtaken) => return Err(ChangeMembersError::NotLeader),

@@ -1,35 +1,45 @@
-//! [`Core`], the handle through which services propose, read and query the cluster. Each group of operations has its own file.
+//! [`Core`], the handle through which the layers above reach the replicated state. Raft, the state
+//! store and the flusher are not part of its interface.
+//!
+//! | Task | Entry points | Code |
+//! | --- | --- | --- |
+//! | Propose | [`Core::admit_op`], [`Core::propose`] | `overload/write.rs`, `propose.rs` |
+//! | Read | [`Core::read_barrier`], [`Core::state`] | `read.rs`, `overload/read.rs`, [`scan`] |
+//! | Renew leases | [`Core::leases`] | `leases.rs` |
+//! | Follow or change the members | [`Core::membership`] | `members.rs`, `leadership.rs` |
+//! | Monitor | [`Core::health`] | `health/` |
+//! | Back up, compact and defragment | [`Core::maintenance`] | `maintenance.rs` |
 
 pub mod admission;
 mod autopilot;
-mod defrag;
 mod health;
 mod leadership;
+mod leases;
+mod maintenance;
 mod members;
 pub mod overload;
 pub mod proposal;
 mod propose;
 mod propose_batch;
 mod propose_error;
-mod read_barrier;
-pub mod read_index;
+mod read;
+mod read_index;
 mod reserve;
 pub mod scan;
 mod status;
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use baton_proto::log::{self, Caller};
-use baton_state_machine::{ApplyError, RowChange, Size};
+use baton_proto::log;
 use batond_base::auth::Auth;
 use batond_base::config::{Autopilot, MemberRules};
 use batond_base::incarnation::Incarnation;
 use batond_base::state_lock::StateLock;
 use batond_base::telemetry::metrics::RequestTimes;
-use batond_storage::apply::apply_loop::state_view;
+use batond_storage::StateStore;
+use batond_storage::apply::apply_loop::ApplyLoop;
 use batond_storage::apply::delete_notify::DeleteNotifier;
 use batond_storage::apply::lessor::LeaseView;
 use batond_storage::apply::pending_proposals::PendingProposals;
@@ -39,19 +49,22 @@ use batond_storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use batond_storage::state_digest::StateDigests;
 use batond_storage::state_hash::StateHashes;
 use batond_storage::watch::{History, WatchHub};
-use batond_storage::{Snapshot, StateStore};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
-use crate::core::read_index::ReadRounds;
+use crate::core::read_index::{ReadRounds, Rounds};
 use crate::peer::Peers;
 use crate::raft::Raft;
 
 pub use crate::core::read_index::ReadError;
 pub use crate::raft::Leadership;
 pub use batond_storage::apply::pending_proposals::Committed;
-pub use leadership::{ForwardError, TransferError};
-pub use members::MembersError;
+pub use health::Health;
+pub use leadership::TransferError;
+pub use leases::{ForwardError, Leases};
+pub use maintenance::Maintenance;
+pub use members::{MembersError, Membership};
 pub use propose_error::ProposeError;
 pub use status::RaftStatus;
 
@@ -79,85 +92,177 @@ pub struct Identity {
 }
 
 /// The components of a running member, shared by all clones of its [`Core`].
-pub struct Shared {
+struct Shared {
     /// The IDs and limits of this member.
-    pub identity: Identity,
+    identity: Identity,
     /// The applied state. See [`Core::state`] for the locking rules.
-    pub state: Arc<StateLock>,
+    state: Arc<StateLock>,
     /// The applied leases, users and roles, which stay readable while the state is locked.
-    pub lease_view: Arc<LeaseView>,
+    lease_view: Arc<LeaseView>,
     /// The reader for every key-value pair that has not been compacted.
-    pub history: Arc<History>,
+    history: Arc<History>,
     /// The index of this member's watchers.
-    pub hub: Arc<WatchHub>,
+    hub: Arc<WatchHub>,
     /// Wakes local waiters when a key is deleted.
-    pub wakes: Arc<DeleteNotifier>,
+    wakes: Arc<DeleteNotifier>,
     /// This member's proposals that are waiting for their outcome.
-    pub waiters: Arc<PendingProposals>,
+    waiters: Arc<PendingProposals>,
     /// The state hashes of the most recent entries.
-    pub hashes: Arc<StateHashes>,
+    hashes: Arc<StateHashes>,
     /// Computes the state digests that members compare, in the background.
-    pub digests: Arc<StateDigests>,
+    digests: Arc<StateDigests>,
     /// This member's local authentication state.
-    pub auth: Arc<Auth>,
+    auth: Arc<Auth>,
     /// The revisions that in-flight reads protect from compaction.
-    pub pins: Arc<ReadPins>,
+    pins: Arc<ReadPins>,
     /// The pass that is removing compacted revisions, if any.
-    pub removal: Arc<Removal>,
+    removal: Arc<Removal>,
     /// Whether this member has diverged from its peers.
-    pub differs: watch::Receiver<bool>,
+    differs: watch::Receiver<bool>,
     /// The handle on this member's Raft node.
-    pub raft: Raft,
+    raft: Raft,
     /// The other members, and the streams to them.
-    pub peers: Peers,
+    peers: Peers,
     /// Queues work on the flusher, the only writer of the state store.
-    pub flusher: Flusher,
-    /// Held during [`Core::reclaim`].
-    pub rewriting: Arc<tokio::sync::Mutex<()>>,
+    flusher: Flusher,
+    /// Held during [`Maintenance::reclaim`].
+    rewriting: Arc<tokio::sync::Mutex<()>>,
     /// The state store, which can lag behind the applied state.
-    pub store: Arc<dyn StateStore>,
+    store: Arc<dyn StateStore>,
     /// The current leader, as this member sees it.
-    pub leadership: watch::Receiver<Leadership>,
+    leadership: watch::Receiver<Leadership>,
     /// The ID of the last applied Raft log entry, if any.
-    pub applied: watch::Receiver<Option<log::LogId>>,
+    applied: watch::Receiver<Option<log::LogId>>,
     /// The membership as of the last applied entry. It is updated under the state's lock.
-    pub membership: Arc<Mutex<log::StoredMembership>>,
+    membership: Arc<Mutex<log::StoredMembership>>,
     /// The highest commit index seen so far.
-    pub committed: AtomicU64,
+    committed: AtomicU64,
     /// Set when this member raises the `NOSPACE` alarm because of its quota.
-    pub has_raised_nospace: AtomicBool,
-    /// See [`Core::announce_stop`].
-    pub is_stop_requested: AtomicBool,
+    has_raised_nospace: AtomicBool,
+    /// See [`Membership::announce_stop`].
+    is_stop_requested: AtomicBool,
     /// See [`Core::is_leaving`].
-    pub is_leaving: AtomicBool,
+    is_leaving: AtomicBool,
     /// Requests ReadIndex rounds for linearizable reads.
-    pub rounds: ReadRounds,
+    rounds: ReadRounds,
     /// Set when the server begins to stop.
-    pub stopping: watch::Sender<bool>,
+    stopping: watch::Sender<bool>,
     /// Set once this member has seen a leader and published its attributes.
-    pub ready: watch::Sender<bool>,
+    ready: watch::Sender<bool>,
     /// The revision below which history may be physically removed.
-    pub compacted: watch::Receiver<i64>,
+    compacted: watch::Receiver<i64>,
     /// The hashes from before the last compactions.
-    pub compaction_hashes: Arc<CompactionHashes>,
+    compaction_hashes: Arc<CompactionHashes>,
     /// Request latency histograms by kind.
-    pub request_times: RequestTimes,
+    request_times: RequestTimes,
     /// The pools that bound the work in flight.
-    pub overload: overload::Overload,
+    overload: overload::Overload,
     /// The health state that decides whether this member is in service.
-    pub health: health::Health,
+    health: health::HealthState,
     /// Set before this member serves clients.
-    pub incarnation: OnceLock<Incarnation>,
+    incarnation: OnceLock<Incarnation>,
 }
 
 /// The handle on the cluster that all services share. Cloning is cheap.
 #[derive(Clone)]
 pub struct Core {
-    /// The components that all clones of this handle share.
-    pub shared: Arc<Shared>,
+    shared: Arc<Shared>,
 }
 
 impl Core {
+    /// Creates the handle. Also returns the sender for leadership changes and the future that serves read barriers.
+    pub(crate) fn new(
+        identity: Identity,
+        auth: Arc<Auth>,
+        apply_loop: &ApplyLoop,
+        raft: Raft,
+        peers: Peers,
+        (compacted, compaction_hashes): (watch::Receiver<i64>, Arc<CompactionHashes>),
+    ) -> (
+        Self,
+        watch::Sender<Leadership>,
+        impl Future<Output = ()> + use<>,
+    ) {
+        let (leadership_sender, leadership) = watch::channel(Leadership {
+            term: 0,
+            leader: 0,
+            since: Instant::now(),
+        });
+        let applied = apply_loop.applied.subscribe();
+        let (rounds, run_rounds) = ReadRounds::new(Rounds {
+            member_id: identity.member_id,
+            raft: raft.clone(),
+            peers: peers.clone(),
+            leadership: leadership.clone(),
+            applied: applied.clone(),
+            response_timeout: 2 * identity.election_timeout,
+        });
+        let shared = Shared {
+            overload: overload::Overload::new(identity.request_timeout),
+            identity,
+            // What the apply loop writes, the services read.
+            state: apply_loop.state.clone(),
+            lease_view: apply_loop.lease_view.clone(),
+            history: apply_loop.history.clone(),
+            hub: apply_loop.hub.clone(),
+            wakes: apply_loop.wakes.clone(),
+            waiters: apply_loop.waiters.clone(),
+            hashes: apply_loop.hashes.clone(),
+            auth,
+            pins: Arc::default(),
+            removal: apply_loop.removal.clone(),
+            digests: apply_loop.digests.clone(),
+            differs: apply_loop.diverged.subscribe(),
+            flusher: apply_loop.flusher.clone(),
+            rewriting: Arc::default(),
+            applied,
+            membership: apply_loop.membership.clone(),
+            raft,
+            peers,
+            store: apply_loop.store.clone(),
+            leadership,
+            committed: AtomicU64::new(0),
+            rounds,
+            stopping: watch::Sender::new(false),
+            ready: watch::Sender::new(false),
+            compacted,
+            compaction_hashes,
+            request_times: RequestTimes::default(),
+            has_raised_nospace: false.into(),
+            is_stop_requested: false.into(),
+            is_leaving: false.into(),
+            health: Default::default(),
+            incarnation: Default::default(),
+        };
+        let shared = Arc::new(shared);
+        (Self { shared }, leadership_sender, run_rounds)
+    }
+
+    /// Returns the lease operations.
+    pub fn leases(&self) -> Leases<'_> {
+        Leases { core: self }
+    }
+
+    /// Returns the operations on the members and their leader.
+    pub fn membership(&self) -> Membership<'_> {
+        Membership { core: self }
+    }
+
+    /// Returns the health of this member and its peers.
+    pub fn health(&self) -> Health<'_> {
+        Health { core: self }
+    }
+
+    /// Returns the operations on the state store.
+    pub fn maintenance(&self) -> Maintenance<'_> {
+        Maintenance { core: self }
+    }
+
+    /// Returns this member's local authentication state.
+    pub fn auth(&self) -> &Auth {
+        &self.shared.auth
+    }
+
     /// Returns the IDs and limits of this member.
     pub fn identity(&self) -> &Identity {
         &self.shared.identity
@@ -197,81 +302,14 @@ impl Core {
         self.shared.waiters.next_id()
     }
 
-    /// Returns the applied state. Hold its lock briefly, because it blocks the apply loop, and only in a
-    /// [pausable](batond_base::core_thread::pausable) future.
-    pub fn state(&self) -> &StateLock {
-        &self.shared.state
-    }
-
-    /// Returns the applied leases, users and roles, which stay readable while the state is locked.
-    pub fn lease_view(&self) -> &LeaseView {
-        &self.shared.lease_view
-    }
-
-    /// Checks that the caller's authentication is still valid in this member's current state.
-    ///
-    /// # Errors
-    /// The caller's password may have changed.
-    pub fn recheck_credentials(&self, caller: &Caller) -> Result<(), ApplyError> {
-        match self.shared.auth.has_valid_credentials(caller) {
-            true => Ok(()),
-            false => Err(ApplyError::AuthRevisionOld),
-        }
-    }
-
-    /// Returns the pins with which running reads protect their revisions from compaction.
-    pub fn pins(&self) -> &Arc<ReadPins> {
-        &self.shared.pins
-    }
-
-    /// Returns the state hashes of the most recent entries.
-    pub fn state_hashes(&self) -> &StateHashes {
-        &self.shared.hashes
-    }
-
-    /// Returns the reader for values that are not in memory.
-    pub fn history(&self) -> &Arc<History> {
-        &self.shared.history
-    }
-
-    /// Returns the registry of watches.
-    pub fn hub(&self) -> &Arc<WatchHub> {
-        &self.shared.hub
-    }
-
-    /// Returns the notifier that wakes waiters when a key is deleted.
-    pub fn delete_notifier(&self) -> &Arc<DeleteNotifier> {
-        &self.shared.wakes
+    /// Stops this member with a fatal error.
+    pub fn fail(&self, why: String) {
+        self.shared.raft.fail(why);
     }
 
     /// Becomes true when the server begins to stop.
     pub fn stopping(&self) -> watch::Receiver<bool> {
         self.shared.stopping.subscribe()
-    }
-
-    /// Watches the revision below which history may be physically removed.
-    pub fn compacted(&self) -> watch::Receiver<i64> {
-        self.shared.compacted.clone()
-    }
-
-    /// Returns the hashes from before the last compactions.
-    pub fn compaction_hashes(&self) -> &CompactionHashes {
-        &self.shared.compaction_hashes
-    }
-
-    /// Watches the peer URLs of all members.
-    pub fn peer_urls(&self) -> watch::Receiver<BTreeMap<u64, Vec<String>>> {
-        self.shared.peers.members()
-    }
-
-    /// Becomes true once this member is known to have been removed from the cluster.
-    pub fn removed(&self) -> watch::Receiver<bool> {
-        self.shared.peers.removed()
-    }
-
-    /// Becomes true once this member is found to have diverged from a majority of the members.
-    pub fn divergence(&self) -> watch::Receiver<bool> {
-        self.shared.differs.clone()
     }
 
     /// Whether this member has seen a leader and published its attributes.
@@ -284,27 +322,65 @@ impl Core {
         self.shared.ready.subscribe()
     }
 
-    /// Returns a consistent snapshot of the applied state, and the size of the key history in it.
-    ///
-    /// # Errors
-    /// If the state store fails.
-    pub async fn state_view(&self) -> std::io::Result<(Arc<dyn Snapshot>, Size)> {
-        state_view(self.state(), self.history(), &self.shared.flusher).await
-    }
-
     /// Returns the random seed of this run of the member.
     pub fn seed(&self) -> u64 {
         self.shared.raft.seed()
     }
 
     /// Waits while the flusher's backlog is large enough to stall the apply loop.
-    pub async fn apply_backpressure(&self) {
+    pub(crate) async fn apply_backpressure(&self) {
         self.shared.flusher.room(BACKLOG_BYTES_MAX).await;
     }
+}
 
-    /// Queues the removal of rows that compaction made unreachable. Call it under the state's write lock.
-    pub fn remove_rows(&self, rows: Vec<RowChange>) {
-        let generation = self.shared.history.ring().generation();
-        self.shared.flusher.write(rows, None, generation);
+/// The components, for the rest of this crate.
+impl Core {
+    pub(crate) fn raft(&self) -> &Raft {
+        &self.shared.raft
+    }
+
+    pub(crate) fn peers(&self) -> &Peers {
+        &self.shared.peers
+    }
+
+    pub(crate) fn flusher(&self) -> &Flusher {
+        &self.shared.flusher
+    }
+
+    pub(crate) fn store(&self) -> &dyn StateStore {
+        &*self.shared.store
+    }
+
+    pub(crate) fn digests(&self) -> &StateDigests {
+        &self.shared.digests
+    }
+
+    /// Watches the ID of the last applied entry.
+    pub(crate) fn applied(&self) -> watch::Receiver<Option<log::LogId>> {
+        self.shared.applied.clone()
+    }
+
+    /// Locks the membership as of the last applied entry.
+    pub(crate) fn applied_membership(&self) -> MutexGuard<'_, log::StoredMembership> {
+        self.shared.membership.lock()
+    }
+
+    pub(crate) fn is_defragmenting(&self) -> bool {
+        self.shared.rewriting.try_lock().is_err()
+    }
+
+    /// Whether this member has raised `NOSPACE` because of its quota since the last call.
+    pub(crate) fn take_raised_nospace(&self) -> bool {
+        let has_raised = &self.shared.has_raised_nospace;
+        has_raised.swap(false, Ordering::Relaxed)
+    }
+
+    /// Records the cluster's incarnation, unless it is known already.
+    pub(crate) fn set_incarnation(&self, incarnation: Incarnation) {
+        self.shared.incarnation.get_or_init(|| incarnation);
+    }
+
+    pub(crate) fn set_ready(&self) {
+        self.shared.ready.send_replace(true);
     }
 }

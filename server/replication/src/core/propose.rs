@@ -184,7 +184,7 @@ impl Core {
     }
 
     /// Fails all pending and future proposals.
-    pub fn end_proposals(&self) {
+    pub(crate) fn end_proposals(&self) {
         self.shared.stopping.send_replace(true);
         self.shared.waiters.stopped();
     }
@@ -429,7 +429,7 @@ impl Core {
     }
 
     /// Applies backpressure: waits while the flusher's queue exceeds the limit for new proposals.
-    pub async fn propose_backpressure(&self) {
+    pub(crate) async fn propose_backpressure(&self) {
         self.shared.flusher.room(QUEUE_BYTES_MAX).await;
     }
 }

@@ -23,7 +23,7 @@ const KEY_BATCH: usize = 1000;
 /// Saves checkpoints for as long as it is polled. Their cost stays in proportion to the rows that are written.
 pub(super) async fn run(core: &Core) {
     core.state().loaded().until_keys().await;
-    let flusher = &core.shared.flusher;
+    let flusher = core.flusher();
     // The generation of the state, and the number of written rows, at the last checkpoint.
     let mut last: Option<(u64, u64)> = None;
     loop {
@@ -37,7 +37,7 @@ pub(super) async fn run(core: &Core) {
             of_generation != generation || written - at_written > keys + ROWS_MIN
         });
         let has_room = || {
-            let free = core.free_disk_bytes();
+            let free = core.maintenance().free_disk_bytes();
             free.is_ok_and(|free| free > FREE_BYTES_MIN + keys * KEY_BYTES)
         };
         // `rows` omits the history that is not loaded yet.
@@ -61,7 +61,7 @@ async fn save(core: &Core, generation: u64) -> io::Result<()> {
     })
     .await;
     // The listing omits the keys that changed meanwhile, so those changes must be durable first.
-    let (view, view_generation) = core.shared.flusher.view().await?;
+    let (view, view_generation) = core.flusher().view().await?;
     if view_generation == generation {
         view.save_checkpoint(Checkpoint { began, ended, rows })
             .await?;

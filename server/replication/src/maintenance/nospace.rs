@@ -3,7 +3,6 @@
 //! An alarm does not record its cause. A member attributes it to the quota if the member raised it, found its own alarm at startup,
 //! or saw the store nearly full while it was raised. Any other alarm is an operator's, and stays.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -35,10 +34,7 @@ pub(super) async fn run(core: &Core) {
             (is_from_quota, room_since) = (false, None);
             continue;
         }
-        is_from_quota |= core
-            .shared
-            .has_raised_nospace
-            .swap(false, Ordering::Relaxed);
+        is_from_quota |= core.take_raised_nospace();
         let quota = core.identity().quota_bytes;
         if quota.is_some_and(|quota| used >= quota / 100 * ROOM_PERCENT) {
             (is_from_quota, room_since) = (true, None);

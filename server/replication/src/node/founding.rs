@@ -28,14 +28,14 @@ impl Founding {
     /// Returns once authentication is enabled and the other members have joined.
     pub(super) async fn complete(&self, core: &Core) {
         let pause = core.identity().election_timeout / 10;
-        while core.expected_size().is_none() {
+        while core.membership().expected_size().is_none() {
             if let Err(error) = self.configure(core).await {
                 tracing::warn!(error, "cannot configure the new cluster yet; retrying");
                 sleep(pause).await;
             }
         }
         tracing::info!("created the cluster; waiting for the other members to join");
-        while core.voters().len() < founders(self.expected_size) {
+        while core.membership().voters().len() < founders(self.expected_size) {
             sleep(pause).await;
         }
     }
@@ -47,7 +47,10 @@ impl Founding {
                 .map_err(|it| it.to_string())?;
         }
         // No member is admitted before this, so none can serve without authentication.
-        let resized = core.change_members(Kind::Resize(self.expected_size)).await;
+        let resized = core
+            .membership()
+            .change(Kind::Resize(self.expected_size))
+            .await;
         resized.map(drop).map_err(|it| it.to_string())
     }
 }

@@ -27,10 +27,10 @@ pub(super) async fn watch(
     leadership: Sender<Leadership>,
     fatal: Arc<dyn Fn(String) + Send + Sync>,
 ) {
-    let raft = core.shared.raft.clone();
+    let raft = core.raft().clone();
     let me = core.member_id();
     let silence_max = 2 * core.identity().election_timeout;
-    let mut applied = core.shared.applied.clone();
+    let mut applied = core.applied();
     // The term this member leads, and since when.
     let mut elected: Option<(u64, Instant)> = None;
     let mut leading = None;
@@ -158,7 +158,7 @@ async fn propose(core: &Core, lessor: &Lessor, expire: Expire) -> Result<(), Pro
         return is_committed.then_some(()).ok_or(ProposeError::Timeout);
     }
     core.caught_up().await.ok_or(ProposeError::Timeout)?;
-    let mut leadership = core.leadership();
+    let mut leadership = core.membership().leadership();
     let Expire {
         term, lease_ids, ..
     } = expire.clone();

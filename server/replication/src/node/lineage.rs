@@ -119,7 +119,7 @@ pub(super) fn update(lineage: &mut Lineage, identity: &Identity, state: &State) 
 
 /// Refuses a stream whose lineage conflicts with this member's. Stops this member if it is the one that has lost its data.
 pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::Result<()> {
-    let conflict = core.shared.peers.lineage().lock().conflict(hello);
+    let conflict = core.peers().lineage().lock().conflict(hello);
     let (from, me) = (hello.from, hello.to);
     match conflict {
         None => return Ok(()),
@@ -129,7 +129,7 @@ pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::
                  the cluster than that of member {me:x}. See docs/recovery.md#a-member-has-lost-its-data"
             )));
         }
-        Some(LineageConflict::DataLost) => core.shared.raft.fail_as_stale(format!(
+        Some(LineageConflict::DataLost) => core.raft().fail_as_stale(format!(
             "this member started without data, but member {from:x} knows that member {me:x} has already served in this cluster. \
              It may have lost votes and acknowledged writes, so it must not rejoin under the same member ID"
         )),
@@ -140,7 +140,7 @@ pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::
             );
             // Otherwise each restart would accept writes until the survivor dials this member.
             record(data_dir.map(Marker::twin).as_ref(), &finding);
-            core.shared.raft.fail(format!("{finding}. {TWIN_HELP}"));
+            core.raft().fail(format!("{finding}. {TWIN_HELP}"));
         }
     }
     Err(io::Error::other("this member has lost its data"))
@@ -151,5 +151,5 @@ pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::
 ///
 /// A member that joined has no such gap, because a quorum confirmed that it had not served. Its log is empty, without entry 0.
 pub(super) fn may_have_lost_data(core: &Core) -> bool {
-    core.shared.raft.has_only_initial_entries() && core.shared.peers.lineage().lock().is_new
+    core.raft().has_only_initial_entries() && core.peers().lineage().lock().is_new
 }

@@ -80,7 +80,7 @@ pub(super) async fn history(core: Core, background: Handle) -> io::Result<()> {
 
 /// Reads the older history on another thread, which pauses and ends with this task.
 async fn read_history(core: &Core, background: &Handle) -> io::Result<OlderHistory> {
-    let view = core.shared.store.snapshot();
+    let view = core.store().snapshot();
     let revision = core.state().read().history_from();
     let ((report, mut batches), mut began) = (mpsc::channel(1), Instant::now());
     let pace = move || {
@@ -94,7 +94,7 @@ async fn read_history(core: &Core, background: &Handle) -> io::Result<OlderHisto
     )]
     let older = background.spawn_blocking(move || load::history(&*view, revision, pace));
     while let Some(worked) = batches.recv().await {
-        core.yield_to_sessions(worked).await;
+        core.maintenance().yield_to_sessions(worked).await;
     }
     older.await?
 }
@@ -116,6 +116,6 @@ async fn restore_history(core: &Core, mut older: OlderHistory) -> io::Result<()>
         // This thread also serves clients. After a mere yield, each handshake and each step of a renewal would wait for a slice.
         tokio::time::sleep(began.elapsed().min(SLICE + core_thread::WRITE_WAIT_MAX)).await;
         turns::after_handshakes().await;
-        core.yield_to_sessions(SLICE).await;
+        core.maintenance().yield_to_sessions(SLICE).await;
     }
 }

@@ -14,7 +14,6 @@ pub mod recovery;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -26,7 +25,6 @@ use batond_base::auth::{Auth, AuthOptions};
 use batond_base::config::MetricNames;
 use batond_base::core_thread::{self, pausable};
 use batond_base::state_lock::StateLock;
-use batond_base::telemetry::metrics::RequestTimes;
 use batond_storage::apply::activity::Activity;
 use batond_storage::apply::apply_loop::{ApplyLoop, ApplyTimes, OnEffects};
 use batond_storage::apply::apply_thread::ApplyThread;
@@ -44,12 +42,9 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
-use crate::core::overload::Overload;
 use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::read_index::{ReadRounds, Rounds};
-use crate::core::{Core, Identity, Leadership, Shared};
+use crate::core::{Core, Identity};
 use crate::peer::{PeerNet, Peers};
 use crate::raft::{self, Raft, RaftOptions};
 pub use founding::{Founding, founders};
@@ -251,11 +246,10 @@ impl Node {
         )
         .await?;
         let run_timers = raft.clone().run(peers.clone());
-        let (core, leadership, run_rounds) = core(
+        let (core, leadership, run_rounds) = Core::new(
             identity,
             Arc::clone(&auth),
-            apply_loop,
-            store,
+            &apply_loop,
             raft.clone(),
             peers.clone(),
             (compacted, compaction_hashes),
@@ -266,11 +260,11 @@ impl Node {
             async move {
                 let error = tokio::select! {
                     biased;
-                    error = core.shared.digests.run(|worked| core.yield_to_sessions(worked)) => error,
+                    error = core.digests().run(|worked| core.maintenance().yield_to_sessions(worked)) => error,
                     Err(error) = load_history => error,
                 };
                 // The next start must read the damaged rows, or it would not rebuild them.
-                core.shared.store.snapshot().discard_checkpoint();
+                core.store().snapshot().discard_checkpoint();
                 fatal(format!(
                     "the state store is damaged: {error}. Restart the member to rebuild it"
                 ));
@@ -373,7 +367,7 @@ impl Node {
     pub async fn serve_ready(&self, options: &NodeOptions) {
         let core = &self.core;
         core.state().loaded().until_keys().await;
-        core.shared.raft.recovered().await;
+        core.raft().recovered().await;
         core.wait_until_voter(|node| node.joins).await;
         publish::publish(core, options).await;
         core.until_voter_or_standby().await;
@@ -389,7 +383,7 @@ impl Node {
         self.clear_divergence_alarm().await;
         self.activity.start(&options.metric_names);
         core.forget_startup_lag();
-        core.shared.ready.send_replace(true);
+        core.set_ready();
     }
 
     /// Clears the alarm of a member that had diverged and was resynchronized at this start.
@@ -401,7 +395,7 @@ impl Node {
             member_id,
             alarm: AlarmType::Corrupt.into(),
         };
-        while core.state().read().has_diverged(member_id) && !*core.divergence().borrow() {
+        while core.state().read().has_diverged(member_id) && !*core.health().divergence().borrow() {
             match core.propose(INTERNAL_CALLER, cleared).await {
                 Ok(_) => tracing::info!("this member is consistent with the majority again"),
                 Err(error) => tracing::warn!(%error, "cannot clear the CORRUPT alarm; retrying"),
@@ -411,12 +405,12 @@ impl Node {
 
     /// Transfers leadership if this member is the leader and has a successor.
     pub async fn hand_over(&self) {
-        self.core.hand_over(TRANSFER_TIMEOUT).await;
+        self.core.membership().hand_over(TRANSFER_TIMEOUT).await;
     }
 
     /// [Prepares the membership](Core::depart) for this member's exit. Returns whether it has left.
     pub async fn depart(&self) -> bool {
-        let term = || self.core.leadership().borrow().term;
+        let term = || self.core.membership().leadership().borrow().term;
         let before = term();
         let has_left = pausable(Box::pin(self.core.depart())).await;
         // A member that left may have transferred leadership to this one.
@@ -446,10 +440,10 @@ impl Node {
         };
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, decided).await;
         core.end_proposals();
-        core.shared.raft.shutdown().await;
+        core.raft().shutdown().await;
         // Flush the queued rows, so that a restart has little to replay.
-        let _ = core.shared.flusher.snapshot().await;
-        let settled = core.shared.flusher.settle();
+        let _ = core.flusher().snapshot().await;
+        let settled = core.flusher().settle();
         if !matches!(
             tokio::time::timeout(SETTLE_TIMEOUT, settled).await,
             Ok(Ok(()))
@@ -469,7 +463,7 @@ impl Node {
             task.abort();
         }
         self.core.end_proposals();
-        self.core.shared.raft.shutdown().await;
+        self.core.raft().shutdown().await;
     }
 }
 
@@ -542,71 +536,6 @@ fn apply_loop(
         values: options.values,
         thread,
     })
-}
-
-/// Builds the [`Core`]. Also returns the sender for leadership changes and the future that serves read barriers.
-fn core(
-    identity: Identity,
-    auth: Arc<Auth>,
-    apply_loop: Arc<ApplyLoop>,
-    store: Arc<dyn StateStore>,
-    raft: Raft,
-    peers: Peers,
-    (compacted, compaction_hashes): (watch::Receiver<i64>, Arc<CompactionHashes>),
-) -> (Core, watch::Sender<Leadership>, impl Future<Output = ()>) {
-    let (leadership_sender, leadership) = watch::channel(Leadership {
-        term: 0,
-        leader: 0,
-        since: Instant::now(),
-    });
-    let applied = apply_loop.applied.subscribe();
-    let (rounds, run_rounds) = ReadRounds::new(Rounds {
-        member_id: identity.member_id,
-        raft: raft.clone(),
-        peers: peers.clone(),
-        leadership: leadership.clone(),
-        applied: applied.clone(),
-        response_timeout: 2 * identity.election_timeout,
-    });
-    let shared = Shared {
-        overload: Overload::new(identity.request_timeout),
-        identity,
-        // What the apply loop writes, the services read.
-        state: apply_loop.state.clone(),
-        lease_view: apply_loop.lease_view.clone(),
-        history: apply_loop.history.clone(),
-        hub: apply_loop.hub.clone(),
-        wakes: apply_loop.wakes.clone(),
-        waiters: apply_loop.waiters.clone(),
-        hashes: apply_loop.hashes.clone(),
-        auth,
-        pins: Arc::default(),
-        removal: apply_loop.removal.clone(),
-        digests: apply_loop.digests.clone(),
-        differs: apply_loop.diverged.subscribe(),
-        flusher: apply_loop.flusher.clone(),
-        rewriting: Arc::default(),
-        applied,
-        membership: apply_loop.membership.clone(),
-        raft,
-        peers,
-        store,
-        leadership,
-        committed: AtomicU64::new(0),
-        rounds,
-        stopping: watch::Sender::new(false),
-        ready: watch::Sender::new(false),
-        compacted,
-        compaction_hashes,
-        request_times: RequestTimes::default(),
-        has_raised_nospace: false.into(),
-        is_stop_requested: false.into(),
-        is_leaving: false.into(),
-        health: Default::default(),
-        incarnation: Default::default(),
-    };
-    let shared = Arc::new(shared);
-    (Core { shared }, leadership_sender, run_rounds)
 }
 
 /// Takes the peer URLs from an applied membership, unless it predates the member `me`. Such

@@ -23,7 +23,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{RwLock, mpsc, oneshot};
 
 use super::lineage;
-use crate::core::{Core, Shared};
+use crate::core::Core;
 use crate::maintenance::corruption_check::{kv_hash, monitor};
 use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
 use crate::raft::{self, ChangeMembersError, Proposed, ReadRequester};
@@ -154,11 +154,11 @@ impl Acceptor {
                  then are not in the cluster, so it must stop",
                 hello.from
             );
-            self.core.shared.raft.fail_as_stale(why);
+            self.core.raft().fail_as_stale(why);
             return refused("this member has lost its data".to_owned());
         }
         // Before the addressee is checked, because all the members that the caller knows may have been replaced.
-        if self.core.was_removed(hello.from) {
+        if self.core.membership().was_removed(hello.from) {
             return removed();
         }
         let is_passed_on = hello.through == self.core.member_id() && !hello.passed_on;
@@ -177,7 +177,7 @@ impl Acceptor {
                 hello.version_min, hello.version_max
             ));
         }
-        let peers = &self.core.shared.peers;
+        let peers = self.core.peers();
         if is_passed_on {
             self.runtime.spawn(peers.clone().relay(hello, stream));
             return Ok(());
@@ -196,7 +196,7 @@ impl Acceptor {
             }
             Purpose::Append => {
                 let appends = async move {
-                    let Shared { raft, peers, .. } = &*this.core.shared;
+                    let (raft, peers) = (this.core.raft(), this.core.peers());
                     let peers = peers.clone();
                     let appends = stream.rx.inspect(move |_| peers.append_received());
                     raft.append_stream(appends, stream.tx).await;
@@ -214,15 +214,17 @@ impl Acceptor {
     /// Whether the caller was declared lost when this member was forced in place. Its clients reach
     /// this member too, so it must stop. A forced copy elsewhere is never dialed by its original.
     fn is_presumed_lost(&self, hello: &Hello) -> bool {
-        let lineage = self.core.shared.peers.lineage();
+        let lineage = self.core.peers().lineage();
         let is_lost = lineage.lock().lost_clusters.contains(&hello.cluster_id);
-        is_lost && hello.to == self.core.member_id() && self.core.was_removed(hello.from)
+        is_lost
+            && hello.to == self.core.member_id()
+            && self.core.membership().was_removed(hello.from)
     }
 
     /// Whether this is a single-member cluster that has never known `from`. A joining member is always added before it
     /// dials, so this member must have lost its data or been rolled back.
     fn is_unknown_to_single_member(&self, from: u64) -> bool {
-        let current = self.core.shared.membership.lock();
+        let current = self.core.applied_membership();
         let nodes = current.membership.as_ref().map(|current| &current.nodes);
         nodes.is_some_and(|nodes| {
             nodes.len() == 1
@@ -230,14 +232,14 @@ impl Acceptor {
                 && !nodes.contains_key(&from)
                 && !current.removed.contains(&from)
                 // After a crash, the applied state can be older than the entry that added `from`.
-                && self.core.shared.raft.is_alone()
+                && self.core.raft().is_alone()
         })
     }
 
     /// Stops this member if it is still waiting to bootstrap, but the running cluster has replaced it with `successor`,
     /// which peers are dialing at this address.
     fn stop_if_replaced(&self, successor: u64) {
-        let Shared { raft, peers, .. } = &*self.core.shared;
+        let (raft, peers) = (self.core.raft(), self.core.peers());
         let state = self.core.state().try_read();
         let waits = state.is_some_and(|state| state.members().is_empty())
             && raft.voters().contains(&self.core.member_id())
@@ -388,7 +390,7 @@ impl Acceptor {
                 let mut settled = member.settled.write().await;
                 *settled = serial.max(*settled);
                 drop(settled);
-                match Box::pin(self.core.shared.raft.last_proposed(settle.term)).await {
+                match Box::pin(self.core.raft().last_proposed(settle.term)).await {
                     Some(index) => reply::Answer::Settle(SettleResponse { index }),
                     None => not_leader(),
                 }
@@ -418,11 +420,11 @@ impl Acceptor {
                 }
             }
             Some(call::Question::Transfer(_))
-                if *self.core.shared.stopping.borrow() || self.core.is_leaving() =>
+                if *self.core.stopping().borrow() || self.core.is_leaving() =>
             {
                 refuse(refused::Reason::Unavailable, "this member is stopping")
             }
-            Some(call::Question::Transfer(_)) if self.core.is_out_of_service() => refuse(
+            Some(call::Question::Transfer(_)) if self.core.health().is_out_of_service() => refuse(
                 refused::Reason::Unavailable,
                 "this member is out of service",
             ),
@@ -435,7 +437,7 @@ impl Acceptor {
             }
             Some(call::Question::Health(query)) => {
                 self.core.record_peer_load(member.id, query.load);
-                reply::Answer::Health(self.core.health_report())
+                reply::Answer::Health(self.core.health().report())
             }
             Some(call::Question::Vote(_) | call::Question::PreVote(_))
                 if cluster_has_served && lineage::may_have_lost_data(&self.core) =>
@@ -465,7 +467,7 @@ impl Acceptor {
     }
 
     async fn consensus(&self, call: &Call) -> reply::Answer {
-        let reply = self.core.shared.raft.handle_rpc(call).await;
+        let reply = self.core.raft().handle_rpc(call).await;
         reply.and_then(|reply| reply.answer).unwrap_or_else(|| {
             refuse(
                 refused::Reason::Invalid,
@@ -475,8 +477,8 @@ impl Acceptor {
     }
 
     async fn read_index(&self, requester: ReadRequester) -> reply::Answer {
-        let shared = &self.core.shared;
-        let index = shared.raft.read_index(&shared.peers, Some(requester)).await;
+        let (raft, peers) = (self.core.raft(), self.core.peers());
+        let index = raft.read_index(peers, Some(requester)).await;
         reach(Point::ReadIndexAnswer).await;
         match index {
             Some(id) => reply::Answer::ReadIndex(ReadIndexResponse {
@@ -499,7 +501,7 @@ impl Acceptor {
         // The proposer only waited for its own store's backpressure. Wait for this member's too, or forwarded proposals
         // would starve the leader's own, including lease expiries.
         self.core.forward_backpressure(request.command.len()).await;
-        let raft = &self.core.shared.raft;
+        let raft = self.core.raft();
         let settled = member.settled.read().await;
         if serial < *settled {
             return not_leader();
@@ -570,6 +572,7 @@ impl Acceptor {
         let ids = [&[request.id][..], &request.more_ids[..]].concat();
         match self
             .core
+            .leases()
             .renew_local(&self.lessor, &ids, Some(requester))
             .await
         {
@@ -583,7 +586,7 @@ impl Acceptor {
     }
 
     async fn remaining(&self, id: i64) -> reply::Answer {
-        match self.core.remaining_local(&self.lessor, id).await {
+        match self.core.leases().remaining_local(&self.lessor, id).await {
             Some(remaining) => reply::Answer::LeaseRemaining(LeaseRemainingResponse {
                 found: remaining.is_some(),
                 remaining: remaining.map_or(0, |left| left.as_secs().cast_signed()),
@@ -596,19 +599,19 @@ impl Acceptor {
         let Some(first) = stream.rx.next().await else {
             return;
         };
-        let shared = &self.core.shared;
+        let core = &self.core;
         if let Some(frame::Kind::FetchSnapshot(_)) = first.kind {
-            if *shared.differs.borrow() {
+            if *core.health().divergence().borrow() {
                 return;
             }
-            if let Err(error) = raft::send_state(&shared.flusher, &stream.tx).await {
+            if let Err(error) = raft::send_state(core.flusher(), &stream.tx).await {
                 tracing::warn!(%error, "cannot send the snapshot that a peer requested");
             }
             return;
         }
         let rx = futures_util::stream::once(std::future::ready(first)).chain(stream.rx);
         let transfer = Transfer::begin(Direction::Receive, from);
-        if shared.raft.receive_snapshot(rx.boxed(), stream.tx).await {
+        if core.raft().receive_snapshot(rx.boxed(), stream.tx).await {
             transfer.end();
         }
     }

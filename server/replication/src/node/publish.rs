@@ -31,24 +31,24 @@ enum Step {
 
 /// Returns once the applied state has this member's current attributes.
 pub(super) async fn publish(core: &Core, options: &NodeOptions) {
-    let lineage = core.shared.peers.lineage();
+    let lineage = core.peers().lineage();
     let mut has_quorum_since = None;
     loop {
-        let leadership = *core.leadership().borrow();
+        let leadership = *core.membership().leadership().borrow();
         if let Err(error) = core.read_barrier().await {
             tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
             continue;
         }
         if lineage.lock().is_new {
             // Once this member has published, its peers take a start with an empty log for data loss.
-            core.shared.raft.synced().await;
+            core.raft().synced().await;
         }
         let waited = has_quorum_since.get_or_insert_with(Instant::now).elapsed();
         let has_waited = |timeouts: u32| waited >= timeouts * core.identity().election_timeout;
         match next_step(core, options, leadership.leader) {
             Step::Done(incarnation) => {
                 let incarnation = incarnation.unwrap_or(core.incarnation());
-                core.shared.incarnation.get_or_init(|| incarnation);
+                core.set_incarnation(incarnation);
                 return;
             }
             Step::Found(_) if !has_all_founders(core) && !has_waited(FOUNDER_TIMEOUTS) => {
@@ -113,8 +113,8 @@ fn next_step(core: &Core, options: &NodeOptions, leader: u64) -> Step {
 
 /// Whether every other voter has accepted this leader's log, which a member with the data of an earlier incarnation refuses.
 fn has_all_founders(core: &Core) -> bool {
-    let matched = core.shared.raft.voters_matched(Duration::MAX);
-    matched.values().filter(|(index, _)| *index > 0).count() + 1 == core.voters().len()
+    let matched = core.raft().voters_matched(Duration::MAX);
+    matched.values().filter(|(index, _)| *index > 0).count() + 1 == core.membership().voters().len()
 }
 
 fn draw_incarnation(core: &Core) -> Incarnation {

@@ -27,11 +27,6 @@ impl Raft {
             && is_committed.await.is_ok()
     }
 
-    /// Returns the index of the last log entry, which may not be committed yet.
-    pub fn last_index(&self) -> u64 {
-        self.last_log_id().map_or(0, |id| id.index)
-    }
-
     /// Whether the log consists of the entries that each founder derives from its flags or its restored backup.
     pub fn has_only_initial_entries(&self) -> bool {
         self.last_log_id()

@@ -105,7 +105,7 @@ pub struct View {
 
 /// Why a leadership transfer failed.
 #[derive(Debug, thiserror::Error)]
-pub enum TransferFailure {
+pub(crate) enum TransferFailure {
     /// The target cannot take over. This member remains the leader.
     #[error("{0}")]
     Refused(String),
@@ -127,7 +127,7 @@ pub struct Leadership {
 
 /// The outcome of a proposal on the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proposed {
+pub(crate) enum Proposed {
     /// The entry was committed and applied.
     Applied,
     /// The proposal was never appended to the log.
@@ -138,7 +138,7 @@ pub enum Proposed {
 
 /// Handle to the local Raft node.
 #[derive(Clone)]
-pub struct Raft {
+pub(crate) struct Raft {
     inner: openraft::Raft<TypeConfig, StateMachine>,
     member_id: u64,
     heartbeat_interval: Duration,
@@ -824,13 +824,13 @@ fn has_entry(log: &Log, id: &types::LogId) -> bool {
 ///
 /// # Errors
 /// The state store fails, or the stream breaks.
-pub async fn send_state(flusher: &Flusher, tx: &mpsc::Sender<Frame>) -> io::Result<()> {
+pub(crate) async fn send_state(flusher: &Flusher, tx: &mpsc::Sender<Frame>) -> io::Result<()> {
     let now = state_machine::snapshot_of(flusher.snapshot().await?)?;
     snapshot::send(tx, vote(&log::Vote::default()), &now).await
 }
 
 /// A snapshot fetched from another member.
-pub struct FetchedSnapshot {
+pub(crate) struct FetchedSnapshot {
     /// ID of the last entry that the snapshot includes.
     pub last: log::LogId,
     /// The rows, staged in the state store.
@@ -841,7 +841,7 @@ pub struct FetchedSnapshot {
 ///
 /// # Errors
 /// The stream breaks, the disk is full, or the snapshot is corrupt or empty.
-pub async fn fetch_snapshot(
+pub(crate) async fn fetch_snapshot(
     stream: PeerStream,
     store: Arc<dyn StateStore>,
 ) -> io::Result<FetchedSnapshot> {

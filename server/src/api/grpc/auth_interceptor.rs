@@ -301,7 +301,7 @@ impl AuthInterceptor {
     /// Resolves when a client's connection must close, because this member is out of service. Never resolves for peers.
     pub async fn until_clients_must_leave(&self) {
         match &self.authenticator {
-            Some(authenticator) => authenticator.core.until_clients_must_leave().await,
+            Some(authenticator) => authenticator.core.health().until_clients_must_leave().await,
             None => std::future::pending().await,
         }
     }

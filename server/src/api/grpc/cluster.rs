@@ -25,7 +25,7 @@ impl Cluster {
 
     async fn change(&self, caller: &Caller, change: Kind) -> Result<Vec<pb::Member>, RpcError> {
         Authenticator::new(&self.rpc).recheck_root(caller).await?;
-        Ok(self.rpc.core.change_members(change).await?)
+        Ok(self.rpc.core.membership().change(change).await?)
     }
 
     fn header(&self) -> Option<pb::ResponseHeader> {

@@ -18,7 +18,7 @@ pub(super) fn server(reporter: &HealthReporter) -> HealthServer<impl Health + us
 pub(super) async fn follow(core: Core, reporter: HealthReporter) {
     let mut stopping = core.stopping();
     let mut ready = core.ready();
-    let mut is_out = core.out_of_service();
+    let mut is_out = core.health().out_of_service();
     loop {
         let is_stopping = *stopping.borrow_and_update();
         let is_ready = *ready.borrow_and_update();

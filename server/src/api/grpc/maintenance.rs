@@ -32,10 +32,10 @@ impl Maintenance {
 
     async fn hash(&self, revision: i64) -> Result<pb::HashKvResponse, RpcError> {
         let core = &self.rpc.core;
-        if core.compaction_hashes().is_pending(revision) {
+        if core.maintenance().compaction_hashes().is_pending(revision) {
             self.rpc.compactor.try_wait_removed(revision).await;
         }
-        let (hash, current) = match core.compaction_hashes().get(revision) {
+        let (hash, current) = match core.maintenance().compaction_hashes().get(revision) {
             Some(hash) => (hash, core.state().read().revision()),
             None => scan::hash(core, revision).await?,
         };
@@ -58,7 +58,7 @@ handlers!({
         ) -> Result<Response<pb::StatusResponse>, Status> {
             let core = &self.rpc.core;
             self.rpc.admit::<rpcs::Status>(&request)?;
-            let raft = core.raft_status();
+            let raft = core.membership().raft_status();
             let (revision, in_use, alarms, version, level) = {
                 let state = core.state().read();
                 let level = feature_level::of_cluster(&state);
@@ -80,7 +80,7 @@ handlers!({
             // Tools expect this field, and JSON omits zero values.
             let in_use = in_use.max(1);
             // Tools divide by the size and expect it to include the bytes in use.
-            let size = core.disk_bytes().max(in_use);
+            let size = core.maintenance().disk_bytes().max(in_use);
             Ok(Response::new(pb::StatusResponse {
                 header: Some(pb::ResponseHeader {
                     raft_term: raft.term,
@@ -144,7 +144,7 @@ handlers!({
             self.rpc.admit::<rpcs::Defragment>(&request)?;
             let compacted = core.state().read().compact_revision();
             self.rpc.compactor.try_wait_removed(compacted).await;
-            match core.reclaim().await {
+            match core.maintenance().reclaim().await {
                 Ok(()) => Ok(Response::new(pb::DefragmentResponse { header: None })),
                 Err(error) => {
                     tracing::error!(%error, "defragmentation failed");
@@ -186,7 +186,7 @@ handlers!({
             let core = &self.rpc.core;
             self.rpc.admit::<rpcs::MoveLeader>(&request)?;
             let target = request.into_inner().target_id;
-            if !core.is_leader() {
+            if !core.membership().is_leader() {
                 return Err(RpcError::NotLeader.into());
             }
             let is_voter = {
@@ -197,7 +197,7 @@ handlers!({
                 return Err(RpcError::BadLeaderTransferee.into());
             }
             if target != core.member_id() {
-                match core.transfer_leader(target).await {
+                match core.membership().transfer_leader(target).await {
                     Ok(next) if next == target => {}
                     // etcd would wait for `target` until the timeout and then return this error.
                     Ok(_) | Err(TransferError::Timeout) => {

@@ -7,7 +7,6 @@ use std::sync::mpsc::{SyncSender, sync_channel};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::SnapshotResponse;
-use baton_proto::log::LogId;
 use batond_base::clock;
 use batond_base::cluster_version::ClusterVersion;
 use batond_coordination::rpc::error::RpcError;
@@ -16,7 +15,7 @@ use batond_storage::backup::Backup;
 use bytes::{Bytes, BytesMut};
 use metrics::histogram;
 use ring::digest::{Context, SHA256};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
@@ -37,11 +36,11 @@ pub(super) type Responses = ReceiverStream<Result<SnapshotResponse, Status>>;
 /// # Errors
 /// The state store fails.
 pub(super) async fn send(core: &Core) -> Result<Responses, Status> {
-    let view = core.state_view().await;
+    let view = core.maintenance().state_view().await;
     let (view, size) = view.map_err(|error| failed(&error))?;
     let (responses, receiver) = mpsc::channel(CHUNKS_BUFFERED);
     let throttle = Throttle {
-        applied: core.shared.applied.clone(),
+        core: core.clone(),
         last: Cell::default(),
         rest: sleep_ratio(),
     };
@@ -102,9 +101,9 @@ fn sleep_ratio() -> u32 {
 
 /// Slows the backup down while entries are being applied.
 struct Throttle {
-    applied: watch::Receiver<Option<LogId>>,
+    core: Core,
     /// The last applied entry and this thread's CPU time, as of the previous pause.
-    last: Cell<(Option<LogId>, Duration)>,
+    last: Cell<(u64, Duration)>,
     rest: u32,
 }
 
@@ -112,7 +111,7 @@ impl Throttle {
     #[allow(clippy::disallowed_methods)] // The thread has nothing else to do.
     fn rest(&self) {
         let (last, before) = self.last.get();
-        let applied = *self.applied.borrow();
+        let applied = self.core.applied_index();
         if applied != last {
             std::thread::sleep(self.rest * clock::thread_time().saturating_sub(before));
         }

@@ -36,7 +36,7 @@ impl Probe {
                 let core = linearizable.clone();
                 Box::pin(async move {
                     // Reads need no disk, so they alone would not show a stall.
-                    let problem = core.health_report().problem;
+                    let problem = core.health().report().problem;
                     if !problem.is_empty() {
                         return Err(format!("this member {problem}"));
                     }
@@ -56,7 +56,7 @@ impl Probe {
                     Some(error(status, refusal.wire().1))
                 })
             }),
-            state_hashes: Box::new(move |from| hashes.state_hashes().since(from)),
+            state_hashes: Box::new(move |from| hashes.maintenance().state_hashes().since(from)),
         }
     }
 }

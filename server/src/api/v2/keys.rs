@@ -243,7 +243,7 @@ impl V2 {
         mut response: HttpResponse,
     ) -> HttpResponse {
         *response.status_mut() = status;
-        let raft = self.core.raft_status();
+        let raft = self.core.membership().raft_status();
         let headers = response.headers_mut();
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         headers.insert(INDEX, index.into());

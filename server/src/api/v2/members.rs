@@ -82,7 +82,7 @@ impl V2 {
     }
 
     fn find(&self, id: &str) -> Result<HttpResponse, HttpError> {
-        let leader = self.core.raft_status().leader;
+        let leader = self.core.membership().raft_status().leader;
         let state = self.core.state().read();
         let members = state.members();
         match id {
@@ -130,7 +130,7 @@ impl V2 {
 
     async fn remove(&self, id: &str) -> Result<HttpResponse, HttpError> {
         let number = parse(id)?;
-        if self.core.was_removed(number) {
+        if self.core.membership().was_removed(number) {
             let why = format!("Member permanently removed: {id}");
             return Err(refuse(StatusCode::GONE, why));
         }
@@ -138,7 +138,7 @@ impl V2 {
     }
 
     async fn change_members(&self, change: Kind, id: &str) -> Result<HttpResponse, HttpError> {
-        let Err(why) = self.core.change_members(change).await else {
+        let Err(why) = self.core.membership().change(change).await else {
             return Ok(build_response(StatusCode::NO_CONTENT, JSON, ""));
         };
         Err(match why {

@@ -184,7 +184,7 @@ pub async fn expire(core: Core, watchers: Arc<Watchers>) {
             continue;
         };
         let time = now(&core);
-        if core.is_leader() && next <= time {
+        if core.membership().is_leader() && next <= time {
             // A failed proposal is retried at the next check.
             let _ = core.propose(INTERNAL_CALLER, V2Expire { time }).await;
         }

@@ -119,9 +119,9 @@ impl V2 {
             .members()
             .get(&me)
             .map(|member| member.name.clone());
-        let leadership = *self.core.leadership().borrow();
+        let leadership = *self.core.membership().leadership().borrow();
         let uptime = leadership.since.elapsed();
-        let (sent, received) = self.core.shared.peers.appends();
+        let (sent, received) = self.core.health().appends();
         stats_response(&SelfStats {
             name: name.unwrap_or_default(),
             id: format!("{me:x}"),
@@ -143,10 +143,10 @@ impl V2 {
     /// Serves `/v2/stats/leader`. Only the leader has statistics about followers.
     pub(super) fn leader_stats(&self) -> HttpResponse {
         let me = self.core.member_id();
-        if !self.core.is_leader() {
+        if !self.core.membership().is_leader() {
             return refuse(StatusCode::FORBIDDEN, "not current leader").into_response();
         }
-        let stats = self.core.shared.peers.heartbeat_stats();
+        let stats = self.core.health().heartbeat_stats();
         let followers = stats.into_iter().map(|(id, stats)| {
             let latency = Latency {
                 current: stats.last,

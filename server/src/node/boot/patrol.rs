@@ -33,7 +33,7 @@ pub(super) async fn run(config: Config, net: Arc<dyn PeerNet>, core: Core, proce
     let check = async {
         if finds_original(&*net, &core, &request, process_id).await {
             disk::mark_copied(&config);
-            core.shared.raft.fail(Reason::Clone.advice().to_owned());
+            core.fail(Reason::Clone.advice().to_owned());
         }
     };
     tokio::join!(introductions, check);
@@ -41,7 +41,7 @@ pub(super) async fn run(config: Config, net: Arc<dyn PeerNet>, core: Core, proce
 
 /// Tells the host at `url` of this member whenever that host is not in the cluster. Its own `--join` may predate this member.
 async fn introduce(net: &dyn PeerNet, core: &Core, url: String, request: &JoinRequest) {
-    let mut members = core.peer_urls();
+    let mut members = core.membership().peer_urls();
     while members
         .wait_for(|all| !all.values().any(|it| it.contains(&url)))
         .await
@@ -60,7 +60,7 @@ async fn finds_original(
     request: &JoinRequest,
     process_id: u64,
 ) -> bool {
-    let (mut members, me) = (core.peer_urls(), core.identity());
+    let (mut members, me) = (core.membership().peer_urls(), core.identity());
     let mut confirmed = None;
     loop {
         // Unrelated single servers with default flags share their IDs and their advertised URL.

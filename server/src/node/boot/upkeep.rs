@@ -15,7 +15,7 @@ const TIME_SAVE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Saves the member list whenever it changes.
 pub(super) async fn save_members(data_dir: Arc<DataDir>, core: Core) {
-    let mut members = core.peer_urls();
+    let mut members = core.membership().peer_urls();
     loop {
         let now = members.borrow_and_update().clone();
         let data_dir = Arc::clone(&data_dir);
@@ -36,7 +36,7 @@ pub(super) async fn count_saved_states(dir: PathBuf, core: Core) {
         let dir = dir.clone();
         let count = move || batond_storage::salvage::saved_states(&dir).map_or(0, Iterator::count);
         if let Ok(count) = blocking::spawn(&Handle::current(), count).await {
-            core.set_saved_states(count);
+            core.health().set_saved_states(count);
         }
         tokio::time::sleep(SALVAGE_POLL_INTERVAL).await;
     }

@@ -151,14 +151,14 @@ impl SimHost {
             serve(&member.node);
             std::future::pending().await
         };
-        let mut differs = core.divergence();
+        let mut differs = core.health().divergence();
         tokio::select! {
             biased;
             _ = process::end(&config, &core, &mut stop_requested, &mut differs) => {}
             () = serving => {}
         }
         if core.is_ready() && *stop_requested.borrow() {
-            pausable(async { core.announce_stop() }).await;
+            pausable(async { core.membership().announce_stop() }).await;
         }
         member.node.hand_over().await;
         if member.node.depart().await {
@@ -188,7 +188,7 @@ impl SimHost {
     /// Requests a new expected size like `batonctl cluster resize`, but does not wait for the result.
     pub fn resize(&self, size: u32) {
         if let Some((core, runtime)) = self.running.lock().clone() {
-            runtime.spawn(async move { core.change_members(Kind::Resize(size)).await });
+            runtime.spawn(async move { core.membership().change(Kind::Resize(size)).await });
         }
     }
 
@@ -201,7 +201,7 @@ impl SimHost {
     /// Saves a backup like `batonctl snapshot save`.
     pub async fn save_backup(&self, file: &Path) -> io::Result<()> {
         let core = self.core().ok_or(io::ErrorKind::ConnectionRefused)?;
-        let (view, size) = core.state_view().await?;
+        let (view, size) = core.maintenance().state_view().await?;
         Backup::new(view, size, &|| Ok(()))?.write_file(&mut File::create(file)?)
     }
 

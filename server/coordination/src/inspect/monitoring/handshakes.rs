@@ -29,7 +29,7 @@ impl Handshakes {
         if self.tested_at.is_some_and(|at| at.elapsed() < INTERVAL_MIN) {
             return;
         }
-        let mut peers = core.peer_urls().borrow().clone();
+        let mut peers = core.membership().peer_urls().borrow().clone();
         peers.remove(&core.member_id());
         let tests: Vec<_> = peers.values().map(|urls| rejection(core, urls)).collect();
         let results = join_all(tests).await;
@@ -57,7 +57,7 @@ impl Handshakes {
 async fn rejection(core: &Core, urls: &[String]) -> Option<String> {
     let mut reason = None;
     for url in urls {
-        let test = core.shared.peers.net().tls_rejection(url);
+        let test = core.health().tls_rejection(url);
         reason = Some(timeout(TIMEOUT, test).await.ok()??);
     }
     reason

@@ -8,8 +8,8 @@ use batond_replication::core::Core;
 
 /// Reads the member's current status.
 pub fn scrape_values(core: &Core) -> ScrapeValues {
-    let status = core.raft_status();
-    let disk_bytes = core.disk_bytes();
+    let status = core.membership().raft_status();
+    let disk_bytes = core.maintenance().disk_bytes();
     let state = core.state().read();
     let used_bytes = state.size_bytes();
     let alarms = state.alarms().iter();
@@ -27,7 +27,7 @@ pub fn scrape_values(core: &Core) -> ScrapeValues {
         revision: state.revision(),
         compact_revision: state.compact_revision(),
         auth_revision: state.auth().revision(),
-        health: core.health_report(),
+        health: core.health().report(),
         keys: state.key_count(),
         // The disk size can lag, because recent writes are only in the journal.
         disk_bytes: disk_bytes.max(used_bytes),

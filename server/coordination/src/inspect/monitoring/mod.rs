@@ -58,7 +58,7 @@ impl Coordinator {
         backup::write_gauges(&mut text, Backup::last(self.core()).await);
         cluster::write_gauges(&mut text, self.core());
         let quotas = self.quota_metrics(&names.quotas);
-        if !self.core().is_leader() {
+        if !self.core().membership().is_leader() {
             gauges::write(&mut text, None, names);
         } else if let Some(survey) = self.timely_survey().await {
             gauges::write(&mut text, Some(&survey), names);
@@ -68,7 +68,7 @@ impl Coordinator {
 
     fn quota_metrics(&self, names: &NamePatterns) -> String {
         let core = self.core();
-        let (state, rate_limits) = (core.state().read(), &core.shared.auth.rate_limits);
+        let (state, rate_limits) = (core.state().read(), &core.auth().rate_limits);
         QuotaSeries::new(state.quotas(), names, |user| rate_limits.rejections(user)).into()
     }
 

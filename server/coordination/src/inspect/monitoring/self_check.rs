@@ -56,12 +56,12 @@ impl Coordinator {
             found.extend(of_quotas(core, &mut trends));
             found.extend_from_slice(&handshakes.problems);
             trends.sweep();
-            core.publish_self_check(HealthDetails {
+            core.health().publish_self_check(HealthDetails {
                 problems: found,
                 resources: Some(resources(core, &samples)),
                 ..HealthDetails::default()
             });
-            let requested = timeout(INTERVAL, core.until_self_check_is_requested()).await;
+            let requested = timeout(INTERVAL, core.health().until_self_check_is_requested()).await;
             if requested.is_ok() {
                 handshakes.refresh(core).await;
             }
@@ -78,8 +78,12 @@ async fn measure(core: Core, process: Arc<ProcessInfo>) -> Option<(Samples, Opti
 
 /// Returns the free bytes of a file system that is nearly full. Installing a snapshot needs room for a second store.
 fn low_disk_space(core: &Core, process: &ProcessInfo) -> Option<u64> {
-    let needed = FREE_DISK_BYTES_MIN.max(core.disk_bytes());
-    let of_store = core.free_disk_bytes().ok().filter(|free| *free < needed);
+    let needed = FREE_DISK_BYTES_MIN.max(core.maintenance().disk_bytes());
+    let of_store = core
+        .maintenance()
+        .free_disk_bytes()
+        .ok()
+        .filter(|free| *free < needed);
     of_store.or_else(|| {
         let wal = rustix::fs::statvfs(process.settings.get("wal-dir")?).ok()?;
         Some(wal.f_bavail.saturating_mul(wal.f_frsize)).filter(|free| *free < FREE_DISK_BYTES_MIN)
@@ -93,14 +97,14 @@ fn resources(core: &Core, samples: &Samples) -> pb::MemberResources {
         memory_bytes: resident_bytes(),
         memory_limit_bytes: memory::limit_bytes().unwrap_or(0),
         certificate_remaining_ms: remaining_ms.min(),
-        lock_delay_us: core.own_load().delay.as_micros() as u64,
-        window_ppm: (core.load().window_share() * 1e6) as u32,
+        lock_delay_us: core.health().own_load().delay.as_micros() as u64,
+        window_ppm: (core.health().load().window_share() * 1e6) as u32,
     }
 }
 
 fn of_state(core: &Core, member: &pb::Resource, uptime: Duration) -> Vec<pb::Problem> {
     let mut found = Vec::new();
-    if core.raft_status().is_learner {
+    if core.membership().raft_status().is_learner {
         let severity = match uptime < PROMOTION_GRACE {
             true => Severity::Notice,
             false => Severity::Warning,
@@ -168,7 +172,7 @@ fn of_quotas(core: &Core, trends: &mut Trends) -> Vec<pb::Problem> {
         }
     }
     for (user, limits) in state.quotas().by_user() {
-        let trend = trends.update("rate", user, core.shared.auth.rate_limits.rejections(user));
+        let trend = trends.update("rate", user, core.auth().rate_limits.rejections(user));
         let trend = trend.unless_relieved(limits.rate.into());
         let user = resource::new(ResourceKind::User, user);
         let text = "has exceeded the rate limit of its quota";

@@ -79,7 +79,7 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
 /// behind the workers.
 fn batch_len(coordinator: &Coordinator) -> usize {
     let core = coordinator.core();
-    let admitted = core.load().window * core.voters().len() as u64;
+    let admitted = core.health().load().window * core.membership().voters().len() as u64;
     // Finishing a job writes at least twice as many rows as deleting its record.
     let jobs = (admitted / (2 * cost::ROW)) as usize;
     jobs.clamp(4 * BATCH_MAX, BATCH_JOBS_MAX)

@@ -72,7 +72,11 @@ impl Queue {
                 return u64::MAX;
             }
             match self.next_upkeep(coordinator) {
-                0 => core.yield_to_sessions(started.elapsed()).await,
+                0 => {
+                    core.maintenance()
+                        .yield_to_sessions(started.elapsed())
+                        .await
+                }
                 time => return time,
             }
         }

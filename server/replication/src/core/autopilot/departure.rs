@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::plan::{Role, Roster};
-use crate::core::Core;
+use crate::core::{Core, Membership};
 
 /// Election timeouts in which the other members of one operation get their signals too.
 const GRACE_TIMEOUTS: u32 = 5;
@@ -97,35 +97,43 @@ impl Roster {
     }
 }
 
-impl Core {
+impl Membership<'_> {
     /// Reports to the peers, from now on, that this member was told to stop.
-    pub fn announce_stop(&self) {
-        self.shared.is_stop_requested.store(true, Ordering::Relaxed);
+    pub fn announce_stop(self) {
+        self.core
+            .shared
+            .is_stop_requested
+            .store(true, Ordering::Relaxed);
         if let Some(size) = self.expected_size() {
-            let mut surplus = self.roster().1.ranked_voters().into_iter().skip(size);
-            let is_surplus = surplus.any(|id| id == self.member_id());
-            self.shared.is_leaving.store(is_surplus, Ordering::Relaxed);
+            let mut surplus = self.core.roster().1.ranked_voters().into_iter().skip(size);
+            let is_surplus = surplus.any(|id| id == self.core.member_id());
+            self.core
+                .shared
+                .is_leaving
+                .store(is_surplus, Ordering::Relaxed);
         }
     }
+}
 
+impl Core {
     pub(super) fn is_stop_requested(&self) -> bool {
         self.shared.is_stop_requested.load(Ordering::Relaxed)
     }
 
     /// Whether this member is stopping as a surplus voter, and so refuses leadership.
-    pub fn is_leaving(&self) -> bool {
+    pub(crate) fn is_leaving(&self) -> bool {
         self.shared.is_leaving.load(Ordering::Relaxed)
     }
 
     /// Returns once a member that has [announced its stop](Self::announce_stop) may exit. Returns
     /// whether it has left the cluster.
-    pub async fn depart(&self) -> bool {
+    pub(crate) async fn depart(&self) -> bool {
         let (me, tick, began) = (
             self.member_id(),
             self.identity().election_timeout,
             Instant::now(),
         );
-        let (grace, mut removed) = (GRACE_TIMEOUTS * tick, self.removed());
+        let (grace, mut removed) = (GRACE_TIMEOUTS * tick, self.membership().removed());
         if *removed.borrow() || !self.is_stop_requested() {
             return false;
         }
@@ -148,7 +156,7 @@ impl Core {
                     Step::Wait => {
                         tracing::info!("waiting for surplus voters to leave before stopping")
                     }
-                    Step::Change(change) => match self.change_members(change.clone()).await {
+                    Step::Change(change) => match self.membership().change(change.clone()).await {
                         Ok(_) if change == Kind::Leave(me) => return true,
                         Ok(_) => {
                             tracing::info!(?change, "changed the membership to preserve quorum")
@@ -176,7 +184,7 @@ impl Core {
 
     /// Probes the other members, unless this one does not vote or is needed in any case.
     async fn scene(&self) -> Option<Scene> {
-        let expected_size = self.expected_size()?;
+        let expected_size = self.membership().expected_size()?;
         let (_, roster) = self.roster();
         let mut ids = roster.ranked_voters();
         let count = ids.len();

@@ -65,8 +65,8 @@ impl Monitor {
 
 impl Core {
     /// Maintains the membership whenever this member leads. Never returns.
-    pub async fn run_autopilot(self, settings: Autopilot) {
-        let mut leadership = self.leadership();
+    pub(crate) async fn run_autopilot(self, settings: Autopilot) {
+        let mut leadership = self.membership().leadership();
         loop {
             let leads = leadership.borrow_and_update().leader == self.member_id();
             tokio::select! {
@@ -106,7 +106,7 @@ impl Core {
                 );
                 // If the transfer fails, the member has to be stable for another period.
                 monitor.since.remove(&to);
-                let _ = self.transfer_leader(to).await;
+                let _ = self.membership().transfer_leader(to).await;
             }
         }
     }
@@ -135,8 +135,8 @@ impl Core {
     ///
     /// # Errors
     /// The reason why the joiner cannot be admitted now.
-    pub async fn admit(&self, joiner: &Member) -> Result<Option<u64>, String> {
-        if !self.is_leader() || !self.confirms_quorum().await {
+    pub(crate) async fn admit(&self, joiner: &Member) -> Result<Option<u64>, String> {
+        if !self.membership().is_leader() || !self.confirms_quorum().await {
             return Ok(None);
         }
         for _ in 0..JOIN_STEPS_MAX {
@@ -167,7 +167,7 @@ impl Core {
             // The founder sets the size after it has enabled authentication.
             (roster.expected_size == 0, "the leader is still starting"),
             (
-                self.was_removed(joiner.id),
+                self.membership().was_removed(joiner.id),
                 "an earlier attempt to join has expired",
             ),
         ];
@@ -189,7 +189,7 @@ impl Core {
     /// Returns the applied membership and the ID of its entry.
     pub(super) fn roster(&self) -> (Option<LogId>, Roster) {
         // These voters include an unapplied change, in which case no step that is based on the applied entry can commit.
-        let voters = self.voters();
+        let voters = self.membership().voters();
         let state = self.state().read();
         let stored = self.shared.membership.lock();
         let nodes = stored.membership.iter().flat_map(|it| &it.nodes);

@@ -13,7 +13,7 @@ use baton_proto::log::StoredMembership;
 use baton_proto::peer::member_change::Kind;
 use tokio::time::{Instant, timeout};
 
-use super::Core;
+use super::{Core, Membership};
 use plan::REMOVAL_TIMEOUTS;
 
 /// Returns the replicated expected number of voters, or 0 if it was never set.
@@ -22,29 +22,54 @@ pub(super) fn stored_size(stored: &StoredMembership) -> u32 {
     nodes.next().map_or(0, |node| node.expected_size)
 }
 
-impl Core {
+impl Membership<'_> {
     /// Returns the number of voters that autopilot maintains, or `None` without autopilot.
-    pub fn expected_size(&self) -> Option<usize> {
-        let size = stored_size(&self.shared.membership.lock());
-        (self.identity().autopilot.is_some() && size > 0).then_some(size as usize)
+    pub fn expected_size(self) -> Option<usize> {
+        let size = stored_size(&self.core.shared.membership.lock());
+        (self.core.identity().autopilot.is_some() && size > 0).then_some(size as usize)
     }
 
+    /// Waits until this member learns of its removal, and returns whether it should join again. Autopilot removes only members
+    /// that are out of contact, so any other removal is an operator's decision.
+    pub async fn until_removed(self) -> bool {
+        let (mut removed, tick) = (self.removed(), self.core.identity().election_timeout);
+        let window = REMOVAL_TIMEOUTS * tick;
+        let (mut had_leader_at, mut isolated_at) = (Instant::now(), None);
+        loop {
+            let is_removed = timeout(tick, removed.wait_for(|it| *it)).await.is_ok();
+            if had_leader_at.elapsed() > window / 2 {
+                isolated_at = Some(Instant::now());
+            }
+            if self.core.shared.leadership.borrow().leader != 0 {
+                had_leader_at = Instant::now();
+            }
+            if is_removed {
+                let was_absent =
+                    !self.core.is_ready() || isolated_at.is_some_and(|at| at.elapsed() < window);
+                return was_absent && self.core.identity().autopilot.is_some();
+            }
+        }
+    }
+}
+
+impl Core {
     /// Returns the change that sets a cluster's first expected size. It never makes a voter surplus.
     fn initial_size(&self, size: u32) -> Kind {
-        Kind::Resize(size.max(self.voters().len() as u32))
+        Kind::Resize(size.max(self.membership().voters().len() as u32))
     }
 
     /// Waits until this member is promoted, if autopilot admitted it, or until it is a *standby*: a
     /// learner that serves clients while all expected voters run.
-    pub async fn until_voter_or_standby(&self) {
+    pub(crate) async fn until_voter_or_standby(&self) {
         let interval = self.identity().election_timeout / 5;
         while timeout(interval, self.wait_until_voter(|it| it.is_auto_promoted))
             .await
             .is_err()
         {
-            let voters = self.voters();
+            let voters = self.membership().voters();
             // An operator stops the next voter once this member is ready, so none may be down.
             if self
+                .membership()
                 .expected_size()
                 .is_some_and(|size| voters.len() >= size)
                 && voters
@@ -56,28 +81,6 @@ impl Core {
                      a voter, stop another one or run `batonctl cluster resize`"
                 );
                 return;
-            }
-        }
-    }
-
-    /// Waits until this member learns of its removal, and returns whether it should join again. Autopilot removes only members
-    /// that are out of contact, so any other removal is an operator's decision.
-    pub async fn until_removed(&self) -> bool {
-        let (mut removed, tick) = (self.removed(), self.identity().election_timeout);
-        let window = REMOVAL_TIMEOUTS * tick;
-        let (mut had_leader_at, mut isolated_at) = (Instant::now(), None);
-        loop {
-            let is_removed = timeout(tick, removed.wait_for(|it| *it)).await.is_ok();
-            if had_leader_at.elapsed() > window / 2 {
-                isolated_at = Some(Instant::now());
-            }
-            if self.shared.leadership.borrow().leader != 0 {
-                had_leader_at = Instant::now();
-            }
-            if is_removed {
-                let was_absent =
-                    !self.is_ready() || isolated_at.is_some_and(|at| at.elapsed() < window);
-                return was_absent && self.identity().autopilot.is_some();
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::core::members::MembersError;
 impl Core {
     /// Reserves a new ID for each observer, and then sets the expected size. No member is admitted until the size is set, so an
     /// observer cannot join as a voter. Has no effect afterwards, or without autopilot.
-    pub async fn inherit(&self, lost: &Inheritance) {
+    pub(crate) async fn inherit(&self, lost: &Inheritance) {
         if self.identity().autopilot.is_none() {
             return;
         }
@@ -32,9 +32,9 @@ impl Core {
 
     /// Retries a change while the cluster has no expected size. The leader refuses an observer that an earlier start has added.
     async fn change_until_sized(&self, change: Kind) {
-        while self.expected_size().is_none()
+        while self.membership().expected_size().is_none()
             && let Err(MembersError::Failed(error)) =
-                Box::pin(self.change_members(change.clone())).await
+                Box::pin(self.membership().change(change.clone())).await
         {
             tracing::warn!(%error, "cannot restore the expected size and the observers yet; retrying");
             sleep(self.identity().election_timeout).await;

@@ -24,8 +24,9 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Core;
 use super::overload::BULK_FLUSH_BYTES;
+use super::{Core, Leases};
+use crate::peer::HeartbeatStats;
 use delay::Delay;
 use details::SelfCheck;
 use probes::Probe;
@@ -43,7 +44,7 @@ const SPEEDUP_MIN: u32 = 4;
 const RENEWAL_THRESHOLDS: u32 = 10;
 
 #[derive(Default)]
-pub struct Health {
+pub(super) struct HealthState {
     verdict: Mutex<Verdict>,
     /// Recent reports by member ID.
     probes: Mutex<BTreeMap<u64, Probe>>,
@@ -51,60 +52,55 @@ pub struct Health {
     last_probed: Mutex<BTreeMap<u64, Instant>>,
     self_check: SelfCheck,
     is_out_of_service: watch::Sender<bool>,
-    /// See [`Core::reported_leader`].
+    /// See [`Health::reported_leader`].
     reported_leader: watch::Sender<Option<u64>>,
     clock: ClusterClock,
     saved_states: AtomicU32,
 }
 
-impl Core {
-    /// Returns the source of wall time for everything that is replicated or scheduled.
-    pub fn clock(&self) -> &ClusterClock {
-        &self.shared.health.clock
-    }
+/// The health and the load of this member and its peers.
+#[derive(Clone, Copy)]
+pub struct Health<'a> {
+    pub(super) core: &'a Core,
+}
 
+impl Health<'_> {
     /// Whether this member leaves its clients and leadership to the other members.
-    pub fn is_out_of_service(&self) -> bool {
-        *self.shared.health.is_out_of_service.borrow()
+    pub fn is_out_of_service(self) -> bool {
+        *self.core.shared.health.is_out_of_service.borrow()
     }
 
     /// Watches [`is_out_of_service`](Self::is_out_of_service). While the value is true, it is sent again every few seconds.
-    pub fn out_of_service(&self) -> watch::Receiver<bool> {
-        self.shared.health.is_out_of_service.subscribe()
+    pub fn out_of_service(self) -> watch::Receiver<bool> {
+        self.core.shared.health.is_out_of_service.subscribe()
     }
 
     /// Resolves when this member goes out of service, or within a few seconds if it already is. The delay gives a new connection
     /// time to renew its leases.
-    pub async fn until_clients_must_leave(&self) {
+    pub async fn until_clients_must_leave(self) {
         let mut is_out = self.out_of_service();
         while is_out.changed().await.is_ok() && !*is_out.borrow() {}
         // During a leadership transfer, the other members would refuse a client that requires a leader.
         let mut leader = self.reported_leader();
-        let limit = self.identity().election_timeout;
+        let limit = self.core.identity().election_timeout;
         let _ = Box::pin(timeout(limit, leader.wait_for(Option::is_some))).await;
-    }
-
-    /// Whether this member is in service, or has only just gone out of service.
-    pub fn serves_renewals(&self) -> bool {
-        self.shared.health.verdict.lock().out_of_service_for
-            < RENEWAL_THRESHOLDS * self.stall_threshold()
     }
 
     /// Watches the peer that reports itself as the leader, while this member is out of service. Raft learns of a new leader only
     /// once the new term is on disk.
-    pub fn reported_leader(&self) -> watch::Receiver<Option<u64>> {
-        self.shared.health.reported_leader.subscribe()
+    pub fn reported_leader(self) -> watch::Receiver<Option<u64>> {
+        self.core.shared.health.reported_leader.subscribe()
     }
 
     /// Returns this member's health.
-    pub fn health_report(&self) -> HealthReport {
-        let (health, view) = (&self.shared.health, self.view());
+    pub fn report(self) -> HealthReport {
+        let (health, view) = (&self.core.shared.health, self.core.membership().raft_view());
         let verdict = health.verdict.lock();
         HealthReport {
             clock_ms: millis(unix_time()).cast_signed(),
             clock_offset_ms: health.clock.offset_ms(),
             has_majority_time: health.clock.is_of_majority(),
-            applied: self.applied_index(),
+            applied: self.core.applied_index(),
             delay_ms: verdict
                 .delays
                 .iter()
@@ -115,25 +111,66 @@ impl Core {
             is_out_of_service: verdict.is_out_of_service,
             leader_term: if view.leads { view.term } else { 0 },
             saved_states: health.saved_states.load(Ordering::Relaxed),
-            leader_priority: self.identity().leader_priority,
+            leader_priority: self.core.identity().leader_priority,
             shortage: recent_shortage().map_or_else(String::new, |it| it.to_string()),
             details: None,
-            load: self.load_for_peers(),
-            is_stopping: self.shared.is_stop_requested.load(Ordering::Relaxed),
+            load: self.core.load_for_peers(),
+            is_stopping: self.core.shared.is_stop_requested.load(Ordering::Relaxed),
         }
     }
 
     /// Sets the number of diverged states that await review.
-    pub fn set_saved_states(&self, count: usize) {
+    pub fn set_saved_states(self, count: usize) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
-        self.shared
+        self.core
+            .shared
             .health
             .saved_states
             .store(count, Ordering::Relaxed);
     }
 
+    /// Returns the delay that counts as a stall: two election timeouts, and at least 2 s.
+    pub fn stall_threshold(self) -> Duration {
+        THRESHOLD_MIN.max(2 * self.core.identity().election_timeout)
+    }
+
+    /// Becomes true once this member is found to have diverged from a majority of the members.
+    pub fn divergence(self) -> watch::Receiver<bool> {
+        self.core.shared.differs.clone()
+    }
+
+    /// Returns the round-trip statistics of the heartbeats to each peer.
+    pub fn heartbeat_stats(self) -> BTreeMap<u64, HeartbeatStats> {
+        self.core.shared.peers.heartbeat_stats()
+    }
+
+    /// Returns the numbers of append requests that this member has sent and received.
+    pub fn appends(self) -> (u64, u64) {
+        self.core.shared.peers.appends()
+    }
+
+    /// Tries a TLS handshake with a peer URL, and returns the reason if it is rejected.
+    pub async fn tls_rejection(self, url: &str) -> Option<String> {
+        self.core.shared.peers.net().tls_rejection(url).await
+    }
+}
+
+impl Leases<'_> {
+    /// Whether this member is in service, or has only just gone out of service.
+    pub fn serves_renewals(self) -> bool {
+        self.core.shared.health.verdict.lock().out_of_service_for
+            < RENEWAL_THRESHOLDS * self.core.health().stall_threshold()
+    }
+}
+
+impl Core {
+    /// Returns the source of wall time for everything that is replicated or scheduled.
+    pub fn clock(&self) -> &ClusterClock {
+        &self.shared.health.clock
+    }
+
     /// Monitors this member's health and acts on it. Never returns.
-    pub async fn monitor_health(self) {
+    pub(crate) async fn monitor_health(self) {
         tokio::join!(
             self.probe_forever(),
             self.sample_forever(),
@@ -142,14 +179,9 @@ impl Core {
         );
     }
 
-    /// Returns the delay that counts as a stall: two election timeouts, and at least 2 s.
-    pub fn stall_threshold(&self) -> Duration {
-        THRESHOLD_MIN.max(2 * self.identity().election_timeout)
-    }
-
     /// Puts a member into service that has caught up after its start. Otherwise it would refuse its first clients, even their
     /// renewals, while an operator who sees it ready stops the next member.
-    pub fn forget_startup_lag(&self) {
+    pub(crate) fn forget_startup_lag(&self) {
         self.shared.health.verdict.lock().forget_lag();
         self.publish_verdict(false);
     }
@@ -165,13 +197,13 @@ impl Core {
     }
 
     async fn sample_forever(&self) {
-        let interval = self.stall_threshold() / SAMPLES_PER_THRESHOLD;
+        let interval = self.health().stall_threshold() / SAMPLES_PER_THRESHOLD;
         let mut before = HealthReport::default();
         for sample in (0..SAMPLES_PER_THRESHOLD).cycle() {
             sleep(interval).await;
             // The nominal interval counts, so that a pause of the whole process does not look like a stall.
             self.sample(interval);
-            let now = self.health_report();
+            let now = self.health().report();
             self.publish_verdict(sample == 0);
             log_changes(&before, &now);
             before = now;
@@ -179,11 +211,11 @@ impl Core {
     }
 
     fn sample(&self, elapsed: Duration) {
-        let (shared, threshold) = (&*self.shared, self.stall_threshold());
+        let (shared, threshold) = (&*self.shared, self.health().stall_threshold());
         let mut probes = shared.health.probes.lock();
         probes.retain(|_, probe| probe.received.elapsed() < threshold);
         let applied_by_peers = probes.values().map(|probe| probe.report.applied);
-        let committed = applied_by_peers.fold(self.view().committed, u64::max);
+        let committed = applied_by_peers.fold(self.membership().raft_view().committed, u64::max);
         let progress = Stage::ALL.map(|stage| match stage {
             Stage::Sync => shared.raft.sync_progress(),
             Stage::Store => shared.flusher.progress(BULK_FLUSH_BYTES),
@@ -220,11 +252,14 @@ impl Core {
     /// Transfers leadership while this member is out of service or lacks its keys. If it has just won an election, clients are
     /// already waiting, so it acts as soon as a follower has responded.
     async fn shed_leadership(&self) {
-        let (mut out_of_service, limit) = (self.out_of_service(), self.identity().election_timeout);
+        let (mut out_of_service, limit) = (
+            self.health().out_of_service(),
+            self.identity().election_timeout,
+        );
         let loaded = self.state().loaded();
         while !loaded.has_keys() || out_of_service.wait_for(|is_out| *is_out).await.is_ok() {
-            if self.is_leader() && !self.successors().is_empty() {
-                self.hand_over(limit).await;
+            if self.membership().is_leader() && !self.membership().successors().is_empty() {
+                self.membership().hand_over(limit).await;
                 sleep(limit).await;
             } else {
                 sleep(limit / LEADER_CHECKS_PER_TIMEOUT).await;

@@ -8,7 +8,7 @@ use batond_base::cluster_clock::{Reading, SKEW_MAX_MS};
 use futures_util::future::join_all;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
-use crate::core::Core;
+use crate::core::{Core, Health};
 use crate::peer::CallError;
 
 /// A peer's most recent report.
@@ -20,30 +20,32 @@ pub(super) struct Probe {
     read_at: Option<Duration>,
 }
 
+impl Health<'_> {
+    /// Like [`health_of`](Core::health_of), with the details for the overview.
+    pub async fn detailed_report_of(self, member: u64) -> Result<HealthReport, CallError> {
+        if member == self.core.member_id() {
+            return Ok(self.core.detailed_health_report().await);
+        }
+        self.core.request_health(member, true).await
+    }
+
+    /// Returns the time since a voter last replied to this member's probe.
+    pub fn since_probed(self, member: u64) -> Option<Duration> {
+        let last_probed = self.core.shared.health.last_probed.lock();
+        last_probed.get(&member).map(Instant::elapsed)
+    }
+}
+
 impl Core {
     /// Requests a member's health report. The caller must apply a timeout.
     ///
     /// # Errors
     /// The member is unreachable, or refuses the request because it runs an earlier release.
-    pub async fn health_of(&self, member: u64) -> Result<HealthReport, CallError> {
+    pub(crate) async fn health_of(&self, member: u64) -> Result<HealthReport, CallError> {
         if member == self.member_id() {
-            return Ok(self.health_report());
+            return Ok(self.health().report());
         }
         self.request_health(member, false).await
-    }
-
-    /// Like [`health_of`](Self::health_of), with the details for the overview.
-    pub async fn detailed_health_of(&self, member: u64) -> Result<HealthReport, CallError> {
-        if member == self.member_id() {
-            return Ok(self.detailed_health_report().await);
-        }
-        self.request_health(member, true).await
-    }
-
-    /// Returns the time since a voter last replied to this member's probe.
-    pub fn since_probed(&self, member: u64) -> Option<Duration> {
-        let last_probed = self.shared.health.last_probed.lock();
-        last_probed.get(&member).map(Instant::elapsed)
     }
 
     async fn request_health(&self, member: u64, detailed: bool) -> Result<HealthReport, CallError> {
@@ -70,8 +72,8 @@ impl Core {
     }
 
     /// Probes every other voter once, and updates the cluster time.
-    pub async fn probe_voters(&self) {
-        let voters = self.voters();
+    pub(crate) async fn probe_voters(&self) {
+        let voters = self.membership().voters();
         if voters == [self.member_id()] {
             self.clock().use_local();
         }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::controller::{Controller, Load, Sample};
 use super::limits::{DELAY_TARGET, INTERVAL, WINDOW_MAX, WINDOW_MIN};
-use crate::core::Core;
+use crate::core::{Core, Health, Leases};
 
 #[derive(Default)]
 pub(super) struct Feedback {
@@ -53,47 +53,51 @@ impl Drop for RenewalTimer<'_> {
     }
 }
 
-impl Core {
+impl Health<'_> {
     /// Returns the longest delay and the narrowest window in the cluster.
-    pub fn load(&self) -> Load {
-        self.shared.overload.feedback.lock().worst()
-    }
-
-    /// Whether locks or renewals on any member are delayed beyond the target.
-    pub(super) fn is_congested(&self) -> bool {
-        self.load().delay > DELAY_TARGET
+    pub fn load(self) -> Load {
+        self.core.shared.overload.feedback.lock().worst()
     }
 
     /// Returns this member's own delay, and the window that this delay calls for.
-    pub fn own_load(&self) -> Load {
-        self.shared.overload.feedback.lock().controller.load()
+    pub fn own_load(self) -> Load {
+        self.core.shared.overload.feedback.lock().controller.load()
+    }
+}
+
+impl<'a> Leases<'a> {
+    /// Starts timing a batch of renewals.
+    pub fn time_renewals(self) -> RenewalTimer<'a> {
+        RenewalTimer {
+            core: self.core,
+            sample: Sample::FailedRenewal,
+            started: Instant::now(),
+        }
+    }
+}
+
+impl Core {
+    /// Whether locks or renewals on any member are delayed beyond the target.
+    pub(super) fn is_congested(&self) -> bool {
+        self.health().load().delay > DELAY_TARGET
     }
 
     /// Returns the load for a health probe. A stalled member has none, because less work would not
     /// help its clients, which fail over.
     pub(crate) fn load_for_peers(&self) -> Option<peer::Load> {
-        let Load { delay, window } = self.own_load();
+        let Load { delay, window } = self.health().own_load();
         let delay_us = delay.as_micros() as u64;
-        (!self.is_out_of_service()).then_some(peer::Load { delay_us, window })
+        (!self.health().is_out_of_service()).then_some(peer::Load { delay_us, window })
     }
 
     /// Records the load in a peer's health probe or report.
-    pub fn record_peer_load(&self, member: u64, load: Option<peer::Load>) {
+    pub(crate) fn record_peer_load(&self, member: u64, load: Option<peer::Load>) {
         let load = load.map_or_else(Load::default, |it| Load {
             delay: Duration::from_micros(it.delay_us),
             window: it.window.clamp(WINDOW_MIN, WINDOW_MAX),
         });
         let mut feedback = self.shared.overload.feedback.lock();
         feedback.peers.insert(member, (load, Instant::now()));
-    }
-
-    /// Starts timing a batch of renewals.
-    pub fn time_renewals(&self) -> RenewalTimer<'_> {
-        RenewalTimer {
-            core: self,
-            sample: Sample::FailedRenewal,
-            started: Instant::now(),
-        }
     }
 
     pub(super) fn record_latency(&self, sample: Sample, started: Instant) {

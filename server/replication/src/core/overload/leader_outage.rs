@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::core::Core;
+use crate::core::{Core, Leases};
 
 /// Interval between probes of the other voters, and between a waiting renewal's checks of their result.
 const PROBE_INTERVAL: Duration = Duration::from_millis(50);
@@ -23,20 +23,22 @@ pub(super) struct OutageProbes {
     confirmed: Option<Instant>,
 }
 
-impl Core {
+impl Leases<'_> {
     /// Returns when the client of a pending renewal should be told to retry. That may be never.
-    pub async fn until_renewal_retry(&self, attempt_timeout: Option<Duration>) {
+    pub async fn until_renewal_retry(self, attempt_timeout: Option<Duration>) {
         // A client that announces no timeout relies on the promise that renewals are never shed.
         let Some(attempt_timeout) = attempt_timeout else {
             return pending().await;
         };
         sleep(attempt_timeout * 2 / 3).await;
         // Without a leader, renewals count as delayed only once their clients give up.
-        while !(self.is_in_leader_outage() && self.is_congested()) {
+        while !(self.core.is_in_leader_outage() && self.core.is_congested()) {
             sleep(PROBE_INTERVAL).await;
         }
     }
+}
 
+impl Core {
     /// Returns the result of the recent probes, and starts another if it is due.
     fn is_in_leader_outage(&self) -> bool {
         let mut probes = self.shared.overload.outage_probes.lock();

@@ -10,22 +10,24 @@ use batond_base::time_slice::TimeSlice;
 use tokio::time::{Instant, sleep};
 
 use super::limits::{PAUSE_FACTOR, PAUSE_MAX, WINDOW_MIN};
-use crate::core::Core;
+use crate::core::{Core, Maintenance};
 
 /// Falls with the square of the window, so that locks without a delay cause no pause.
 fn pause_after(worked: Duration, window: u64) -> Duration {
     PAUSE_MAX.min(worked * (PAUSE_FACTOR * WINDOW_MIN.pow(2) / window.pow(2)) as u32)
 }
 
-impl Core {
+impl Maintenance<'_> {
     /// Pauses background work that has just run for `worked`, if the window is narrow.
-    pub async fn yield_to_sessions(&self, worked: Duration) {
-        let pause = pause_after(worked, self.load().window);
+    pub async fn yield_to_sessions(self, worked: Duration) {
+        let pause = pause_after(worked, self.core.health().load().window);
         if !pause.is_zero() {
             sleep(pause).await;
         }
     }
+}
 
+impl Core {
     /// Calls `step` until it returns true. Holds the state's read lock for one [`TimeSlice`] at a time.
     pub(crate) async fn in_slices(&self, mut step: impl FnMut(&State) -> bool) {
         let mut paused = Instant::now();
@@ -38,7 +40,7 @@ impl Core {
                 }
                 began.elapsed()
             };
-            self.yield_to_sessions(worked).await;
+            self.maintenance().yield_to_sessions(worked).await;
             paused = Instant::now();
             tokio::task::yield_now().await;
         }

@@ -80,7 +80,7 @@ impl Core {
 
     async fn reserve_response(&self, caller: &Caller) -> Result<Permit, Shed> {
         let overload = &self.shared.overload;
-        let half = response_budget(self.load().window).div_ceil(2);
+        let half = response_budget(self.health().load().window).div_ceil(2);
         overload
             .queue(&overload.responses, flow_of(caller), half)
             .await
@@ -121,7 +121,7 @@ impl Core {
 
     /// Sheds a write if too many committed entries are waiting to be applied.
     fn check_backlog(&self, class: Class) -> Result<(), Shed> {
-        let status = self.raft_status();
+        let status = self.membership().raft_status();
         let backlog_max = match class == Class::Bulk {
             true => BACKLOG_ENTRIES,
             false => 2 * BACKLOG_ENTRIES,
@@ -166,7 +166,7 @@ impl Core {
 
     /// Applies backpressure to a forwarded entry of `bytes`. The leader does not decode the entry, so it takes a large one for
     /// bulk work, which must leave room for releases while the store is slow.
-    pub async fn forward_backpressure(&self, bytes: usize) {
+    pub(crate) async fn forward_backpressure(&self, bytes: usize) {
         if bytes > 2 * SMALL_BYTES {
             self.flusher_room(Class::Bulk).await;
         }

@@ -24,7 +24,7 @@ pub async fn run(mode: AutoCompaction, core: Core) {
     };
     loop {
         tokio::time::sleep(schedule.tick()).await;
-        let leads = core.is_leader();
+        let leads = core.membership().is_leader();
         let (current, compacted) = {
             let state = core.state().read();
             (state.revision(), state.compact_revision())

@@ -29,14 +29,14 @@ pub async fn run(core: &Core, compactor: &Compactor) {
         let has_ended = removed.borrow_and_update().has_changed();
         let in_use = core.state().read().size_bytes();
         data = if has_ended { in_use } else { data.max(in_use) };
-        let is_defragmenting = core.shared.rewriting.try_lock().is_err();
-        if is_defragmenting || core.shared.store.revision_disk_bytes() <= disk_limit(data) {
+        let is_defragmenting = core.is_defragmenting();
+        if is_defragmenting || core.store().revision_disk_bytes() <= disk_limit(data) {
             continue;
         }
         // A copy that nearly fills the disk could make a concurrent WAL write fail. A merge can
         // double the copy.
         let needed = 2 * in_use;
-        if let Ok(free) = core.free_disk_bytes()
+        if let Ok(free) = core.maintenance().free_disk_bytes()
             && free < needed
         {
             tracing::warn!(
@@ -48,11 +48,11 @@ pub async fn run(core: &Core, compactor: &Compactor) {
             sleep(RETRY_DELAY).await;
             continue;
         }
-        let before = core.disk_bytes();
-        match core.reclaim().await {
+        let before = core.maintenance().disk_bytes();
+        match core.maintenance().reclaim().await {
             Ok(()) => tracing::info!(
                 before,
-                after = core.disk_bytes(),
+                after = core.maintenance().disk_bytes(),
                 in_use,
                 "reclaimed disk space"
             ),

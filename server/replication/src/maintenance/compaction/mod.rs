@@ -31,15 +31,15 @@ pub(super) async fn run(
     tokio::join!(
         compactor.run(
             core.state(),
-            core.compacted(),
+            core.maintenance().compacted(),
             |worked| async move {
-                core.yield_to_sessions(worked).await;
+                core.maintenance().yield_to_sessions(worked).await;
                 core.apply_backpressure().await;
             },
             |revision| async move {
                 hash::before_removal(core, admission, revision).await;
                 let core = core.clone();
-                Box::new(move |rows| core.remove_rows(rows)) as RemoveRows
+                Box::new(move |rows| core.maintenance().remove_rows(rows)) as RemoveRows
             },
         ),
         defrag::run(core, compactor),

@@ -165,7 +165,7 @@ pub(super) async fn run(core: &Core, compactor: &Compactor, settings: Compaction
                     used: state.history_memory(),
                     limit: memory_limit,
                 },
-                trigger_percent: if core.is_leader() {
+                trigger_percent: if core.membership().is_leader() {
                     LEADER_PERCENT
                 } else {
                     FOLLOWER_PERCENT

@@ -37,7 +37,7 @@ pub(super) async fn run(checks: DataChecks, core: &Core) {
         let mut enforcer = Enforcer::default();
         loop {
             sleep(interval).await;
-            if core.is_leader() {
+            if core.membership().is_leader() {
                 check(core, &mut enforcer).await;
                 tracing::info!("finished peer corruption check");
             }
@@ -52,7 +52,7 @@ pub(super) async fn run(checks: DataChecks, core: &Core) {
         loop {
             sleep(interval).await;
             let compacted = core.state().read().compact_revision();
-            if core.is_leader() && compacted != checked {
+            if core.membership().is_leader() && compacted != checked {
                 if check(core, &mut enforcer).await {
                     checked = compacted;
                 }

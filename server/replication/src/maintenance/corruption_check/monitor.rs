@@ -48,13 +48,13 @@ pub async fn respond(core: &Core, kind: Kind, index: u64) -> Option<StateHashRes
     core.until_applied(index).await;
     let generation = core.history().ring().generation();
     let (hash, revision) = match kind {
-        Kind::Running if !core.state_hashes().is_comparable() => (None, 0),
+        Kind::Running if !core.maintenance().state_hashes().is_comparable() => (None, 0),
         Kind::Running => {
-            let checkpoint = core.state_hashes().at(index)?;
+            let checkpoint = core.maintenance().state_hashes().at(index)?;
             (Some(checkpoint.state.hash), checkpoint.revision)
         }
         Kind::Digest => {
-            let digest = core.shared.digests.at(index).await?;
+            let digest = core.digests().at(index).await?;
             (Some(digest.hash), digest.revision)
         }
     };
@@ -71,7 +71,7 @@ pub(super) async fn run(checks: DataChecks, core: &Core) {
         return;
     }
     let me = core.member_id();
-    let mut leadership = core.leadership();
+    let mut leadership = core.membership().leadership();
     loop {
         let Ok(term) = (leadership.wait_for(|it| it.leader == me).await).map(|it| it.term) else {
             return;
@@ -101,7 +101,7 @@ async fn poll_running_hashes(core: &Core, polled: watch::Sender<Responses>) {
         if members.len() < 2 || level < feature_level::WITH_DIVERGENCE_CHECKS {
             continue;
         }
-        let index = core.shared.applied.borrow().map_or(0, |id| id.index);
+        let index = core.applied_index();
         let responses = query_all(members, POLL_TIMEOUT, |id| {
             query_hash(core, id, Kind::Running, index)
         })
@@ -170,7 +170,7 @@ fn pause_after(took: Duration, interval: Option<Duration>) -> Duration {
 /// Returns the incarnations that an earlier leader has found to be consistent, and when the next comparison is due. A member keeps
 /// its last digest until it loads another state, so a leader change rereads nothing. Waits out the pause after that comparison.
 async fn last_comparison(core: &Core, interval: Option<Duration>) -> (BTreeMap<u64, u64>, Instant) {
-    let digests = &core.shared.digests;
+    let digests = core.digests();
     let Some((began, ended)) = digests.computed() else {
         return (BTreeMap::new(), Instant::now());
     };
@@ -200,7 +200,7 @@ async fn collect_digests(
     core.propose(INTERNAL_CALLER, BeginStateHash { compare })
         .await
         .ok()?;
-    let (index, started) = (core.shared.digests.latest_index(), Instant::now());
+    let (index, started) = (core.digests().latest_index(), Instant::now());
     respond(core, Kind::Digest, index).await;
     let took = started.elapsed();
     let members = present.keys().copied().collect();

@@ -79,7 +79,7 @@ impl Comparison {
 
 /// Returns all members, and the voters among them, as of the last applied entry.
 pub(super) fn members(core: &Core) -> (Vec<u64>, BTreeSet<u64>) {
-    let stored = core.shared.membership.lock();
+    let stored = core.applied_membership();
     let current = stored.membership.iter();
     let members = current.clone().flat_map(|it| it.nodes.keys().copied());
     let voters = current.flat_map(|it| &it.configs).flat_map(|it| &it.ids);
@@ -164,7 +164,7 @@ pub(super) async fn evict(core: &Core, member_id: u64, lead: u64) {
         raised = propose(0).await;
     }
     match raised {
-        Err(error) if !*core.divergence().borrow() => {
+        Err(error) if !*core.health().divergence().borrow() => {
             tracing::warn!(member, %error, "cannot raise the CORRUPT alarm");
         }
         _ => {}

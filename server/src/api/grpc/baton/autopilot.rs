@@ -24,7 +24,8 @@ pub(super) async fn resize(
         .await?;
     let members = coordinator
         .core()
-        .change_members(Kind::Resize(size))
+        .membership()
+        .change(Kind::Resize(size))
         .await?;
     let voters = members.iter().map(|it| u32::from(!it.is_learner)).sum();
     Ok(pb::ResizeClusterResponse { voters })

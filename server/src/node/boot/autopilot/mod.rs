@@ -56,7 +56,7 @@ pub(super) async fn finish_start(config: Config, size: u32, core: Core) {
     let has_changed = is_given && last_size.read().is_some_and(|it| it != size.to_string());
     let _ = core.ready().wait_for(|is_ready| *is_ready).await;
     correct_peer_urls(&core, config.advertised_peer_urls()).await;
-    while has_changed && let Err(error) = core.change_members(Kind::Resize(size)).await {
+    while has_changed && let Err(error) = core.membership().change(Kind::Resize(size)).await {
         tracing::warn!(%error, "cannot apply the new --expected-size yet; retrying");
         tokio::time::sleep(RESIZE_RETRY_INTERVAL).await;
     }
@@ -76,15 +76,15 @@ pub(super) async fn finish_start(config: Config, size: u32, core: Core) {
 /// join would then dial the wrong address.
 async fn correct_peer_urls(core: &Core, peer_ur_ls: Vec<String>) {
     let id = core.member_id();
-    let is_wrong = core.peer_urls().borrow().get(&id) != Some(&peer_ur_ls);
+    let is_wrong = core.membership().peer_urls().borrow().get(&id) != Some(&peer_ur_ls);
     let update = Kind::Update(Member {
         id,
         peer_ur_ls,
         ..Member::default()
     });
     if is_wrong
-        && core.voters() == [id]
-        && let Err(error) = core.change_members(update).await
+        && core.membership().voters() == [id]
+        && let Err(error) = core.membership().change(update).await
     {
         tracing::warn!(%error, "cannot register this member's peer URLs: run `batonctl member update`");
     }

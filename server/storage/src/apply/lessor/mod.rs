@@ -17,7 +17,7 @@
 //! The lease clock stops while the leader has no quorum, because no renewal can succeed then: see
 //! [`Lessor::note_quorum`].
 //!
-//! Renewals do not wait for the apply loop; `Core::renew_local` explains why that is safe.
+//! Renewals do not wait for the apply loop; `Leases::renew_local` explains why that is safe.
 
 mod bindings;
 mod cadence;
