@@ -63,6 +63,10 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
         &[
             "batond::storage",
             "batond_storage::storage",
+            "batond_storage::wal",
+            "batond_storage::flusher",
+            "batond_storage::compactor",
+            "batond_storage::state_",
             "fjall",
             "lsm_tree",
         ],
@@ -77,6 +81,7 @@ const SUBSYSTEMS: &[(&str, &[&str])] = &[
             "batond_storage::watch",
             "batond::coordination::locks::wait_queue",
             "batond_coordination::coordination::locks::wait_queue",
+            "batond_coordination::locks::wait_queue",
         ],
     ),
     ("Services and connections", &["batond"]),
