@@ -117,3 +117,43 @@ async fn a_response_too_large_for_clients_is_sent_in_fragments_if_requested() {
     }
     assert_eq!(revisions, (2..10).collect::<Vec<i64>>());
 }
+
+#[tokio::test]
+async fn progress_is_never_behind_an_event_of_another_watcher() {
+    const REPLAYED: usize = 20;
+    let cluster = start_single().await;
+    let client = cluster.members[0].client();
+    let large = "x".repeat(1_000_000);
+    for _ in 0..REPLAYED {
+        client.put("a", large.clone()).await.expect("put");
+    }
+    let watch = |key: &'static str, start_revision| {
+        create_request(pb::WatchCreateRequest {
+            key: key.into(),
+            start_revision,
+            ..Default::default()
+        })
+    };
+    let mut stream = Stream::of_everything(&client, 2).await.expect("a stream");
+    let progress = pb::WatchRequest {
+        request_union: Some(pb::watch_request::RequestUnion::ProgressRequest(
+            pb::WatchProgressRequest {},
+        )),
+    };
+    for request in [watch("b", 0), progress] {
+        stream.requests.send(request).await.expect("a request");
+    }
+    while next_response(&mut stream).await.watch_id != 1 {}
+    let mut delivered = 0;
+    let revision = loop {
+        // Keeps both watchers behind, and the second ahead of the first.
+        client.put("a", large.clone()).await.expect("put");
+        client.put("b", "v").await.expect("put");
+        let response = next_response(&mut stream).await;
+        match response.events.last() {
+            Some(event) => delivered = delivered.max(revision_of(event)),
+            None => break response.header.expect("a header").revision,
+        }
+    };
+    assert!(revision >= delivered, "{revision} after {delivered}");
+}

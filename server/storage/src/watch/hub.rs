@@ -17,8 +17,9 @@
 //!    new state; if they are compacted there, the watch is cancelled with that reason. A watcher that starts beyond `q` is not
 //!    notified.
 //!
-//! Progress notifications rest on the same facts: a stream that reads `published = p`, and then finds its mailbox empty and all its
-//! cursors caught up, has sent everything up to `p`.
+//! Progress notifications rest on the same facts. [`take_all`](WatchHub::take_all) returns
+//! `published = p` and empties the mailbox under the lock that publishing takes. Once its cursors
+//! have caught up, the stream has therefore sent everything up to `p`, and nothing after it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -240,6 +241,14 @@ impl WatchHub {
     /// Returns the revision up to which all matching watchers have been notified.
     pub fn published(&self) -> i64 {
         self.published.load(Ordering::Acquire)
+    }
+
+    /// Like [`Mailbox::swap`], but also returns the published revision. The announcements are
+    /// complete up to that revision, and none is above it.
+    pub fn take_all(&self, mailbox: &Mailbox, taken: &mut Vec<(u64, Due)>) -> i64 {
+        let inner = self.inner.lock();
+        mailbox.swap(taken);
+        inner.published
     }
 
     /// Number of watchers.

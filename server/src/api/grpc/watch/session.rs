@@ -3,6 +3,10 @@
 //! The connection pulls responses from a [`Session`] one at a time, so nothing is buffered for a slow client. Each round
 //! collects the hub's announcements, handles client requests and lets one lagging watcher read a batch. When no watcher lags,
 //! the session reports progress or waits.
+//!
+//! A client resumes a watcher after the last revision that it has seen in an event, a progress
+//! response or, without a start revision, the creation response. Progress must never move that
+//! point backwards, so it names a [`Session::complete_revision`], which no sent event exceeds.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::future::{Future, pending};
@@ -41,6 +45,8 @@ const NO_WATCH_ID: i64 = -1;
 const REQUESTS_PER_ROUND: usize = 64;
 /// Maximum number of batches sent before client requests are polled again.
 const BATCHES_PER_INPUT_MAX: usize = 16;
+/// Polling interval of a progress request that waits for an applied revision to be published.
+const PUBLISH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
@@ -50,6 +56,16 @@ pub(super) struct Progress {
     pub interval: Duration,
     /// Also notifies a watcher that starts at the next revision, which would otherwise hear nothing from an idle store.
     pub is_keepalive: bool,
+}
+
+/// The state of a client's progress request.
+#[derive(Clone, Copy)]
+enum ProgressRequest {
+    /// Waits until all events up to this revision are sent. Other watchers may get further ahead.
+    Waiting(i64),
+    /// Waits until all watchers have reached this revision, which the response will name. The
+    /// session takes no announcements meanwhile, or busy watchers would never line up.
+    Aligning(i64),
 }
 
 /// A watcher of the stream.
@@ -99,8 +115,7 @@ pub(super) struct Session {
     events: Counter,
     /// Batches read since client requests were last polled.
     batches_since_input: usize,
-    /// The minimum revision for the response to a pending progress request.
-    progress_wanted: Option<i64>,
+    progress_request: Option<ProgressRequest>,
     progress: Progress,
     /// When periodic progress is due; `None` while no watcher wants it.
     progress_at: Option<Instant>,
@@ -151,7 +166,7 @@ impl Session {
             outbox: VecDeque::new(),
             batches_since_input: 0,
             events: counter!("etcd_debugging_mvcc_events_total"),
-            progress_wanted: None,
+            progress_request: None,
             progress,
             progress_at: None,
             is_closed: false,
@@ -171,10 +186,13 @@ impl Session {
             if self.is_closed {
                 return None;
             }
-            let published = self.take_announcements();
-            self.send_requested_progress(published);
+            self.send_requested_progress();
             if !self.outbox.is_empty() {
                 continue;
+            }
+            if !matches!(self.progress_request, Some(ProgressRequest::Aligning(_))) {
+                self.mailbox.swap(&mut self.announced);
+                self.queue_announced();
             }
             let input = match self.behind.pop_front() {
                 Some(id) => {
@@ -208,6 +226,9 @@ impl Session {
                 None => pending().await,
             }
         };
+        // A revision that matches no watcher is published without an announcement.
+        let awaits_publication = self.progress_request.is_some();
+        let published = async { tokio::time::sleep(PUBLISH_POLL_INTERVAL).await };
         let request = async {
             match &mut self.requests {
                 Some(requests) => requests.message().await.transpose(),
@@ -225,6 +246,7 @@ impl Session {
                 Input::Announced
             }
             () = progress_due => Input::ProgressDue,
+            () = published, if awaits_publication => Input::Announced,
         }
     }
 
@@ -264,7 +286,8 @@ impl Session {
                     Some(RequestUnion::CreateRequest(create)) => self.create(create),
                     Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel),
                     Some(RequestUnion::ProgressRequest(_)) if !self.watches.is_empty() => {
-                        self.progress_wanted = Some(self.rpc.core.hub().published());
+                        let applied = self.rpc.core.state().read().revision();
+                        self.progress_request = Some(ProgressRequest::Waiting(applied));
                     }
                     Some(RequestUnion::ProgressRequest(_)) | None => {}
                 }
@@ -326,6 +349,9 @@ impl Session {
             self.outbox
                 .push_back(compacted(&core, watch_id, compact_revision));
             return;
+        }
+        if let Some(request) = &mut self.progress_request {
+            *request = ProgressRequest::Waiting(registered.revision);
         }
         let cursor = Cursor::new(&watcher, request.prev_kv, compact_revision);
         let is_behind = !cursor.is_caught_up();
@@ -422,11 +448,20 @@ impl Session {
         true
     }
 
-    /// Passes the hub's announcements to the cursors and returns the revision up to which they are complete. That revision is
-    /// read first, so that all later announcements are above it.
-    fn take_announcements(&mut self) -> i64 {
-        let published = self.rpc.core.hub().published();
-        self.mailbox.swap(&mut self.announced);
+    /// Returns the revision at which the cursors end. A watcher that is caught up has been sent all
+    /// its events up to there, and no watcher a later one.
+    fn complete_revision(&mut self) -> i64 {
+        if let Some(ProgressRequest::Aligning(revision)) = self.progress_request {
+            return revision;
+        }
+        let hub = self.rpc.core.hub();
+        let published = hub.take_all(&self.mailbox, &mut self.announced);
+        self.queue_announced();
+        published
+    }
+
+    /// Passes the announcements that were taken from the mailbox to the cursors.
+    fn queue_announced(&mut self) {
         for (watcher, due) in self.announced.drain(..) {
             let Some(id) = self.ids.get(&watcher) else {
                 continue;
@@ -440,7 +475,6 @@ impl Session {
                 self.behind.push_back(*id);
             }
         }
-        published
     }
 
     /// Reads and queues one batch for a lagging watcher.
@@ -507,25 +541,26 @@ impl Session {
         }
     }
 
-    /// Returns the revision up to which all watchers have been sent their events.
-    fn sent_to(&self, published: i64) -> i64 {
-        let behind = self.behind.iter().filter_map(|id| self.watches.get(id));
-        behind
-            .map(|watch| watch.cursor.next() - 1)
-            .fold(published, i64::min)
+    /// Whether `revision` is published, and no watcher is still reading the events up to it.
+    fn has_read_to(&self, revision: i64) -> bool {
+        let mut behind = self.behind.iter().filter_map(|id| self.watches.get(id));
+        self.rpc.core.hub().published() >= revision
+            && behind.all(|watch| watch.cursor.next() > revision)
     }
 
-    /// Responds to a progress request once all events published before it are sent. The request is dropped if a watcher starts
-    /// at a later revision.
-    fn send_requested_progress(&mut self, published: i64) {
-        let Some(wanted) = self.progress_wanted else {
-            return;
+    /// Responds to a progress request once all events applied before it are sent. The request is
+    /// dropped if a watcher starts at a later revision.
+    fn send_requested_progress(&mut self) {
+        let revision = match self.progress_request {
+            Some(ProgressRequest::Waiting(wanted)) if !self.has_read_to(wanted) => return,
+            Some(_) => self.complete_revision(),
+            None => return,
         };
-        let revision = self.sent_to(published);
-        if revision < wanted {
+        if !self.behind.is_empty() {
+            self.progress_request = Some(ProgressRequest::Aligning(revision));
             return;
         }
-        self.progress_wanted = None;
+        self.progress_request = None;
         let has_all_started = self.watches.values().all(|w| w.start_revision <= revision);
         if has_all_started && !self.watches.is_empty() {
             self.outbox.push_back(self.progress(NO_WATCH_ID, revision));
@@ -534,7 +569,7 @@ impl Session {
 
     /// Sends periodic progress to idle watchers that are caught up.
     fn notify_progress(&mut self) {
-        let revision = self.take_announcements();
+        let revision = self.complete_revision();
         let latest_start = revision + i64::from(self.progress.is_keepalive);
         let mut wants_more = false;
         let mut due = Vec::new();
@@ -546,7 +581,9 @@ impl Session {
             if std::mem::take(&mut watch.was_sent) {
                 continue;
             }
-            if watch.cursor.is_caught_up() && watch.start_revision <= latest_start {
+            let has_started = watch.start_revision <= latest_start
+                && watch.watcher.registered().revision <= revision;
+            if watch.cursor.is_caught_up() && has_started {
                 due.push(*id);
             }
         }
