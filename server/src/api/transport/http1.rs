@@ -3,6 +3,7 @@
 //! hyper keeps two 8 KiB buffers per connection, and the connections of an SDK session nearly always wait: for the next renewal, or
 //! for the next message of a stream. So a connection leaves hyper once a request is fully read and everything written is flushed.
 //! The remaining chunks of a stream are written here, and the next request gets a new instance of hyper, which does all parsing.
+//! `tests/keep_alive.rs` checks what this assumes of hyper.
 
 use std::future::poll_fn;
 use std::io::{self, Write};
@@ -31,7 +32,7 @@ use super::read_ahead::ReadAhead;
 use crate::api::http::BodyRead;
 
 /// Time after which a connection is closed between requests. nginx and AWS ALB reuse a connection for 60 s, and fail a request that
-/// crosses the close.
+/// crosses the close. hyper counts this time towards the next request's head.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Timeout for closing a connection. A TLS shutdown writes, so it blocks if the client does not read.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,10 +43,29 @@ const WRITE_BYTES: usize = 64 << 10;
 #[derive(Default)]
 struct Progress {
     phase: Phase,
+    /// hyper has nothing to do after this response.
+    can_leave: bool,
+    /// The request is a GET or HEAD.
+    is_read: bool,
+    /// The client's EOF was hidden from hyper, which must therefore be polled again.
+    has_hidden_eof: bool,
     /// hyper has flushed the socket since it last got something to write.
     is_flushed: bool,
     /// The body that hyper dropped in [`Phase::Streaming`].
     rest: Option<Box<Body>>,
+}
+
+impl Progress {
+    /// Whether to hide the client's EOF, at which hyper would abandon the response. A probe such as
+    /// `nc -N` closes its sending side early. Other calls and all streams must end with the client.
+    fn hides_eof(&self) -> bool {
+        self.is_read
+            && match self.phase {
+                Phase::Busy => true,
+                Phase::Streaming => false,
+                Phase::Complete => !self.is_flushed,
+            }
+    }
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -117,6 +137,7 @@ where
     // Clients written in C look for the names of headers as Go writes them.
     let mut connection = Builder::new()
         .timer(TokioTimer::new())
+        .header_read_timeout(IDLE_TIMEOUT)
         .title_case_headers(true)
         .serve_connection(TokioIo::new(socket), service)
         .with_upgrades();
@@ -126,8 +147,12 @@ where
             Pin::new(&mut connection).graceful_shutdown();
         }
         let polled = Pin::new(&mut connection).poll(context);
-        let progress = progress.lock();
-        match polled.is_pending() && progress.phase != Phase::Busy && progress.is_flushed {
+        let mut progress = progress.lock();
+        if !progress.hides_eof() && std::mem::take(&mut progress.has_hidden_eof) {
+            context.waker().wake_by_ref();
+        }
+        let is_waiting = progress.phase != Phase::Busy && progress.is_flushed;
+        match polled.is_pending() && progress.can_leave && is_waiting {
             true => Poll::Ready(Ok(true)),
             false => polled.map_ok(|()| false),
         }
@@ -142,13 +167,17 @@ where
     }))
 }
 
-/// Records the start of a request. The returned function makes the response report its progress, unless hyper has more to do
-/// afterwards: to skip the rest of the request body, or to close or upgrade the connection.
+/// Records the start of a request. The returned function makes the response report its progress.
+/// The connection can then leave hyper, unless hyper has more to do: to skip the rest of the
+/// request body, or to close or upgrade the connection.
 fn track(
     request: &mut Request<Incoming>,
     progress: Arc<Mutex<Progress>>,
 ) -> impl FnOnce(Response<Body>) -> Response<TrackedBody> + use<> {
-    *progress.lock() = Progress::default();
+    *progress.lock() = Progress {
+        is_read: [Method::GET, Method::HEAD].contains(request.method()),
+        ..Progress::default()
+    };
     let mut options = request.headers().get_all(CONNECTION).iter();
     let is_ordinary = request.version() == Version::HTTP_11
         && [Method::GET, Method::POST].contains(request.method())
@@ -162,11 +191,16 @@ fn track(
         let is_chunked = response.status() == StatusCode::OK
             && !headers.contains_key(CONTENT_LENGTH)
             && response.body().size_hint().exact().is_none();
-        progress.lock().is_flushed = false;
+        {
+            let mut progress = progress.lock();
+            (progress.can_leave, progress.is_flushed) = (can_leave, false);
+            // An upgraded connection keeps this socket.
+            progress.is_read &= response.status() != StatusCode::SWITCHING_PROTOCOLS;
+        }
         response.map(|body| TrackedBody {
             body: Some(body),
             is_chunked,
-            progress: can_leave.then_some(progress),
+            progress,
         })
     }
 }
@@ -233,7 +267,7 @@ struct TrackedBody {
     /// `None` only while it is dropped.
     body: Option<Body>,
     is_chunked: bool,
-    progress: Option<Arc<Mutex<Progress>>>,
+    progress: Arc<Mutex<Progress>>,
 }
 
 impl hyper::body::Body for TrackedBody {
@@ -246,10 +280,11 @@ impl hyper::body::Body for TrackedBody {
     ) -> Poll<Option<Result<Frame<Bytes>, tonic::Status>>> {
         let body = self.body.as_mut().expect("not dropped");
         let polled = Pin::new(body).poll_frame(context);
-        if let Some(progress) = self.progress.as_ref().filter(|_| self.is_chunked) {
+        if self.is_chunked {
+            let mut progress = self.progress.lock();
             match polled {
-                Poll::Pending => progress.lock().phase = Phase::Streaming,
-                Poll::Ready(_) => *progress.lock() = Progress::default(),
+                Poll::Pending => progress.phase = Phase::Streaming,
+                Poll::Ready(_) => (progress.phase, progress.is_flushed) = (Phase::Busy, false),
             }
         }
         polled
@@ -266,17 +301,18 @@ impl hyper::body::Body for TrackedBody {
 
 impl Drop for TrackedBody {
     fn drop(&mut self) {
-        if let Some(mut progress) = self.progress.as_ref().map(|it| it.lock()) {
-            progress.is_flushed = false;
-            match progress.phase {
-                Phase::Streaming => progress.rest = self.body.take().map(Box::new),
-                _ => progress.phase = Phase::Complete,
+        let mut progress = self.progress.lock();
+        progress.is_flushed = false;
+        match progress.phase {
+            Phase::Streaming if progress.can_leave => {
+                progress.rest = self.body.take().map(Box::new)
             }
+            _ => progress.phase = Phase::Complete,
         }
     }
 }
 
-/// A socket that updates [`Progress::is_flushed`]. hyper flushes it only when its own buffer is empty.
+/// A socket that updates [`Progress`]. hyper flushes it only when its own buffer is empty.
 struct TrackedSocket<S> {
     stream: Box<ReadAhead<S>>,
     progress: Arc<Mutex<Progress>>,
@@ -288,7 +324,21 @@ impl<S: AsyncRead + Unpin> AsyncRead for TrackedSocket<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(context, buffer)
+        let before = buffer.filled().len();
+        let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        let is_eof = match &read {
+            Ok(()) => buffer.filled().len() == before,
+            // A TLS client has closed the connection without `close_notify`.
+            Err(error) => error.kind() == io::ErrorKind::UnexpectedEof,
+        };
+        if is_eof {
+            let mut progress = self.progress.lock();
+            progress.has_hidden_eof = progress.hides_eof();
+            if progress.has_hidden_eof {
+                return Poll::Pending;
+            }
+        }
+        Poll::Ready(read)
     }
 }
 
