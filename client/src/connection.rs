@@ -177,6 +177,8 @@ async fn handshake(
         .timer(TokioTimer::new())
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
+        // Late responses to cancelled calls count towards this limit, which never resets.
+        .max_local_error_reset_streams(None)
         .keep_alive_interval(options.keep_alive)
         .keep_alive_timeout(options.keep_alive_timeout)
         .keep_alive_while_idle(true)

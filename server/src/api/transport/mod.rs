@@ -80,6 +80,9 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 256 << 20;
 /// High enough that canceling many calls at once is not mistaken for a rapid reset attack.
 const RESET_STREAMS_PENDING_MAX: usize = 4096;
+/// Number of streams that h2 may reset for late or malformed frames before it closes the connection
+/// as a flood. The count never decreases, and a rejected upload on a slow link adds to it.
+const STREAM_ERRORS_MAX: usize = 100_000;
 /// Maximum size of the request headers, including tokens. Matches Go's server.
 const HEADER_BYTES_MAX: u32 = 1 << 20;
 /// Grace period for in-flight calls at shutdown.
@@ -269,6 +272,7 @@ where
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_concurrent_streams(limits.streams)
         .max_pending_accept_reset_streams(RESET_STREAMS_PENDING_MAX)
+        .max_local_error_reset_streams(STREAM_ERRORS_MAX)
         .max_header_list_size(HEADER_BYTES_MAX)
         .keep_alive_interval(limits.ping_interval)
         .keep_alive_timeout(limits.ping_timeout)

@@ -6,6 +6,7 @@ use http_body_util::Empty;
 
 use super::*;
 
+const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
 const GOAWAY: u8 = 7;
@@ -77,6 +78,22 @@ async fn a_rapid_reset_flood_closes_the_connection() {
     // A legitimate client may cancel many calls at once.
     let (error, _) = send_frames(&requests(4_000)).await;
     assert_ne!(error, Some(ENHANCE_YOUR_CALM));
+}
+
+/// RUSTSEC-2024-0003: each frame for a closed stream makes the server queue a reset.
+#[tokio::test(start_paused = true)]
+async fn only_a_flood_of_frames_for_closed_streams_closes_the_connection() {
+    let late_frames = |count: u32| {
+        // Opening a stream closes all unused streams with lower IDs.
+        let last = frame(HEADERS, END_STREAM | END_HEADERS, 2 * count + 1, GET);
+        // Empty, so that flow control does not end the connection first.
+        let late = (0..count).map(|number| frame(DATA, END_STREAM, 2 * number + 1, b""));
+        std::iter::once(last).chain(late).collect::<Vec<_>>()
+    };
+    let (error, _) = send_frames(&late_frames(5_000)).await;
+    assert_ne!(error, Some(ENHANCE_YOUR_CALM));
+    let (error, _) = send_frames(&late_frames(STREAM_ERRORS_MAX as u32 + 1)).await;
+    assert_eq!(error, Some(ENHANCE_YOUR_CALM));
 }
 
 /// CVE-2023-45288: CONTINUATION flood.
