@@ -1,8 +1,16 @@
 //! Audit records of administrative actions and failed logins.
 
+use std::io::Write;
+
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::process::Member;
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http_body_util::Full;
+use prost::Message;
 use serde_json::{Value, json};
+use tower::ServiceExt;
 
 use crate::baton;
 use crate::support::auth::{AuthServer, session_holding};
@@ -220,4 +228,26 @@ async fn v2_administration_and_failed_logins_are_recorded() {
     let records = expect(member, "v2 PUT", &expected).await;
     assert_eq!(records[2]["request"], json!({"path": "/v2/auth/users/new"}));
     expect(member, "Authenticate", &[["root", "http", "denied"]]).await;
+}
+
+#[tokio::test]
+async fn a_compressed_call_is_served_and_recorded() {
+    let cluster = start_single().await;
+    let member = &cluster.members[0];
+    let request = pb::AuthRoleAddRequest {
+        name: "zipped".into(),
+    };
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(&request.encode_to_vec()).expect("gzip");
+    let message = encoder.finish().expect("gzip");
+    let framed = [&[1, 0, 0, 0, message.len() as u8][..], &message].concat();
+    let call = http::Request::post("/etcdserverpb.Auth/RoleAdd")
+        .header("content-type", "application/grpc")
+        .header("grpc-encoding", "gzip")
+        .body(tonic::body::Body::new(Full::new(Bytes::from(framed))));
+    let channel = member.client().channel();
+    let response = channel.oneshot(call.expect("a request")).await;
+    response.expect("a response");
+    let records = expect(member, "RoleAdd", &[["", "grpc", "success"]]).await;
+    assert!(records[0].to_string().contains("zipped"), "{records:?}");
 }

@@ -22,8 +22,8 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
 
-use super::audit;
 use super::routes::{ResponseFuture, Routes};
+use super::{audit, gzip};
 use crate::api::gate::Gate;
 
 /// Maximum wait for this member to apply a token that another member has just issued.
@@ -326,6 +326,7 @@ impl AuthInterceptor {
         let Some(authenticator) = &self.authenticator else {
             return self.routes.dispatch(request);
         };
+        let request = gzip::decompressed(request, authenticator.message_bytes_max);
         let is_auth_enabled = authenticator.auth.is_enabled();
         let is_audited = audit::applies(&route, is_auth_enabled);
         if !is_auth_enabled && !is_audited {

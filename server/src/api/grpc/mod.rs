@@ -11,6 +11,7 @@ pub(super) mod call_limits;
 mod cluster;
 mod direct;
 mod election;
+mod gzip;
 mod handlers;
 mod health;
 mod kv;
@@ -48,7 +49,12 @@ pub(crate) use auth_interceptor::Route;
 pub use auth_interceptor::{AuthInterceptor, Authenticator};
 pub use direct::Direct;
 pub(crate) use direct::DirectRpc;
+#[cfg(fuzzing)]
+pub use gzip::fuzz as fuzz_gzip;
 pub use routes::Routes;
+
+/// Length of the prefix of a gRPC message: a compression flag and the length.
+const PREFIX_BYTES: usize = 5;
 
 /// Returns the descriptor of the RPC at a gRPC path.
 pub(super) fn descriptor_at(path: &str) -> Option<MethodDescriptor> {

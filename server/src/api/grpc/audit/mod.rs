@@ -21,10 +21,7 @@ use prost::Message;
 use tonic::body::Body;
 use tonic::{Code, Status};
 
-use super::{Authenticator, Route, Routes, descriptor_at};
-
-/// Length of the prefix of a gRPC message: a compression flag and the length.
-const PREFIX_BYTES: usize = 5;
+use super::{Authenticator, PREFIX_BYTES, Route, Routes, descriptor_at};
 
 /// Whether a call may need a record, as far as is known before its request is read.
 pub(super) fn applies(route: &Route, is_auth_enabled: bool) -> bool {
