@@ -19,7 +19,8 @@ use crate::Coordinator;
 use crate::locks::wait_queue::{self, KeyRef};
 use crate::rpc::error::RpcError;
 
-/// A job and its claim. Dropping it releases the claim, and counts an attempt only if the job was [delivered](Self::delivered).
+/// A job and its claim. Dropping it releases the claim. That counts as an attempt if the job was
+/// [delivered](Self::delivered), or if its attempt key also counts an earlier crash.
 #[derive(Debug)]
 pub(crate) struct ClaimedJob {
     pub claim: Bytes,

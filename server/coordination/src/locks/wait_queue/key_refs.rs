@@ -32,7 +32,7 @@ pub struct Removal {
     pub mod_revision: i64,
     /// Whether a call [owned](KeyRef::own) the key.
     pub is_own: bool,
-    /// A key to delete together with `key`.
+    /// A key to delete together with `key`, if both were created at the same revision.
     pub companion: Option<Bytes>,
 }
 
@@ -148,7 +148,7 @@ impl KeyRef {
         }
     }
 
-    /// Names another key that the removal of this key also deletes.
+    /// Sets the [companion](Removal::companion) of this key.
     pub fn set_companion(&self, companion: Option<Bytes>) {
         let mut by_key = self.refs.by_key.lock();
         let calls = self.calls(&mut by_key);
