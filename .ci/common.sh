@@ -3,7 +3,7 @@
 
 # The last release: the baseline of the API checks and the starting point of the rolling-upgrade test. Update it after each
 # release.
-release=07a8a48288e2bb73979cba96220f7f7d4b0271e3
+release=7bd3100c0fd0707f2aa93b4228bd1bd6692f94df
 
 # Pinned tools are installed here, so that later runs and other clones reuse them.
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/baton-ci

@@ -1,4 +1,4 @@
-//! Data directories and backups that releases wrote at cluster feature levels 9, 13, 16 and 17.
+//! Data directories and backups that releases wrote at cluster feature levels 9, 13, 16, 17 and 20.
 //! The fixtures are in `server/tests/released/`.
 
 use std::path::Path;
@@ -51,7 +51,7 @@ async fn describe(cluster: &mut Cluster, level: u32) -> Vec<String> {
 }
 
 async fn assert_opens_intact(name: &str) {
-    for level in [9, 13, 16, 17] {
+    for level in [9, 13, 16, 17, 20] {
         let mut cluster = unpack(level);
         let data = cluster.members[0].data_directory();
         std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
@@ -122,4 +122,10 @@ async fn a_backup_restores_running_jobs_results_and_follow_ups() {
 #[ignore = "needs curl and jq"]
 async fn a_backup_restores_batched_and_replaced_jobs() {
     assert_backup_restores_intact(17).await;
+}
+
+#[tokio::test]
+#[ignore = "needs curl and jq"]
+async fn a_backup_restores_tombstones_tenants_and_sets() {
+    assert_backup_restores_intact(20).await;
 }

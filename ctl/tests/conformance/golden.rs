@@ -3,12 +3,10 @@
 //! Members of adjacent releases, and the priority rules, recognize these transactions by their shape.
 
 use std::fmt::Write as _;
-use std::os::unix::fs::symlink;
-use std::path::Path;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use baton_test_cluster::process::{Cluster, Program};
+use baton_test_cluster::process::Cluster;
 use serde_json::Value;
 
 use crate::conformance::driver::Resource::{self, *};
@@ -73,31 +71,18 @@ fn entry_transactions(cluster: &Cluster) -> Vec<String> {
     txns.filter(is_entry).collect()
 }
 
-/// Starts two members, of which the second runs the last release.
-async fn mixed_cluster(link: &Path) -> Cluster {
-    let previous = std::env::var_os("BATON_BEFORE");
-    let previous = previous.expect("set BATON_BEFORE to the batond of the last release");
-    symlink(previous, link).unwrap();
-    let mut cluster = Cluster::start(&Program::new(link), 2).await.unwrap();
-    std::fs::remove_file(link).unwrap();
-    symlink(baton().path(), link).unwrap();
-    cluster.members[0].terminate().await.unwrap();
-    cluster.members[0].start().unwrap();
-    cluster.ready().await.unwrap();
-    cluster
-}
-
 #[tokio::test]
-#[ignore = "needs the last release"]
+#[ignore = "slow"]
 async fn each_interface_joins_a_wait_queue_with_its_released_transaction() {
-    let (mut found, directory) = (String::new(), tempfile::tempdir().unwrap());
+    let mut found = String::new();
     // `batonctl` stands for the Rust library.
     for driver in ["lock_service", "grpc", "session", "cli"] {
-        let cluster = match driver {
-            // Without an older member, a session proposes commands instead.
-            "session" => mixed_cluster(&directory.path().join("batond")).await,
-            _ => Cluster::start(&baton(), 1).await.unwrap(),
+        let program = match driver {
+            // From feature level 19 on, a session proposes commands instead.
+            "session" => baton().launched_by(["env", "BATON_CHAOS_LEVEL=17"]),
+            _ => baton(),
         };
+        let cluster = Cluster::start(&program, 1).await.unwrap();
         run_on(&cluster, driver, async |t: Test| {
             let (t, mut seen) = (t.named(NAME), 0);
             for resource in resources(driver) {

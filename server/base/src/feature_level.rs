@@ -78,7 +78,8 @@ const MARK: &str = "+level.";
 
 /// Returns the version to publish, with the level as build metadata. Older releases store the string unchanged.
 pub fn published(version: &str) -> String {
-    format!("{version}{MARK}{LEVEL}")
+    let level = crate::chaos::feature_level().unwrap_or(LEVEL);
+    format!("{version}{MARK}{level}")
 }
 
 /// Parses the level from a published version.

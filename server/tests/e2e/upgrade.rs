@@ -1,4 +1,5 @@
 //! A rolling upgrade under load: clients fail over, and no acknowledged write, held lock or job is lost.
+//! Each release also installs a snapshot from the other.
 //!
 //! `BATON_BEFORE` names the batond of the previous release; `.ci/run` sets it.
 
@@ -7,21 +8,23 @@ mod jobs;
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::os::unix::fs::symlink;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use baton_client::{Client, Credentials, Error, Get, Options, Put};
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
-use baton_test_cluster::process::{Member, Program, poll_again};
+use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use batond_base::feature_level::{LEVEL, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS};
 
 use self::jobs::Jobs;
 use crate::baton;
 use crate::support::auth::enable_auth;
-use crate::support::{TIMEOUT, start_cluster};
+use crate::support::{TIMEOUT, log, start_cluster, until};
 
 const WORKERS: usize = 8;
+/// Number of Raft entries between two snapshots.
+const SNAPSHOT_ENTRIES: usize = 50;
 
 /// TTL of every lease: longer than the test.
 const TTL: Duration = Duration::from_secs(600);
@@ -73,9 +76,9 @@ impl Load {
     }
 
     /// Waits for further acknowledged writes, so that every mix of releases serves some of the load.
-    async fn advance(&self) {
+    async fn advance(&self, writes: usize) {
         let count = || self.acknowledged.borrow().len();
-        let target = count() + WORKERS;
+        let target = count() + writes;
         while count() < target {
             poll_again().await;
         }
@@ -109,6 +112,28 @@ pub async fn level_activates(client: &Client) {
     activated.expect("the new feature level activates");
 }
 
+/// Points `link`, from which the members start, at the batond `target`.
+fn relink(link: &Path, target: &Path) {
+    std::fs::remove_file(link).expect("the link is removed");
+    symlink(target, link).expect("a link");
+}
+
+/// Stops a member until the others have purged the entries that it needs, and restarts it.
+async fn restart_from_snapshot(cluster: &mut Cluster, index: usize, load: &Load) {
+    let sent = |cluster: &Cluster| {
+        let count = |member| log(member).matches("sent database snapshot").count();
+        cluster.members.iter().map(count).sum::<usize>()
+    };
+    let member = &mut cluster.members[index];
+    member.terminate().await.expect("the member stops");
+    load.advance(2 * SNAPSHOT_ENTRIES).await;
+    let before = sent(cluster);
+    let member = &mut cluster.members[index];
+    member.start().expect("the member starts");
+    member.serves().await.expect("the member serves");
+    until("a snapshot is sent", async || sent(cluster) > before).await;
+}
+
 async fn upgrade_under_load(has_users: bool) {
     let directory = tempfile::tempdir().expect("a directory");
     let link = directory.path().join("batond");
@@ -120,7 +145,10 @@ async fn upgrade_under_load(has_users: bool) {
     let [old, new] = [&previous, &current].map(|path| std::fs::read(path).expect("a batond"));
     assert!(old != new, "BATON_BEFORE names the batond under test");
     symlink(&previous, &link).expect("a link");
-    let program = Program::new(&link).flag("--bcrypt-cost=4");
+    let program = Program::new(&link)
+        .flag("--bcrypt-cost=4")
+        .flag(format!("--snapshot-count={SNAPSHOT_ENTRIES}"))
+        .flag(format!("--snapshot-catchup-entries={SNAPSHOT_ENTRIES}"));
     let mut cluster = start_cluster(&program, 3).await;
     if has_users {
         enable_auth(&cluster.members[0].client().channel()).await;
@@ -151,20 +179,32 @@ async fn upgrade_under_load(has_users: bool) {
         outcome.unwrap_or_else(|error| panic!("a request failed: {error}"));
     };
     let upgrade = async {
-        load.advance().await;
-        std::fs::remove_file(&link).expect("the link is removed");
-        symlink(&current, &link).expect("a link");
+        load.advance(WORKERS).await;
+        relink(&link, &current);
         // The first round upgrades. The second restarts each member from data written at the new feature level.
         for round in 0..2 {
-            for (index, member) in cluster.members.iter_mut().enumerate() {
-                restart(member).await;
+            for index in 0..3 {
+                match (round, index) {
+                    // The other members run the last release.
+                    (0, 0) => restart_from_snapshot(&mut cluster, index, &load).await,
+                    // The other members run this release.
+                    (0, 2) => {
+                        relink(&link, &previous);
+                        restart_from_snapshot(&mut cluster, index, &load).await;
+                        load.advance(WORKERS).await;
+                        relink(&link, &current);
+                        restart(&mut cluster.members[index]).await;
+                    }
+                    _ => restart(&mut cluster.members[index]).await,
+                }
+                let member = &cluster.members[index];
                 if let Some(jobs) = &jobs {
                     if round == 0 && index < 2 && level < WITH_JOB_RELATIONS {
                         jobs.assert_relations_are_refused(member).await;
                     }
                     jobs.retry_one(member).await;
                 }
-                load.advance().await;
+                load.advance(WORKERS).await;
             }
             level_activates(&client).await;
         }

@@ -6,6 +6,7 @@
 //! | Interface | Purpose |
 //! |---|---|
 //! | `BATON_CHAOS_POINTS` | Failpoints armed at startup: `log.before_sync=crash:3,apply.before=stall:200` |
+//! | `BATON_CHAOS_LEVEL` | The feature level to publish, so that the cluster behaves as with an older member |
 //! | `GET /debug/chaos/points` | Every failpoint with its hit count and action, as JSON |
 //! | `PUT /debug/chaos/points?arm=…` | Arms these failpoints and disarms all others; without `arm`, disarms all |
 //!
@@ -126,6 +127,14 @@ mod failpoints;
 mod tests;
 #[cfg(feature = "chaos")]
 pub use failpoints::{arm, point, points, reach, simulate, start};
+
+/// Returns the feature level that a test wants this member to publish.
+pub(crate) fn feature_level() -> Option<u32> {
+    #[cfg(feature = "chaos")]
+    return std::env::var("BATON_CHAOS_LEVEL").ok()?.parse().ok();
+    #[cfg(not(feature = "chaos"))]
+    None
+}
 
 /// Hits a failpoint in synchronous code. A no-op in this build.
 #[cfg(not(feature = "chaos"))]
