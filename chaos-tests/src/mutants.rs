@@ -146,6 +146,7 @@ trials! {
     "watch-duplicate": Real, 3 members, [Watch], caught by ["watch"] in 2 runs
         under sequential(vec![(1000, Fault::Reset { target: ALL })]);
     "progress-ahead": Real, 3 members, [Watch, Register], caught by ["watch"] in 4 runs;
+    "progress-behind": Real, 3 members, [Watch, Register], caught by ["watch"] in 2 runs;
     "split-events": Real, 3 members, [Watch, Register], caught by ["watch", "revisions"] in 2 runs;
     "wall-clock-leases": Real, 3 members, [Lease], caught by ["lease"] in 2 runs
         under sequential(vec![

@@ -62,6 +62,9 @@ mutants! {
     WatchDuplicate = "watch-duplicate",
     /// A progress notification reports the store's revision. Events at or below that revision arrive after it.
     ProgressAhead = "progress-ahead",
+    /// A progress notification reports a revision below a sent event. A client that resumes from it
+    /// receives the event again.
+    ProgressBehind = "progress-behind",
     /// Each event of a transaction is sent in its own response. A client sees part of a revision.
     SplitEvents = "split-events",
     /// Lease deadlines follow the wall clock. Leases expire early when it jumps forward and late when it jumps back.

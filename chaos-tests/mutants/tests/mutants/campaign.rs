@@ -65,3 +65,9 @@ fn autopilot_never_creates_a_second_cluster() {
 fn autopilot_loses_no_write_when_a_majority_is_wiped() {
     is_caught(Mutant::AutopilotKeepsId);
 }
+
+#[test]
+#[ignore = "needs the mutants"]
+fn watch_progress_never_moves_backwards() {
+    is_caught(Mutant::ProgressBehind);
+}
