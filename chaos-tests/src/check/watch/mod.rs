@@ -475,6 +475,13 @@ impl Judge<'_> {
         judged: &mut Judgement,
     ) -> Result<(), Violation> {
         let revision = message.revision();
+        if revision < watch.covered {
+            let what = format!(
+                "received a progress notification for revision {revision} after revision {}",
+                watch.covered
+            );
+            return Err(watch.wrong(message.at, &what).at_revision(revision));
+        }
         if revision < from {
             // The notification precedes the start revision, so it claims nothing.
             judged.count("progress notifications before the start", 1);
@@ -483,8 +490,7 @@ impl Judge<'_> {
         let how = format!("received a progress notification for revision {revision}, but missed");
         self.gap(watch, message.at, revision, &how, judged)?;
         judged.count("progress notifications", 1);
-        watch.bookmark = watch.bookmark.max(revision);
-        watch.covered = watch.covered.max(revision);
+        (watch.bookmark, watch.covered) = (revision, revision);
         Ok(())
     }
 

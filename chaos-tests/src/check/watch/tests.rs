@@ -136,3 +136,51 @@ fn a_member_may_be_silent_that_is_behind_or_gone_or_disturbed() {
     let has_it = [is_at(3, 11 * SECOND), is_at(3, 16 * SECOND - 1)];
     assert_eq!(judged_silence(has_it.into_iter().chain([stopped])), 0);
 }
+
+/// Counts the violations of a watch of `a` that is created at revision 5 and receives `responses`.
+fn violations(start_revision: i64, responses: impl IntoIterator<Item = WatchEvent>) -> usize {
+    let asked = WatchEvent::Asked(pb::WatchCreateRequest {
+        key: "a".into(),
+        start_revision,
+        ..Default::default()
+    });
+    let created = WatchEvent::Received(pb::WatchResponse {
+        header: Some(header(1, 5)),
+        created: true,
+        ..Default::default()
+    });
+    let steps = [asked, created].into_iter().chain(responses);
+    let records = steps.zip(1..).map(|(step, at)| {
+        Record::Watch(WatchStep {
+            workload: "watch".into(),
+            watcher: 1,
+            member: 1,
+            at,
+            step,
+        })
+    });
+    judge(&History::of(records), true).violations.len()
+}
+
+fn progress(revision: i64) -> WatchEvent {
+    WatchEvent::Received(pb::WatchResponse {
+        header: Some(header(1, revision)),
+        ..Default::default()
+    })
+}
+
+#[test]
+fn progress_is_never_below_a_delivered_event() {
+    let after_event = |revision| violations(0, [notification(7), progress(revision)]);
+    assert_eq!([6, 7].map(after_event), [1, 0]);
+}
+
+#[test]
+fn progress_is_never_below_the_creation_revision_of_a_watch_without_a_start_revision() {
+    assert_eq!([4, 5].map(|it| violations(0, [progress(it)])), [1, 0]);
+}
+
+#[test]
+fn progress_never_moves_a_watch_back_from_a_future_start_revision() {
+    assert_eq!([7, 8].map(|it| violations(9, [progress(it)])), [1, 0]);
+}
