@@ -43,6 +43,9 @@ const STATUS_AGE_MAX: Nanos = 1_000_000_000;
 /// Faults of the peer network, which do not keep a member from delivering what it has applied.
 const BETWEEN_MEMBERS: [&str; 6] = ["isolate", "one_way", "bridge", "ring", "flap", "swizzle"];
 
+/// The authorization errors, which are the only reasons for cancelling an established watch.
+const UNAUTHORIZED: [&str; 2] = ["permission denied", "user name is empty"];
+
 /// Judges every watch of a history. `compacts_itself` means that auto-compaction is enabled.
 pub fn judge(history: &History, compacts_itself: bool) -> Judgement {
     let mut judgement = Judgement::new(CHECKER, PROMISE);
@@ -174,7 +177,7 @@ impl Judge<'_> {
                 self.events(watch, message, from, judged)?;
             }
             if message.head.canceled {
-                self.canceled(watch, message, from, judged)?;
+                self.canceled(watch, message, judged)?;
                 judged.count("starts below the floor", usize::from(below));
             } else if message.is_progress() {
                 self.progress(watch, message, from, judged)?;
@@ -437,15 +440,15 @@ impl Judge<'_> {
         &self,
         watch: &mut WatchState<'_>,
         message: &Message<'_>,
-        from: i64,
         judged: &mut Judgement,
     ) -> Result<(), Violation> {
         watch.ended = true;
         let wrong = |what: &str| watch.wrong(message.at, what);
         let compacted = message.head.compact_revision;
+        let reason = &message.head.cancel_reason;
         if compacted > 0 {
             judged.count("ended by compaction", 1);
-            let next = from.max(watch.last + 1);
+            let next = watch.covered + 1;
             if compacted <= next {
                 let what = format!(
                     "was cancelled by a compaction at {compacted}, although it needs only revisions from {next}"
@@ -459,10 +462,13 @@ impl Judge<'_> {
             }
         } else if message.after_cancel {
             judged.count("ended as asked", 1);
-        } else if message.head.cancel_reason.is_empty() {
+        } else if reason.is_empty() {
             return Err(wrong("was cancelled without a reason"));
+        } else if UNAUTHORIZED.iter().any(|error| reason.ends_with(*error)) {
+            judged.count("ended by authorization", 1);
         } else {
-            judged.count("ended for another reason", 1);
+            let what = format!("was cancelled for an unexpected reason: {reason}");
+            return Err(wrong(&what));
         }
         Ok(())
     }

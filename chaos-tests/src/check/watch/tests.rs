@@ -1,4 +1,5 @@
-//! Unit tests of the watch checker: fragments, idle watches and silent members.
+//! Unit tests of the watch checker: fragments, idle watches, silent members, progress and
+//! cancellation.
 
 use std::collections::BTreeMap;
 
@@ -183,4 +184,26 @@ fn progress_is_never_below_the_creation_revision_of_a_watch_without_a_start_revi
 #[test]
 fn progress_never_moves_a_watch_back_from_a_future_start_revision() {
     assert_eq!([7, 8].map(|it| violations(9, [progress(it)])), [1, 0]);
+}
+
+fn cancellation(compact_revision: i64, reason: &str) -> WatchEvent {
+    WatchEvent::Received(pb::WatchResponse {
+        canceled: true,
+        compact_revision,
+        cancel_reason: reason.into(),
+        ..Default::default()
+    })
+}
+
+#[test]
+fn a_compaction_that_progress_has_passed_does_not_cancel_a_watch() {
+    let compacted = |revision| violations(0, [progress(9), cancellation(revision, "")]);
+    assert_eq!([10, 11].map(compacted), [1, 0]);
+}
+
+#[test]
+fn only_authorization_is_a_reason_to_cancel_a_watch() {
+    let reasons = ["etcdserver: permission denied", "etcdserver: no leader"];
+    let cancelled = |reason| violations(0, [cancellation(0, reason)]);
+    assert_eq!(reasons.map(cancelled), [0, 1]);
 }
