@@ -1,13 +1,12 @@
 //! Lower and upper bounds on the compacted revision over time.
 
 use crate::check::fault_spans::fault_spans;
-use crate::history::{History, Member, MemberEvent, Nanos, Outcome, Request};
+use crate::history::{History, Member, Nanos, Outcome, Request};
 
 /// The compactions of a run.
 #[derive(Debug, Default)]
 pub struct Compactions {
     calls: Vec<CompactionCall>,
-    starts: Vec<(Member, Nanos)>,
     /// Whether compactions may have happened that the history does not record.
     unknown: bool,
 }
@@ -41,19 +40,11 @@ impl Compactions {
                 done,
             });
         }
-        let starts = history.members.iter().filter_map(|step| match step.event {
-            MemberEvent::Started { .. } => Some((step.member, step.at)),
-            _ => None,
-        });
         // A compaction fault normally records its call. Without one, its revision is unknown.
         let faults = fault_spans(history);
         let mut made = faults.values().filter(|life| life.kind == "compact");
         let unknown = by_itself || made.any(|_| !calls.iter().any(|calls| calls.done.is_some()));
-        Self {
-            calls,
-            starts: starts.collect(),
-            unknown,
-        }
+        Self { calls, unknown }
     }
 
     /// Returns whether the store may have been compacted at `revision` or later by time `at`.
@@ -68,15 +59,36 @@ impl Compactions {
         self.unknown || self.calls.iter().any(there)
     }
 
-    /// Returns the highest compaction that `member` has acknowledged between its last start and `at`.
+    /// Returns the highest compaction that `member` has acknowledged before `at`. A restart does
+    /// not lower it, because a member passes a read barrier before it serves.
     pub fn floor(&self, member: Member, at: Nanos) -> i64 {
-        let starts = self.starts.iter().filter(|(of, _)| *of == member);
-        let up_since = starts.map(|(_, start)| *start).filter(|start| *start <= at);
-        let up_since = up_since.max().unwrap_or_default();
         let done = self.calls.iter().filter(|call| {
             let done = call.done.is_some_and(|done| done < at);
-            call.member == member && done && up_since <= call.called
+            call.member == member && done
         });
         done.map(|call| call.revision).max().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use baton_proto::etcdserverpb as pb;
+
+    use super::*;
+    use crate::check::testing::{observed, operation};
+    use crate::history::{MemberEvent, Record, Response};
+
+    #[test]
+    fn an_acknowledged_compaction_outlasts_a_restart() {
+        let request = pb::CompactionRequest {
+            revision: 5,
+            ..Default::default()
+        };
+        let outcome = Outcome::Ok(Response::Compact(pb::CompactionResponse::default()));
+        let history = History::of([
+            Record::Operation(operation("test", 1, 1..10, request, outcome)),
+            observed(1, 20, MemberEvent::Started { pid: 2 }),
+        ]);
+        assert_eq!(Compactions::of(&history, false).floor(1, 30), 5);
     }
 }

@@ -93,7 +93,8 @@ enum Moment<'a> {
     Replaced(Member),
 }
 
-/// Checks that the IDs in a member's headers are stable, and that the headers never go back within one process lifetime.
+/// Checks that the IDs in a member's headers are stable, that the revision never decreases, and
+/// that the term does not decrease within one process lifetime.
 fn per_member(history: &History, judgement: &mut Judgement) {
     let mut moments: Vec<(Nanos, u8, Moment<'_>)> = Vec::new();
     for step in &history.members {
@@ -124,11 +125,11 @@ fn per_member(history: &History, judgement: &mut Judgement) {
                 let shown = members.entry(member).or_default();
                 // Until then, the previous member may have responded.
                 let is_another = replaced.remove(&member);
-                *shown = HighWaterMarks {
-                    since: at,
-                    member_id: if is_another { 0 } else { shown.member_id },
-                    ..HighWaterMarks::default()
-                };
+                if is_another {
+                    shown.member_id = 0;
+                }
+                // The revision stays, because every process passes a read barrier before it serves.
+                (shown.since, shown.term) = (at, 0);
             }
             Moment::Replaced(member) => {
                 replaced.insert(member);
@@ -184,5 +185,42 @@ fn per_member(history: &History, judgement: &mut Judgement) {
                 cluster = header.cluster_id;
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use baton_proto::etcdserverpb as pb;
+
+    use super::*;
+    use crate::check::testing::{header, observed, operation, put_acknowledged};
+    use crate::history::{Outcome, Record, Request};
+
+    fn call(request: impl Into<Request>, response: Response) -> Record {
+        Record::Operation(operation("test", 2, 30..40, request, Outcome::Ok(response)))
+    }
+
+    /// Counts the violations in `records`, which follow a write that created revision 5.
+    fn violations(records: impl IntoIterator<Item = Record>) -> usize {
+        let write = Record::Operation(put_acknowledged(5, 10));
+        let history = History::of([write].into_iter().chain(records));
+        judge(&history).violations.len()
+    }
+
+    #[test]
+    fn a_serializable_read_does_not_go_back_after_a_restart() {
+        let read_at = |revision| {
+            let request = pb::RangeRequest {
+                serializable: true,
+                ..Default::default()
+            };
+            let response = Response::Range(pb::RangeResponse {
+                header: Some(header(1, revision)),
+                ..Default::default()
+            });
+            let restart = observed(1, 20, MemberEvent::Started { pid: 2 });
+            violations([restart, call(request, response)])
+        };
+        assert_eq!([4, 5].map(read_at), [1, 0]);
     }
 }

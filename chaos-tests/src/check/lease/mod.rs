@@ -21,7 +21,7 @@ use self::account::{Account, Promise, accounts};
 use super::deleters::Deleters;
 use super::event_log::{self, EventLog};
 use super::timing::Timing;
-use crate::history::{History, Member, MemberEvent, Nanos, Response, nanos};
+use crate::history::{History, Nanos, Response, nanos};
 use crate::model::FIRST_REVISION;
 use crate::verdict::{Judgement, Violation};
 
@@ -423,12 +423,6 @@ impl Judge {
     /// Checks that the member that granted a lease lists it while it certainly exists.
     fn lists(&mut self, history: &History) {
         let mut violations = Vec::new();
-        let starts: Vec<(Member, Nanos)> = history
-            .members
-            .iter()
-            .filter(|step| matches!(step.event, MemberEvent::Started { .. }))
-            .map(|step| (step.member, step.at))
-            .collect();
         for (op, response) in history.successes() {
             let Response::LeaseLeases(list) = response else {
                 continue;
@@ -448,11 +442,7 @@ impl Judge {
                     .promised_before(op.called)
                     .is_some_and(|until| op.returned < until)
                     && !account.may_be_revoked_by(op.returned);
-                // A restarted member may still be behind its earlier responses.
-                let is_caught_up = |(member, at): &(Member, Nanos)| {
-                    *member != op.member || *at < granted.called || op.returned < *at
-                };
-                if !is_there || !starts.iter().all(is_caught_up) {
+                if !is_there {
                     continue;
                 }
                 self.judgement.count("leases looked for in lists", 1);
@@ -493,7 +483,9 @@ mod tests {
 
     use super::*;
     use crate::check::testing::{self, fault, header, put_acknowledged};
-    use crate::history::{Operation, Outcome, Phase, Record, Request, WatchEvent, WatchStep};
+    use crate::history::{
+        Member, MemberEvent, Operation, Outcome, Phase, Record, Request, WatchEvent, WatchStep,
+    };
 
     const LEASE: i64 = 7;
     const SECOND: Nanos = 1_000_000_000;
@@ -620,5 +612,17 @@ mod tests {
         let again = [granted_for(5, 3, 0), granted_for(5, 4, 20 * SECOND)];
         let listed = not_listed(3, 21 * SECOND);
         assert_eq!(wrong([&again[..], &[listed]].concat()), [""; 0]);
+    }
+
+    #[test]
+    fn a_member_lists_a_lease_that_it_granted_before_a_restart() {
+        let history = History::of([
+            Record::Operation(granted_for(9, 1, 0)),
+            testing::observed(1, SECOND, MemberEvent::Started { pid: 2 }),
+            Record::Operation(not_listed(1, 2 * SECOND)),
+        ]);
+        let found = judge(&history, Slack::of_election(Duration::from_secs(1))).violations;
+        let is_unlisted = |it: &Violation| it.what.contains("did not list");
+        assert!(found.iter().any(is_unlisted), "{found:?}");
     }
 }
