@@ -66,7 +66,7 @@ fn txn_wrote(response: &pb::TxnResponse) -> bool {
 }
 
 /// Returns whether a transaction contains only serializable reads. One with only comparisons counts too, because etcd serves it
-/// locally and the checkers do not know which server they test.
+/// locally. [`super::real_time`] requires it to be linearizable in Baton.
 fn serializable(request: &pb::TxnRequest) -> bool {
     request
         .success

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::effects::{self, Kind};
 use super::known_revisions::KnownRevisions;
-use crate::history::{History, Member, MemberEvent, Nanos, Operation, Response};
+use crate::history::{History, Member, MemberEvent, Nanos, Operation, Request, Response};
 use crate::verdict::{Judgement, Violation};
 
 /// The checker's name.
@@ -18,10 +18,14 @@ pub const CHECKER: &str = "real time";
 /// The fact that counts compared reads.
 const READS: &str = "linearizable reads ordered";
 
+/// The fact that counts compared `Leader` responses. They must not help to meet a gate on reads.
+const LEADER_READS: &str = "leader reads ordered";
+
 /// Number of reads from which a member counts as read.
 const ENOUGH: usize = 10;
 
-/// Judges a history. Facts: `writes ordered`, `linearizable reads ordered`, `members that were read`, `headers compared`.
+/// Judges a history. Facts: `writes ordered`, `linearizable reads ordered`, `members that were read`, `headers compared`,
+/// `leader reads ordered`.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
@@ -36,6 +40,7 @@ pub fn judge(history: &History) -> Judgement {
 /// Checks that every write is newer, and every read no older, than the highest revision known at its invocation.
 fn against_the_floor(history: &History, judgement: &mut Judgement) {
     let known = KnownRevisions::of(history);
+    let is_baton = is_baton(history);
     let mut reads: BTreeMap<Member, usize> = BTreeMap::new();
     for (operation, response) in history.successes() {
         let revision = response.header().revision;
@@ -43,6 +48,13 @@ fn against_the_floor(history: &History, judgement: &mut Judgement) {
         let (fact, kept, what) = match effects::kind(operation) {
             Some(Kind::Write) => ("writes ordered", revision > floor, "wrote"),
             Some(Kind::Read) => (READS, revision >= floor, "read"),
+            // etcd serves such a transaction from the member's own state.
+            Some(Kind::SerializableRead) if is_baton && only_compares(&operation.request) => {
+                (READS, revision >= floor, "read")
+            }
+            None if matches!(response, Response::Leader(_)) => {
+                (LEADER_READS, revision >= floor, "read")
+            }
             Some(Kind::SerializableRead) | None => continue,
         };
         judgement.count(fact, 1);
@@ -71,6 +83,18 @@ fn against_the_floor(history: &History, judgement: &mut Judgement) {
     }
     let read = reads.values().filter(|reads| **reads >= ENOUGH);
     judgement.count("members that were read", read.count());
+}
+
+/// Returns whether the members are known to run Baton. etcd's status has no feature level.
+fn is_baton(history: &History) -> bool {
+    history
+        .successes()
+        .any(|(_, response)| matches!(response, Response::Status(status) if status.level > 0))
+}
+
+/// Returns whether a request is a transaction without operations.
+fn only_compares(request: &Request) -> bool {
+    matches!(request, Request::Txn(txn) if txn.success.is_empty() && txn.failure.is_empty())
 }
 
 /// The highest values in one member's response headers so far.
@@ -191,13 +215,17 @@ fn per_member(history: &History, judgement: &mut Judgement) {
 #[cfg(test)]
 mod tests {
     use baton_proto::etcdserverpb as pb;
+    use baton_proto::v3electionpb as election;
 
     use super::*;
     use crate::check::testing::{header, observed, operation, put_acknowledged};
-    use crate::history::{Outcome, Record, Request};
+    use crate::history::{Outcome, Record};
 
-    fn call(request: impl Into<Request>, response: Response) -> Record {
-        Record::Operation(operation("test", 2, 30..40, request, Outcome::Ok(response)))
+    fn call(member: Member, request: impl Into<Request>, response: Response) -> Record {
+        Record::Operation(Operation {
+            member,
+            ..operation("test", 2, 30..40, request, Outcome::Ok(response))
+        })
     }
 
     /// Counts the violations in `records`, which follow a write that created revision 5.
@@ -219,7 +247,38 @@ mod tests {
                 ..Default::default()
             });
             let restart = observed(1, 20, MemberEvent::Started { pid: 2 });
-            violations([restart, call(request, response)])
+            violations([restart, call(1, request, response)])
+        };
+        assert_eq!([4, 5].map(read_at), [1, 0]);
+    }
+
+    #[test]
+    fn a_transaction_without_operations_may_be_stale_only_in_etcd() {
+        let stale_at_level = |level| {
+            let status = Response::Status(pb::StatusResponse {
+                level,
+                ..Default::default()
+            });
+            let stale = Response::Txn(pb::TxnResponse {
+                header: Some(header(2, 4)),
+                ..Default::default()
+            });
+            violations([
+                call(1, pb::StatusRequest {}, status),
+                call(2, pb::TxnRequest::default(), stale),
+            ])
+        };
+        assert_eq!([0, 1].map(stale_at_level), [0, 1]);
+    }
+
+    #[test]
+    fn a_leader_response_is_never_stale() {
+        let read_at = |revision| {
+            let response = Response::Leader(election::LeaderResponse {
+                header: Some(header(2, revision)),
+                kv: None,
+            });
+            violations([call(2, election::LeaderRequest::default(), response)])
         };
         assert_eq!([4, 5].map(read_at), [1, 0]);
     }
