@@ -2,11 +2,11 @@
 //!
 //! * Exclusive holds never overlap each other or shared holds, and the permits held never exceed the limit in effect. This also
 //!   applies to each lock of a multi-lock, and to leaderships, slots, jobs and run-once work.
-//! * Fencing tokens increase.
+//! * Fencing tokens increase. Only the same client repeats one, when it resumes or downgrades.
 //! * During a leadership handoff, there is a leader at every revision.
 //! * No client waits forever, and a released or dropped hold leaves no key behind.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::super::event_log;
 use super::super::timing::Timing;
@@ -64,6 +64,7 @@ fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
     judgement.count("holds by calls", by_call.count());
     let mut others: Vec<(&RecipeOp, Share)> = Vec::new();
     let mut newest = 0;
+    let mut owners = BTreeMap::new();
     for (recipe_op, share, token) in held {
         others.retain(|(other, _)| other.until > recipe_op.told);
         let shares = |other: &Share| *other != Share::Alone && share != Share::Alone;
@@ -82,6 +83,11 @@ fn holds(judgement: &mut Judgement, recipe_ops: &[&RecipeOp]) {
         }
         if share == Share::Alone {
             newest = newest.max(token);
+            let owner = *owners.entry(token).or_insert(recipe_op.client);
+            if owner != recipe_op.client {
+                let what = format!("held this resource with token {token}, as did client {owner}");
+                judgement.violated(violation(recipe_op, what));
+            }
         }
         let permits = others.iter().map(|(_, share)| match share {
             Share::Permits(permits) => *permits,
@@ -203,5 +209,18 @@ mod tests {
         assert_eq!(both(limit(10, Nanos::MAX)), 0);
         assert_eq!(both(limit(35, 36)), 0);
         assert_eq!(both(limit(45, 46)), 1);
+    }
+
+    #[test]
+    fn only_the_same_client_repeats_the_token_of_an_exclusive_hold() {
+        let repeated_by = |client| {
+            let first = held(1, 2, 5, Share::Alone);
+            let second = RecipeOp {
+                client,
+                ..recipe_op(6, 7, 9, first.what.clone())
+            };
+            wrong(&[first, second])
+        };
+        assert_eq!([1, 2].map(repeated_by), [0, 1]);
     }
 }
