@@ -23,7 +23,7 @@ struct JobHistory<'a> {
     pushed: Option<(&'a RecipeOp, Option<&'a str>)>,
     /// When a worker first claimed the job.
     taken: Option<Nanos>,
-    /// When a worker reported the job as finished.
+    /// Lower bound on when the job finished: the invocation of its last claim or final report.
     over: Option<Nanos>,
     acknowledged: usize,
     dead: Option<(&'a str, u32)>,
@@ -133,6 +133,8 @@ fn job_history<'a>(recipe_ops: &[&'a RecipeOp]) -> JobHistory<'a> {
         match &recipe_op.what {
             RecipeEvent::Pushed(group) => job_history.pushed = Some((recipe_op, group.as_deref())),
             RecipeEvent::Held { .. } => {
+                // The job's end is not recorded if a response is lost or its last claim expires.
+                job_history.over = job_history.over.max(Some(recipe_op.asked));
                 job_history.taken = Some(
                     job_history
                         .taken
@@ -140,7 +142,7 @@ fn job_history<'a>(recipe_ops: &[&'a RecipeOp]) -> JobHistory<'a> {
                 );
             }
             RecipeEvent::Done | RecipeEvent::GaveUp => {
-                job_history.over = Some(recipe_op.asked);
+                job_history.over = job_history.over.max(Some(recipe_op.asked));
                 job_history.acknowledged += usize::from(recipe_op.what == RecipeEvent::Done);
             }
             RecipeEvent::Dead { id, attempts } => job_history.dead = Some((id, *attempts)),
@@ -216,6 +218,23 @@ mod tests {
     #[test]
     fn detects_job_started_before_its_predecessor_finished() {
         assert_eq!([15, 25].map(|begun| is_early(5, begun)), [true, false]);
+    }
+
+    #[test]
+    fn predecessor_without_recorded_end_is_unfinished_until_its_last_claim() {
+        let is_rejected = |begun| {
+            let in_group = || RecipeEvent::Pushed(Some("g".into()));
+            let recipe_ops = vec![
+                recipe_op("job/a", 1, in_group()),
+                recipe_op("job/b", 5, in_group()),
+                recipe_op("job/a", 10, held()),
+                recipe_op("job/a", 20, held()),
+                recipe_op("job/b", begun, held()),
+            ];
+            let found = judge(&planted::history(recipe_ops)).violations;
+            found.iter().any(|it| it.what.contains("earlier"))
+        };
+        assert_eq!([15, 25].map(is_rejected), [true, false]);
     }
 
     #[test]
