@@ -117,8 +117,8 @@ impl Job {
         judgement: &mut Judgement,
     ) -> Option<String> {
         let Some((claim, delivery)) = calls.deliveries.get(&(id, self.token)) else {
-            // The server releases a claim whose response it cannot send, and forgets the abandoned attempts with it.
-            (self.used_min, self.used_max, self.crashes) = (0, self.used_max + 1, 0);
+            // An undelivered claim may count as an attempt, and never gives back an earlier one.
+            (self.used_max, self.crashes) = (self.used_max + 1, 0);
             return None;
         };
         let token = self.token;

@@ -142,6 +142,20 @@ fn a_suspect_that_never_started_uses_no_attempt() {
 }
 
 #[test]
+fn an_undelivered_claim_adds_at_most_one_to_the_abandoned_attempts() {
+    let violations = |attempt| {
+        let mut run = Run::with_job(r#"{"attempts":5}"#);
+        run.deliver(1, false);
+        run.crash();
+        run.commit(&[("claim/0/a", 1, "")]);
+        run.crash();
+        run.deliver(attempt, false);
+        run.violations()
+    };
+    assert_eq!([1, 2, 3, 4].map(violations), [1, 0, 0, 1]);
+}
+
+#[test]
 fn the_jobs_of_one_key_never_overlap() {
     let violations = |payload| {
         let mut run = Run::with_job(r#"{"key":"k"}"#);
