@@ -51,6 +51,16 @@ pub fn difference(request: &Request, baton: &Outcome, etcd: &Outcome) -> Option<
     ))
 }
 
+/// Returns whether both outcomes are `HashKV` responses that agree in everything but the hash.
+pub fn agree_except_for_hash(request: &Request, baton: &Outcome, etcd: &Outcome) -> bool {
+    let mut baton = baton.clone();
+    let (Ok(Response::HashKv(ours)), Ok(Response::HashKv(theirs))) = (&mut baton, etcd) else {
+        return false;
+    };
+    ours.hash = theirs.hash;
+    difference(request, &baton, etcd).is_none()
+}
+
 fn normalize_range(request: &pb::RangeRequest, response: &mut pb::RangeResponse) {
     if request.keys_only {
         response.kvs.iter_mut().for_each(|kv| kv.lease = 0);
@@ -231,5 +241,24 @@ mod tests {
         let ours = range_outcome(vec![kv("a", 1), kv("b", 2)], true);
         let theirs = range_outcome(vec![kv("d", 1), kv("b", 2)], true);
         assert!(difference(&by_version(), &ours, &theirs).is_some());
+    }
+
+    #[test]
+    fn ignoring_the_hash_excuses_no_other_difference() {
+        let hashed = |hash, compact_revision| -> Outcome {
+            Ok(Response::HashKv(pb::HashKvResponse {
+                hash,
+                compact_revision,
+                ..Default::default()
+            }))
+        };
+        let failed = Err(RpcError {
+            code: Code::Internal,
+            message: String::new(),
+        });
+        let request = Request::HashKv(pb::HashKvRequest::default());
+        let agrees = |ours: Outcome| agree_except_for_hash(&request, &ours, &hashed(1, 3));
+        let outcomes = [hashed(2, 3), hashed(2, 4), failed];
+        assert_eq!(outcomes.map(agrees), [true, false, false]);
     }
 }

@@ -6,6 +6,11 @@ use tonic::Code;
 
 use crate::request::{Outcome, Request, Response};
 
+const KEY_NOT_FOUND: &str = "etcdserver: key not found";
+const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
+const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
+const FUTURE_REVISION: &str = "etcdserver: mvcc: required revision is a future revision";
+
 /// An expected difference between responses.
 pub struct Difference {
     /// Description of the difference.
@@ -33,18 +38,18 @@ pub const INTENDED: &[Difference] = &[
         what: "a transaction with several faults is refused for the first one in the order of its operations",
         why: "etcd does so since 3.6, older ones look at all puts before all ranges",
         explains: |request, baton, etcd| {
-            const FAULTS: [&str; 4] = [
-                "etcdserver: key not found",
-                "etcdserver: requested lease not found",
-                "etcdserver: mvcc: required revision has been compacted",
-                "etcdserver: mvcc: required revision is a future revision",
-            ];
-            let is_fault = |outcome: &Outcome| {
-                outcome
-                    .as_ref()
-                    .is_err_and(|error| FAULTS.contains(&error.message.as_str()))
-            };
-            matches!(request, Request::Txn(_)) && is_fault(baton) && is_fault(etcd)
+            matches!(request, Request::Txn(_))
+                && failed_with(baton, &[COMPACTED, FUTURE_REVISION])
+                && failed_with(etcd, &[KEY_NOT_FOUND, LEASE_NOT_FOUND])
+        },
+    },
+    Difference {
+        what: "a put in a transaction that lacks both its lease and its key is refused for the lease",
+        why: "a single put is refused for the lease too; in a transaction, etcd 3.4 looks at the key first",
+        explains: |request, baton, etcd| {
+            matches!(request, Request::Txn(txn) if has_put_that_needs_lease_and_key(txn))
+                && failed_with(baton, &[LEASE_NOT_FOUND])
+                && failed_with(etcd, &[KEY_NOT_FOUND])
         },
     },
     Difference {
@@ -174,6 +179,19 @@ fn collect_ops<'a>(txn: &'a pb::TxnRequest, ops: &mut Vec<&'a Op>) {
     }
 }
 
+fn has_put_that_needs_lease_and_key(txn: &pb::TxnRequest) -> bool {
+    let mut ops = Vec::new();
+    collect_ops(txn, &mut ops);
+    ops.iter()
+        .any(|op| matches!(op, Op::RequestPut(put) if put.ignore_value && put.lease != 0))
+}
+
+fn failed_with(outcome: &Outcome, messages: &[&str]) -> bool {
+    outcome
+        .as_ref()
+        .is_err_and(|error| messages.contains(&error.message.as_str()))
+}
+
 fn sort_order_is_unknown(range: &pb::RangeRequest) -> bool {
     !(0..=2).contains(&range.sort_order)
 }
@@ -200,5 +218,52 @@ pub fn normalize_fields(response: &mut Response) {
         Response::HashKv(response) => response.hash_revision = 0,
         Response::Alarm(response) => response.header = None,
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::request::RpcError;
+
+    /// Returns whether it is intended that the servers refuse a transaction with these errors.
+    fn is_intended(put: pb::PutRequest, baton: &str, etcd: &str) -> bool {
+        let refused = |message: &str| -> Outcome {
+            Err(RpcError {
+                code: Code::Unknown,
+                message: message.to_owned(),
+            })
+        };
+        let request = Request::Txn(pb::TxnRequest {
+            success: vec![pb::RequestOp {
+                request: Some(Op::RequestPut(put)),
+            }],
+            ..Default::default()
+        });
+        explanation(&request, &refused(baton), &refused(etcd)).is_some()
+    }
+
+    #[test]
+    fn only_etcd_may_prefer_the_error_of_a_put_to_that_of_a_range() {
+        let errors = [
+            (COMPACTED, KEY_NOT_FOUND),
+            (KEY_NOT_FOUND, COMPACTED),
+            (COMPACTED, FUTURE_REVISION),
+        ];
+        let intended = |(baton, etcd)| is_intended(pb::PutRequest::default(), baton, etcd);
+        assert_eq!(errors.map(intended), [true, false, false]);
+    }
+
+    #[test]
+    fn the_errors_of_a_put_may_differ_only_if_it_needs_both_a_lease_and_its_key() {
+        let intended = |ignore_value| {
+            let put = pb::PutRequest {
+                ignore_value,
+                lease: 7,
+                ..Default::default()
+            };
+            is_intended(put, LEASE_NOT_FOUND, KEY_NOT_FOUND)
+        };
+        assert_eq!([true, false].map(intended), [true, false]);
     }
 }

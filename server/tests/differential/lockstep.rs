@@ -233,8 +233,11 @@ impl Lockstep {
         }
         tamper_with_response(self.tamper, &mut baton);
         if let Some(difference) = compare::difference(&request, &baton, &etcd) {
+            let only_in_hash = compare::agree_except_for_hash(&request, &baton, &etcd);
             return match &request {
-                Request::HashKv(hash) if self.is_empty_at(hash.revision).await => Ok(()),
+                Request::HashKv(hash) if only_in_hash && self.is_empty_at(hash.revision).await => {
+                    Ok(())
+                }
                 _ => Err(difference),
             };
         }
