@@ -24,8 +24,8 @@ const LEADER_READS: &str = "leader reads ordered";
 /// Number of reads from which a member counts as read.
 const ENOUGH: usize = 10;
 
-/// Judges a history. Facts: `writes ordered`, `linearizable reads ordered`, `members that were read`,
-/// `headers compared`, `leader reads ordered`.
+/// Judges a history. Facts: `writes ordered`, `linearizable reads ordered`,
+/// `members that were read`, `headers compared`, `leader reads ordered`.
 pub fn judge(history: &History) -> Judgement {
     let mut judgement = Judgement::new(
         CHECKER,
