@@ -214,6 +214,8 @@ fn a_lost_state_is_fetched_from_peers_whose_snapshots_are_older_than_the_local_l
 #[test]
 fn the_log_is_purged_while_a_follower_disk_hangs() {
     with_cluster(9, |cluster| async move {
+        // A change of route after the start would end the append stream before its timeout does.
+        sleep(ELECTION).await;
         let leader = cluster.leader();
         cluster.disks(leader % MEMBERS + 1).hang(true);
         cluster.put(1000).await;
@@ -268,6 +270,8 @@ fn forwarded_proposals_wait_for_the_flush_backlog_of_the_leader() {
 #[test]
 fn the_log_is_purged_while_a_follower_replicates_too_slowly() {
     with_cluster(9, |cluster| async move {
+        // A change of route after the start would end the append stream before its lag does.
+        sleep(ELECTION).await;
         let leader = cluster.leader();
         cluster.net.set_rate(leader % MEMBERS + 1, Some(200));
         for _ in 0..300 {

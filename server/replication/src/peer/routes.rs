@@ -307,8 +307,8 @@ impl Router {
                 biased;
                 Some((route, opened)) = opening.next() => match opened {
                     // A leader leaves inbound connections as soon as it can dial again, because they are the first to close.
-                    Ok(stream) if route == Route::Offer && !was_reachable && !is_for_leader(purpose) => {
-                        return Ok(until(stream, until_reachable(is_reachable.clone())));
+                    Ok(stream) if route == Route::Offer && !is_for_leader(purpose) => {
+                        return Ok(until(stream, until_reachable_again(is_reachable.clone())));
                     }
                     Ok(stream) => return Ok(stream),
                     Err(error) if route == Route::Direct => failed = error,
@@ -593,6 +593,13 @@ async fn until_unreachable(mut is_reachable: watch::Receiver<bool>) {
 /// Resolves once the direct route works, but not before [`RELAY_TIME_MIN`]: that route may merely be slow.
 async fn until_relay_unneeded(is_reachable: watch::Receiver<bool>) {
     tokio::time::sleep(RELAY_TIME_MIN).await;
+    until_reachable(is_reachable).await;
+}
+
+/// Resolves once a dial has succeeded after a failed one. A peer counts as reachable until the
+/// first dial fails, so the current value alone proves nothing.
+async fn until_reachable_again(mut is_reachable: watch::Receiver<bool>) {
+    let _ = is_reachable.changed().await;
     until_reachable(is_reachable).await;
 }
 
