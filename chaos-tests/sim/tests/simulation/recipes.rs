@@ -9,6 +9,7 @@ fn run(seed: u64, workload: Workload, duration_ms: u64, faults: Vec<(u64, Fault)
     let load = match workload {
         // Each of its clients has several threads.
         Workload::Sessions => Load::new(workload, 2, 60),
+        Workload::Queue => Load::new(workload, 6, 60),
         _ => Load::new(workload, 6, 5),
     };
     let plan = Plan {
@@ -89,7 +90,8 @@ fn a_job_whose_worker_loses_its_lease_is_not_lost() {
     let loses_a_claim = |seed| {
         let target = Target::Leader;
         let faults = vec![(500, Fault::Kill { target })];
-        let verdict = run(seed, Workload::Queue, 2000, faults).verdict;
+        // The load must outlast the lease, because partitioned workers reconnect when it ends.
+        let verdict = run(seed, Workload::Queue, 7000, faults).verdict;
         assert_eq!(verdict.outcome, Outcome::Valid, "{verdict:#?}");
         verdict.counted("queue/claims that ended with a lease") > 0
     };
