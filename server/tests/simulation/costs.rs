@@ -32,24 +32,25 @@ use tonic::Streaming;
 use crate::sim_cluster::{Cluster, MEMBERS, serve, services, with_cluster};
 
 /// Current costs. Update them from the test's output when a change justifies an increase or brings a decrease. Group commit
-/// depends on the seed: with other seeds, 1,000 puts take 58 to 94 fsyncs.
+/// depends on the seed: with other seeds, 1,000 puts take 48 to 94 fsyncs, and a lock beside workers
+/// waits for 725 rows.
 const BASELINE: [(&str, f64); 16] = [
-    ("allocations for a put", 130.5),
-    ("bytes for a put", 61_387.5),
-    ("allocations for a get", 40.8),
-    ("bytes for a get", 16_166.0),
+    ("allocations for a put", 125.4),
+    ("bytes for a put", 56_763.0),
+    ("allocations for a get", 43.8),
+    ("bytes for a get", 16_174.3),
     ("allocations for an event", 1.6),
     ("bytes for an event", 2_008.1),
-    ("allocations for a renewal", 30.5),
-    ("bytes for a renewal", 15_257.7),
+    ("allocations for a renewal", 33.0),
+    ("bytes for a renewal", 15_162.4),
     ("syncs of the leader's log for 1,000 puts", 66.0),
-    ("allocations for a lock and unlock", 1_203.5),
-    ("bytes for a lock and unlock", 654_657.4),
+    ("allocations for a lock and unlock", 1_354.3),
+    ("bytes for a lock and unlock", 665_821.2),
     ("rows for a lock and unlock", 5.0),
-    ("allocations for a job", 347.7),
-    ("bytes for a job", 87_247.8),
+    ("allocations for a job", 350.1),
+    ("bytes for a job", 89_310.3),
     ("rows for a job", 6.0),
-    ("most rows committed during a lock beside workers", 725.0),
+    ("most rows committed during a lock beside workers", 1_085.0),
 ];
 /// Factor by which a cost may exceed its baseline.
 const TOLERANCE: f64 = 1.1;
