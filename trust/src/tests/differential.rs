@@ -1,13 +1,14 @@
 //! Compares verdicts with Go's `crypto/x509` on the chains that `oracle/main.go` generates. `BATON_TEST_SEED` selects the seed.
 
+use std::net::IpAddr;
 use std::process::Command;
 
 use super::Peer;
-use crate::{Authorities, describe, pem};
+use crate::{Authorities, Certificate, describe, pem};
 
 const CHAINS: usize = 4000;
 
-/// Returns whether `reason` is an intended rejection of a chain that Go accepts. The opposite difference is never intended.
+/// Returns whether `reason` is an intended rejection of a chain that Go accepts.
 fn is_intended(peer: &Peer, reason: &str, is_mutated: bool) -> bool {
     // Go lets an IPv4-mapped address bypass the constraints on its IPv4 address.
     let is_mapped = reason.contains("do not allow \"::ffff:");
@@ -20,6 +21,15 @@ fn is_intended(peer: &Peer, reason: &str, is_mutated: bool) -> bool {
     let is_malformed =
         reason.contains("malformed") || skipped.any(|error| describe(&error).contains("malformed"));
     is_mapped || is_mutated && is_malformed
+}
+
+/// Returns whether the certificate names `host` only with a trailing dot. This is the only intended
+/// acceptance of a chain that Go rejects: rustls does not tell the two forms of a host apart.
+fn needs_trailing_dot(peer: &Peer, host: &str) -> bool {
+    let leaf = Certificate::parse(&peer.presented[0]).unwrap();
+    host.parse::<IpAddr>().is_err()
+        && !leaf.is_valid_for(host)
+        && leaf.is_valid_for(&format!("{host}."))
 }
 
 /// Runs the oracle, which prints one paragraph per chain.
@@ -64,6 +74,7 @@ fn generated_chains_get_the_same_verdict_as_in_go() {
                 agreed[usize::from(is_mutated)][usize::from(go_accepts)] += 1;
             }
             Ok(Err(reason)) if is_intended(&peer, &reason, is_mutated) => {}
+            Ok(Ok(())) if host.is_some_and(|host| needs_trailing_dot(&peer, host)) => {}
             outcome => {
                 let found = outcome.map_or("a panic".to_owned(), |it| format!("{it:?}"));
                 panic!("BATON_TEST_SEED={seed}, chain {index}: got {found}\n{case}");

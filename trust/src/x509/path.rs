@@ -59,7 +59,7 @@ pub(crate) fn verify(
         false => search.extend(&[&leaf], &leaf)?,
     }
     match purpose {
-        Purpose::Server(name) if !leaf.is_valid_for(&name.to_str()) => {
+        Purpose::Server(name) if !is_valid_for(&leaf, name) => {
             Err(CertificateError::NotValidForNameContext {
                 expected: name.to_owned(),
                 presented: leaf.extensions.names.hosts(),
@@ -67,6 +67,13 @@ pub(crate) fn verify(
         }
         _ => Ok(()),
     }
+}
+
+/// rustls removes the trailing dot of a host name, so the certificate may name either form.
+fn is_valid_for(leaf: &Certificate<'_>, name: &ServerName<'_>) -> bool {
+    let host = name.to_str();
+    leaf.is_valid_for(&host)
+        || matches!(name, ServerName::DnsName(_)) && leaf.is_valid_for(&format!("{host}."))
 }
 
 /// A depth-first search for a valid chain.
