@@ -31,9 +31,9 @@ use super::Body;
 use super::read_ahead::ReadAhead;
 use crate::api::http::BodyRead;
 
-/// Time after which a connection is closed between requests. nginx and AWS ALB reuse a connection for 60 s, and fail a request that
+/// Time after which a connection is closed without a request. nginx and AWS ALB reuse a connection for 60 s, and fail a request that
 /// crosses the close. hyper counts this time towards the next request's head.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Timeout for closing a connection. A TLS shutdown writes, so it blocks if the client does not read.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The ready chunks of a stream are combined into writes of about this size.
@@ -45,7 +45,7 @@ struct Progress {
     phase: Phase,
     /// hyper has nothing to do after this response.
     can_leave: bool,
-    /// The request is a GET or HEAD.
+    /// The request has a safe method, such as GET, and no body.
     is_read: bool,
     /// The client's EOF was hidden from hyper, which must therefore be polled again.
     has_hidden_eof: bool,
@@ -174,15 +174,15 @@ fn track(
     request: &mut Request<Incoming>,
     progress: Arc<Mutex<Progress>>,
 ) -> impl FnOnce(Response<Body>) -> Response<TrackedBody> + use<> {
+    let (is_empty, read) = (request.body().is_end_stream(), BodyRead::default());
     *progress.lock() = Progress {
-        is_read: [Method::GET, Method::HEAD].contains(request.method()),
+        is_read: is_empty && request.method().is_safe(),
         ..Progress::default()
     };
     let mut options = request.headers().get_all(CONNECTION).iter();
     let is_ordinary = request.version() == Version::HTTP_11
         && [Method::GET, Method::POST].contains(request.method())
         && options.all(|it| it.as_bytes().eq_ignore_ascii_case(b"keep-alive"));
-    let (is_empty, read) = (request.body().is_end_stream(), BodyRead::default());
     request.extensions_mut().insert(read.clone());
     move |response| {
         let headers = response.headers();

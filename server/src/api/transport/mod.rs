@@ -438,7 +438,10 @@ where
             true => Poll::Ready(Err(io::ErrorKind::Interrupted.into())),
             false => stream.poll_starts_with(context, authority::PREFACE),
         });
-        if !is_http2.await? {
+        let Ok(is_http2) = tokio::time::timeout(http1::IDLE_TIMEOUT, is_http2).await else {
+            return Ok(());
+        };
+        if !is_http2? {
             return http1::serve(stream, &handle, &must_close).await;
         }
         let calls = Arc::clone(&slot);

@@ -95,6 +95,13 @@ async fn an_idle_connection_is_closed_later_than_by_a_proxy_whatever_its_last_re
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_connection_without_a_first_request_has_the_same_idle_timeout() {
+    let began = Instant::now();
+    exchange(connect(echo()).await, &[]).await;
+    assert_eq!(began.elapsed().as_secs(), 75);
+}
+
 /// Returns a handler that responds with `body` after a pause.
 fn delayed(body: String) -> Handler {
     Arc::new(move |_, _| {
@@ -122,6 +129,7 @@ async fn a_probe_that_closes_its_sending_side_gets_its_whole_response() {
         (LAST_GET, &body),
         ("GET / HTTP/1.0\r\n\r\n", &body),
         ("HEAD / HTTP/1.1\r\n\r\n", ""),
+        ("OPTIONS / HTTP/1.0\r\n\r\n", &body),
     ] {
         let bodies = half_closed(delayed(body.clone()), request).await;
         assert!(bodies == [expected], "{request}");
