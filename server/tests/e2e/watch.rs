@@ -118,6 +118,39 @@ async fn a_response_too_large_for_clients_is_sent_in_fragments_if_requested() {
     assert_eq!(revisions, (2..10).collect::<Vec<i64>>());
 }
 
+fn progress_request() -> pb::WatchRequest {
+    let request = pb::watch_request::RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
+    pb::WatchRequest {
+        request_union: Some(request),
+    }
+}
+
+#[tokio::test]
+async fn a_lagging_client_that_keeps_requesting_progress_gets_a_response() {
+    const LAG: usize = 30;
+    let cluster = start_single().await;
+    let client = cluster.members[0].client();
+    let put = async |count| {
+        for _ in 0..count {
+            client.put("a", "x".repeat(1_000_000)).await.expect("put");
+        }
+    };
+    put(LAG).await;
+    let mut stream = Stream::of_everything(&client, 2).await.expect("a stream");
+    let mut received = 0;
+    loop {
+        let request = stream.requests.send(progress_request());
+        request.await.expect("a request");
+        let response = next_response(&mut stream).await;
+        if response.watch_id == -1 {
+            break;
+        }
+        received += response.events.len();
+        assert!(received < 5 * LAG, "no response after {received} events");
+        put(response.events.len()).await;
+    }
+}
+
 #[tokio::test]
 async fn progress_is_never_behind_an_event_of_another_watcher() {
     const REPLAYED: usize = 20;
@@ -135,12 +168,7 @@ async fn progress_is_never_behind_an_event_of_another_watcher() {
         })
     };
     let mut stream = Stream::of_everything(&client, 2).await.expect("a stream");
-    let progress = pb::WatchRequest {
-        request_union: Some(pb::watch_request::RequestUnion::ProgressRequest(
-            pb::WatchProgressRequest {},
-        )),
-    };
-    for request in [watch("b", 0), progress] {
+    for request in [watch("b", 0), progress_request()] {
         stream.requests.send(request).await.expect("a request");
     }
     while next_response(&mut stream).await.watch_id != 1 {}

@@ -116,6 +116,9 @@ pub(super) struct Session {
     /// Batches read since client requests were last polled.
     batches_since_input: usize,
     progress_request: Option<ProgressRequest>,
+    /// The revision of the latest request that waits for `progress_request` to finish. Replacing
+    /// that one instead would starve a client that asks faster than it reads.
+    next_progress_request: Option<i64>,
     progress: Progress,
     /// When periodic progress is due; `None` while no watcher wants it.
     progress_at: Option<Instant>,
@@ -167,6 +170,7 @@ impl Session {
             batches_since_input: 0,
             events: counter!("etcd_debugging_mvcc_events_total"),
             progress_request: None,
+            next_progress_request: None,
             progress,
             progress_at: None,
             is_closed: false,
@@ -227,7 +231,8 @@ impl Session {
             }
         };
         // A revision that matches no watcher is published without an announcement.
-        let awaits_publication = self.progress_request.is_some();
+        let awaits_publication =
+            self.progress_request.is_some() || self.next_progress_request.is_some();
         let published = async { tokio::time::sleep(PUBLISH_POLL_INTERVAL).await };
         let request = async {
             match &mut self.requests {
@@ -287,7 +292,7 @@ impl Session {
                     Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel),
                     Some(RequestUnion::ProgressRequest(_)) if !self.watches.is_empty() => {
                         let applied = self.rpc.core.state().read().revision();
-                        self.progress_request = Some(ProgressRequest::Waiting(applied));
+                        self.next_progress_request = Some(applied);
                     }
                     Some(RequestUnion::ProgressRequest(_)) | None => {}
                 }
@@ -551,6 +556,10 @@ impl Session {
     /// Responds to a progress request once all events applied before it are sent. The request is
     /// dropped if a watcher starts at a later revision.
     fn send_requested_progress(&mut self) {
+        if self.progress_request.is_none() {
+            let next = self.next_progress_request.take();
+            self.progress_request = next.map(ProgressRequest::Waiting);
+        }
         let revision = match self.progress_request {
             Some(ProgressRequest::Waiting(wanted)) if !self.has_read_to(wanted) => return,
             Some(_) => self.complete_revision(),
