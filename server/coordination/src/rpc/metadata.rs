@@ -181,14 +181,14 @@ pub async fn stream_end(core: Core, requires_leader: bool) -> RpcError {
     }
 }
 
-/// Returns when there has been no leader for `timeout` without interruption.
+/// Returns when there has been no leader for `timeout` without interruption, or Raft has stopped.
 async fn leader_lost(mut leadership: watch::Receiver<Leadership>, timeout: Duration) {
     loop {
         if leadership.wait_for(|l| l.leader == 0).await.is_err() {
             return;
         }
         let back = leadership.wait_for(|l| l.leader != 0);
-        if tokio::time::timeout(timeout, back).await.is_err() {
+        if !matches!(tokio::time::timeout(timeout, back).await, Ok(Ok(_))) {
             return;
         }
     }
@@ -196,6 +196,7 @@ async fn leader_lost(mut leadership: watch::Receiver<Leadership>, timeout: Durat
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
     use tokio::time::Instant;
 
     use super::*;
@@ -219,6 +220,13 @@ mod tests {
             tokio::time::sleep(Duration::from_secs(2)).await;
         }
         assert!(!lost.is_finished());
+    }
+
+    #[tokio::test]
+    async fn streams_end_when_raft_stops_without_a_leader() {
+        let (_, rx) = watch::channel(led_by(0));
+        let lost = leader_lost(rx, Duration::from_secs(3));
+        assert!(lost.now_or_never().is_some());
     }
 
     #[tokio::test(start_paused = true)]
