@@ -212,10 +212,14 @@ async fn upgrade_under_load(has_users: bool) {
     };
     tokio::join!(workers, upgrade);
 
+    // The leader may still move the retried job, so all members are read at one revision.
+    let latest = client.get(Get::key(&held.key)).await.expect("a read");
+    let revision = latest.header.expect("a header").revision;
     let mut replicas = Vec::new();
     for url in cluster.urls() {
         let member = client.at(url).expect("a client of one member");
-        let stored = member.get(Get::prefix("")).await.expect("all keys");
+        let stored = member.get(Get::prefix("").revision(revision)).await;
+        let stored = stored.expect("all keys");
         load.assert_is_in(&stored);
         replicas.push(stored.kvs);
     }
