@@ -1,7 +1,8 @@
 //! gRPC handlers, one module per service.
 //!
 //! A handler admits and validates a request, proposes it or waits for a read barrier, and builds the response, using the
-//! helpers in [`batond_coordination::rpc`]. Request semantics belong to the state machine and to [`batond_coordination::coordination`].
+//! helpers in [`batond_coordination::rpc`]. Request semantics belong to the state machine and to
+//! [`batond_coordination`].
 
 mod audit;
 mod auth;

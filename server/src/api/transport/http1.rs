@@ -31,8 +31,9 @@ use super::Body;
 use super::read_ahead::ReadAhead;
 use crate::api::http::BodyRead;
 
-/// Time after which a connection is closed without a request. nginx and AWS ALB reuse a connection for 60 s, and fail a request that
-/// crosses the close. hyper counts this time towards the next request's head.
+/// Time after which a connection is closed without a request. nginx and AWS ALB reuse a connection
+/// for 60 s, and fail a request that crosses the close. hyper counts this time towards the next
+/// request's head.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 /// Timeout for closing a connection. A TLS shutdown writes, so it blocks if the client does not read.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
