@@ -184,7 +184,14 @@ pub(super) fn complete(
     let env = env.iter().filter(|(name, _)| !is_for_clients(name));
     let env = &env.cloned().collect::<Vec<_>>();
     let path = from_args.given.remove("config-file");
-    let mut settings = match path.as_deref().or_else(|| config_file_of(env)) {
+    let path = match path.as_deref() {
+        None if !from_args.is_on("dev") => config_file_of(env)?,
+        given => given,
+    };
+    if !from_args.is_on("dev") {
+        security::check_selection(&from_args, env, path.is_some(), read_file)?;
+    }
+    let mut settings = match path {
         // A developer's environment may configure a real member, whose data and ports a test must not use.
         _ if from_args.is_on("dev") => from_args,
         Some(path) => {
@@ -288,7 +295,7 @@ pub(super) fn read_args(args: &[String]) -> Result<Request, ConfigError> {
             return Ok(Request::Help);
         }
         let flag = flags::find(name).ok_or_else(|| {
-            let hint = match flags::nearest(name) {
+            let hint = match flags::nearest(name).map(security::unabbreviated) {
                 Some(known) => format!("; did you mean --{known}?"),
                 None => String::new(),
             };
@@ -354,12 +361,19 @@ fn variable(prefix: &str, flag: &Flag) -> String {
     format!("{prefix}{name}")
 }
 
-fn config_file_of(env: &[(String, String)]) -> Option<&str> {
-    PREFIXES.iter().find_map(|prefix| {
+fn config_file_of(env: &[(String, String)]) -> Result<Option<&str>, ConfigError> {
+    let paths = PREFIXES.map(|prefix| {
         env.iter()
             .find(|(name, value)| *name == format!("{prefix}CONFIG_FILE") && !value.is_empty())
             .map(|(_, value)| value.as_str())
-    })
+    });
+    match paths {
+        [Some(one), Some(other)] if one != other => Err(ConfigError::fatal(
+            "ETCD_CONFIG_FILE and BATON_CONFIG_FILE name different files: unset one of them"
+                .to_owned(),
+        )),
+        [one, other] => Ok(one.or(other)),
+    }
 }
 
 /// Reads flags from the environment. Setting a flag both there and on the command line is an error,

@@ -1,4 +1,4 @@
-//! Refuses to start when a security setting would be ignored because it is misspelled or misplaced.
+//! Refuses to start when a security or recovery setting would be ignored because it is misspelled or misplaced.
 //!
 //! Other unknown keys and variables only cause a warning, as in etcd. So does an ignored security setting that would change
 //! nothing, such as the obsolete `ca-file` next to `trusted-ca-file`.
@@ -7,7 +7,7 @@ use strsim::osa_distance;
 
 use super::{PREFIXES, Settings, same_value, variable};
 use crate::config::ConfigError;
-use crate::config::file::{CLIENT_SECTION, Entry, PEER_SECTION};
+use crate::config::file::{self, CLIENT_SECTION, Entry, PEER_SECTION};
 use crate::config::flags::{self, Flag};
 
 /// Flags without which the server still starts but is less protected, each with the other names that people use for it:
@@ -46,6 +46,11 @@ const PROTECTIONS: &[(&str, &[&str])] = &[
     ("bcrypt-cost", &[]),
     ("discovery-cacert", &[]),
     ("discovery-insecure-transport", &[]),
+    // Without these, the server also starts, but does not recover as the operator believes.
+    ("force-new-cluster", &["force-new"]),
+    ("force-new-cluster-bump-amount", &[]),
+    ("force-new-cluster-bump-counters", &[]),
+    ("force-new-cluster-revoke-holds", &[]),
 ];
 
 /// Names shorter than this are too easily confused with unrelated ones to allow more than one typo.
@@ -53,6 +58,14 @@ const SHORT_NAME: usize = 10;
 
 fn is_protection(flag: &Flag) -> bool {
     PROTECTIONS.iter().any(|(name, _)| *name == flag.name)
+}
+
+/// Returns the kind of a protection, for messages.
+fn kind(flag: &Flag) -> &'static str {
+    match flag.name.starts_with("force-new-cluster") {
+        true => "recovery",
+        false => "security",
+    }
 }
 
 /// Drops case and punctuation, so that `trustedCaFile` and `TRUSTED_CA_FILE` equal `trusted-ca-file`.
@@ -118,6 +131,9 @@ impl Settings {
 /// Checks the entries of the config file from which `settings` were read.
 pub(super) fn check_file(settings: &Settings, entries: &[Entry]) -> Result<(), String> {
     entries.iter().try_for_each(|entry| match entry.flag {
+        _ if entry.path() == "force" && entry.text == "true" => {
+            Err("the key force would be ignored: use force-new-cluster, or remove it".to_owned())
+        }
         Some(flag) if is_protection(flag) => check_known_key(settings, entries, entry, flag),
         Some(_) => Ok(()),
         None => check_unknown_key(settings, entry),
@@ -129,7 +145,8 @@ pub(super) fn check_dropped(settings: &Settings, entry: &Entry, why: &str) -> Re
     match entry.flag {
         Some(flag) if is_protection(flag) && settings.is_weakened_without(flag, &entry.text) => {
             Err(format!(
-                "the security setting {} would be ignored, because {why}: move the key or remove it",
+                "the {} setting {} would be ignored, because {why}: move the key or remove it",
+                kind(flag),
                 entry.path()
             ))
         }
@@ -188,7 +205,8 @@ fn check_unknown_key(settings: &Settings, entry: &Entry) -> Result<(), String> {
     };
     if let Some(flag) = lost {
         return Err(format!(
-            "unknown key {key} looks like the security setting {}, which would be ignored: correct the key or remove it",
+            "unknown key {key} looks like the {} setting {}, which would be ignored: correct the key or remove it",
+            kind(flag),
             file_key_path(flag)
         ));
     }
@@ -250,8 +268,9 @@ pub(super) fn check_unknown_variable(
     };
     let meant = variable(if flag.is_own() { "BATON_" } else { "ETCD_" }, flag);
     Err(ConfigError::fatal(format!(
-        "unrecognized environment variable {name} looks like the security setting {meant}, which would be ignored: \
-         correct the name or unset the variable"
+        "unrecognized environment variable {name} looks like the {} setting {meant}, which would be ignored: \
+         correct the name or unset the variable",
+        kind(flag)
     )))
 }
 
@@ -276,9 +295,58 @@ pub(super) fn check_overridden(
     match of_args.chain(of_env).next() {
         None => Ok(()),
         Some((name, flag)) => Err(ConfigError::fatal(format!(
-            "the security setting {name} would be ignored, because the config file {path} replaces all flags and \
+            "the {} setting {name} would be ignored, because the config file {path} replaces all flags and \
              environment variables: set {} in the file, or remove {name}",
+            kind(flag),
             file_key_path(flag)
         ))),
+    }
+}
+
+/// Returns the flag that people mean by a flag that etcd has made obsolete, and ignores.
+pub(super) fn unabbreviated(name: &str) -> &str {
+    match name {
+        "config" => "config-file",
+        "force" => "force-new-cluster",
+        _ => name,
+    }
+}
+
+/// Checks for a config file or a recovery that is requested in a way that has no effect. A variable
+/// may be meant for a wrapper script, so it counts only if it names a config file.
+pub(super) fn check_selection(
+    from_args: &Settings,
+    env: &[(String, String)],
+    has_file: bool,
+    read_file: &dyn Fn(&str) -> std::io::Result<String>,
+) -> Result<(), ConfigError> {
+    let refuse = |text: String| Err(ConfigError::fatal(text));
+    for (name, text) in &from_args.given {
+        if !text.is_empty() && (*name == "force" || *name == "config" && !has_file) {
+            let meant = unabbreviated(name);
+            return refuse(format!(
+                "--{name} is obsolete, and would be ignored: use --{meant}, or remove --{name}"
+            ));
+        }
+        if text.starts_with("--config-file") || text.starts_with("--force-new-cluster") {
+            return refuse(format!(
+                "{text} would be ignored, because --{name} takes it as its value: \
+                 give --{name} a value, or remove it"
+            ));
+        }
+    }
+    let is_config_file = |path: &str| {
+        let contents = read_file(path).ok().and_then(|it| file::parse(&it).ok());
+        contents.is_some_and(|it| it.entries.iter().any(|it| it.flag.is_some()))
+    };
+    let unused = env.iter().find(|(name, path)| {
+        let is_ours = name.starts_with("BATON") || name.starts_with("ETCD_");
+        !has_file && is_ours && name.contains("_CONF") && is_config_file(path)
+    });
+    match unused {
+        Some((name, _)) => refuse(format!(
+            "{name} names a config file, but would be ignored: use BATON_CONFIG_FILE, or unset {name}"
+        )),
+        None => Ok(()),
     }
 }

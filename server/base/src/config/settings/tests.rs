@@ -22,6 +22,80 @@ fn load_file(text: &str) -> Result<Settings, String> {
 }
 
 #[test]
+fn a_flag_that_selects_configuration_or_recovery_is_never_ignored() {
+    let file = "--config-file=x";
+    for (args, env, text, remedy) in [
+        (&["--config", "x"][..], &[][..], "", "use --config-file"),
+        (
+            &["--force", "--data-dir=d"],
+            &[],
+            "",
+            "use --force-new-cluster",
+        ),
+        (
+            &[],
+            &[("BATON_CONFIG", "x")],
+            "name: a",
+            "use BATON_CONFIG_FILE",
+        ),
+        (
+            &[file, "--force-new-cluster"],
+            &[],
+            "",
+            "set force-new-cluster in the file",
+        ),
+        (
+            &[file, "--force-new-cluster-revoke-holds"],
+            &[],
+            "force-new-cluster: true",
+            "in the file",
+        ),
+        (
+            &[file],
+            &[("ETCD_FORCE_NEW_CLUSTER", "true")],
+            "",
+            "in the file",
+        ),
+        (&[file], &[], "force_new_cluster: true", "correct the key"),
+        (&[file], &[], "force: true", "use force-new-cluster"),
+        (&["--name", file], &[], "", "give --name a value"),
+        (
+            &[],
+            &[("BATOND_CONF_FILE", "x")],
+            "name: a",
+            "use BATON_CONFIG_FILE",
+        ),
+        (
+            &[],
+            &[("ETCD_CONFIG_FILE", "x"), ("BATON_CONFIG_FILE", "y")],
+            "",
+            "unset one",
+        ),
+    ] {
+        let refusal = load(args, env, text).unwrap_err();
+        assert!(refusal.contains(remedy), "{refusal}");
+    }
+}
+
+#[test]
+fn such_a_flag_is_accepted_if_ignoring_it_changes_nothing() {
+    let file = "--config-file=x";
+    for (args, env, text) in [
+        (&[file, "--config=x"][..], &[][..], ""),
+        (&[file, "--force-new-cluster=false"], &[], ""),
+        (
+            &[file, "--force-new-cluster"],
+            &[],
+            "force-new-cluster: true",
+        ),
+        (&[file], &[("ETCD_CONFIG", "x")], "name: a"),
+        (&[], &[("ETCD_CONFIG", "x")], "ETCD_NAME=a"),
+    ] {
+        load(args, env, text).unwrap();
+    }
+}
+
+#[test]
 fn file_keys_match_case_insensitively() {
     let settings = load_file(
         "Data-Dir: d\nClient-Transport-Security: {trusted-CA-file: a}\nPEER: {Allowed-CN: [b]}",
