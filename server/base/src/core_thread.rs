@@ -59,8 +59,6 @@ pub struct Requests {
     pub takes_long: bool,
     /// The call's next poll must run on a thread that serves no connections.
     pub offload: bool,
-    /// The call is bulk work that had to queue.
-    pub is_excess: bool,
 }
 
 /// The poll in progress on this thread.
@@ -76,8 +74,6 @@ thread_local! {
     static VISIT: Cell<Visit> = Cell::default();
     /// On the core thread, the runtimes of the RPC threads.
     static RPC_THREADS: RefCell<Vec<Handle>> = const { RefCell::new(Vec::new()) };
-    /// On the core thread, the number of RPC threads that are not reserved for bulk connections.
-    static GENERAL_THREADS: Cell<usize> = const { Cell::new(0) };
     static LOCKED: RefCell<Locked> = const {
         RefCell::new(Locked {
             times: 0,
@@ -147,13 +143,6 @@ fn suspend_if(must_move: bool, context: &Context<'_>) -> Poll<()> {
     Poll::Pending
 }
 
-/// Marks the call as excess bulk work. Its connection then makes way for the calls of other connections.
-pub fn note_excess() {
-    let mut visit = VISIT.get();
-    visit.requests.is_excess = true;
-    VISIT.set(visit);
-}
-
 /// Returns the number of the connection whose call is being polled.
 pub fn connection() -> usize {
     VISIT.get().connection
@@ -185,15 +174,13 @@ pub fn runtime() -> io::Result<Runtime> {
 }
 
 /// Declares the RPC threads that belong to the calling thread, which is the core thread.
-/// `general` of them serve any connection.
-pub fn set_rpc_threads(runtimes: Vec<Handle>, general: usize) {
-    GENERAL_THREADS.set(general);
+pub fn set_rpc_threads(runtimes: Vec<Handle>) {
     RPC_THREADS.set(runtimes);
 }
 
-/// Returns the number of general RPC threads that belong to the calling thread.
-pub fn general_thread_count() -> usize {
-    GENERAL_THREADS.get()
+/// Returns the number of RPC threads that belong to the calling thread.
+pub fn rpc_thread_count() -> usize {
+    RPC_THREADS.with_borrow(Vec::len)
 }
 
 /// Records that a socket was registered with a runtime, or that a task moved to another thread. Either can give work to a thread

@@ -317,8 +317,8 @@ fn log_config(config: &Config) {
 async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit, Box<dyn Error>> {
     let metrics = Metrics::install()?;
     record_features(&config.features);
-    let (limiter, bulk_threads) = ConnectionLimiter::prepare(config.rpc_threads)?;
-    let threads = Threads::start(config.rpc_threads, bulk_threads)?;
+    let limiter = ConnectionLimiter::prepare(config.rpc_threads)?;
+    let threads = Threads::start(config.rpc_threads)?;
     let mut stop_requested = watch_signals(&threads, process);
     let tls = config.client_tls.as_ref().map(Tls::load).transpose()?;
     let clients = reserve_clients(&config)?;

@@ -6,15 +6,16 @@ use baton_proto::v1::acquire_request::What;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::{AcquireRequest, OpenSessionRequest, RenewSessionRequest};
 use batond::api::grpc::AuthInterceptor;
+use futures_util::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use crate::sim_cluster::{Cluster, ELECTION, MEMBERS, serve, with_cluster};
 
 const TTL: Duration = Duration::from_secs(9);
 
-/// A session on a follower.
+/// A session, and the member that serves it.
 struct Session {
-    follower: u64,
+    member: u64,
     client: BatonClient<AuthInterceptor>,
     id: i64,
 }
@@ -22,15 +23,18 @@ struct Session {
 impl Session {
     async fn open(cluster: &Cluster) -> Self {
         cluster.publish_all().await;
-        let follower = cluster.leader() % MEMBERS + 1;
-        let mut client = BatonClient::new(serve(cluster, follower));
+        Self::on(cluster, cluster.leader() % MEMBERS + 1).await
+    }
+
+    async fn on(cluster: &Cluster, member: u64) -> Self {
+        let mut client = BatonClient::new(serve(cluster, member));
         let request = OpenSessionRequest {
             ttl_ms: TTL.as_millis() as u32,
             ..Default::default()
         };
         let opened = client.open_session(request).await.unwrap();
         Self {
-            follower,
+            member,
             client,
             id: opened.into_inner().session,
         }
@@ -64,21 +68,22 @@ fn narrowed(cluster: &Cluster) -> Vec<u64> {
 }
 
 #[test]
-fn delayed_locks_on_one_member_narrow_the_window_of_all() {
+fn delayed_locks_on_one_member_narrow_only_its_window() {
     with_cluster(1, async |cluster| {
-        Session::open(&cluster).await.acquire_slowly(&cluster).await;
-        assert_eq!(narrowed(&cluster), Vec::from_iter(1..=MEMBERS));
+        let mut session = Session::open(&cluster).await;
+        session.acquire_slowly(&cluster).await;
+        assert_eq!(narrowed(&cluster), [session.member]);
     });
 }
 
 #[test]
-fn the_window_of_a_crashed_member_is_forgotten() {
+fn delayed_locks_on_a_quorum_narrow_the_window_of_all() {
     with_cluster(1, async |cluster| {
-        let mut session = Session::open(&cluster).await;
-        session.acquire_slowly(&cluster).await;
-        cluster.crash(session.follower).await;
-        sleep(2 * ELECTION).await;
-        assert_eq!(narrowed(&cluster), [0; 0]);
+        cluster.publish_all().await;
+        let quorum = (1..=MEMBERS / 2 + 1).map(|member| Session::on(&cluster, member));
+        let mut sessions = join_all(quorum).await;
+        join_all(sessions.iter_mut().map(|it| it.acquire_slowly(&cluster))).await;
+        assert_eq!(narrowed(&cluster), Vec::from_iter(1..=MEMBERS));
     });
 }
 
@@ -98,9 +103,9 @@ fn a_renewal_that_its_client_gives_up_narrows_the_window() {
     with_cluster(1, async |cluster| {
         let mut session = Session::open(&cluster).await;
         sleep(TTL / 3).await;
-        cluster.isolate(session.follower);
+        cluster.isolate(session.member);
         timeout(ELECTION / 2, session.renew()).await.unwrap_err();
         sleep(ELECTION / 5).await;
-        assert_eq!(narrowed(&cluster), [session.follower]);
+        assert_eq!(narrowed(&cluster), [session.member]);
     });
 }

@@ -128,8 +128,7 @@ pub(super) const OWN: &[Flag] = &[
         "0",
         Uint,
         Honored,
-        "Maximum number of general threads for client requests. 0 means one per CPU core. \
-         Up to half as many additional threads serve connections with queued bulk work.",
+        "Maximum number of threads for client requests. 0 means one per CPU core.",
     ),
     flag(
         "memory-limit-bytes",

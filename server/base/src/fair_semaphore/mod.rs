@@ -105,13 +105,6 @@ impl FairSemaphore {
         self.queued.load(SeqCst) > 0
     }
 
-    /// Whether a request of this connection is queued.
-    pub fn has_waiter_of(&self, flow: Flow<'_>) -> bool {
-        let queue = self.queue.lock();
-        let user = queue.users.get(flow.user);
-        user.is_some_and(|user| user.connections.contains_key(&flow.connection))
-    }
-
     /// Acquires a permit if there is room and nothing is queued.
     pub fn try_acquire(self: &Arc<Self>, cost: u64) -> Option<Permit> {
         match self.has_waiters() {

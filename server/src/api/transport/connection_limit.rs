@@ -122,22 +122,12 @@ fn in_use(threads: usize) -> u64 {
     BASE + PER_THREAD * threads as u64
 }
 
-/// Returns half of `general`, or as many bulk threads as fit beside those into `limit` descriptors.
-fn bulk_threads(limit: u64, general: usize) -> Result<usize, TooFewFiles> {
-    // At least three eighths are left to clients.
-    let needed = |bulk| 3 * in_use(general + bulk);
-    let bulk = (0..=general / 2).rfind(|bulk| needed(*bulk) <= limit);
-    let needed = needed(0);
-    bulk.ok_or(TooFewFiles { limit, needed })
-}
-
 impl ConnectionLimiter {
     /// Raises the soft limit of open files to the hard limit, and creates a limiter for a server with `threads` threads.
-    /// Also returns the number of additional bulk threads that the limit allows.
     ///
     /// # Errors
     /// The hard limit is too low.
-    pub fn prepare(threads: usize) -> Result<(Self, usize), TooFewFiles> {
+    pub fn prepare(threads: usize) -> Result<Self, TooFewFiles> {
         let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
         let highest = Some(platform::open_files_max(maximum)).max(current);
         let raised = Rlimit {
@@ -152,10 +142,14 @@ impl ConnectionLimiter {
             }
         };
         let limit = limit.unwrap_or(u64::MAX);
-        let bulk = bulk_threads(limit, threads)?;
+        // At least three eighths are left to clients.
+        let needed = 3 * in_use(threads);
+        if limit < needed {
+            return Err(TooFewFiles { limit, needed });
+        }
         let limiter = Self::within(limit);
-        client_capacity::set_connections_max(limiter.shared.clients_end - in_use(threads + bulk));
-        Ok((limiter, bulk))
+        client_capacity::set_connections_max(limiter.shared.clients_end - in_use(threads));
+        Ok(limiter)
     }
 
     /// Whether a [drain](Self::drain) would take more than a few seconds.
@@ -496,12 +490,6 @@ mod tests {
 
     /// With 400 files, clients are served on the first 200.
     const CLIENTS_END: RawFd = 200;
-
-    #[test]
-    fn bulk_threads_never_raise_the_required_open_file_limit() {
-        let bulk = [311, 312, 336, 1024].map(|limit| bulk_threads(limit, 16).ok());
-        assert_eq!(bulk, [None, Some(0), Some(2), Some(8)]);
-    }
 
     fn limiter() -> ConnectionLimiter {
         ConnectionLimiter::within(400)

@@ -28,23 +28,22 @@ struct Thread {
 }
 
 impl Threads {
-    /// Starts `general` RPC threads (at least one) and `bulk` more for bulk connections. Associates
-    /// them with the calling thread, which must be the core thread.
+    /// Starts `count` RPC threads (at least one). Associates them with the calling thread, which
+    /// must be the core thread.
     ///
     /// # Errors
     /// A thread or a runtime cannot be created.
-    pub fn start(general: usize, bulk: usize) -> io::Result<Self> {
-        let general = general.max(1);
-        let total = general + bulk;
+    pub fn start(count: usize) -> io::Result<Self> {
+        let total = count.max(1);
         let end = Arc::new(Barrier::new(total));
         let threads = (0..total)
             .map(|number| Thread::start(number, Arc::clone(&end)))
             .collect::<io::Result<Vec<_>>>()?;
         let handles = threads.iter().map(|thread| thread.runtime.clone());
         let handles: Vec<_> = handles.collect();
-        core_thread::set_rpc_threads(handles.clone(), general);
+        core_thread::set_rpc_threads(handles.clone());
         Ok(Self {
-            runtimes: Runtimes::new(handles, general),
+            runtimes: Runtimes::new(handles),
             threads,
         })
     }

@@ -118,7 +118,7 @@ mod tests {
 
     #[tokio::test]
     async fn many_remote_wakeups_interrupt_the_thread_once() {
-        let threads = Threads::start(1, 0).unwrap();
+        let threads = Threads::start(1).unwrap();
         let runtime = threads.runtimes().next();
         let here = runtime.spawn(async { CURRENT.with(|here| here.get().cloned()) });
         let batch = here.await.unwrap().expect("batching is installed");

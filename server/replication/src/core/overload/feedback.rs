@@ -1,8 +1,11 @@
 //! Runs the [controller](super::controller): takes its samples, and applies its window.
 //!
 //! All members write to one Raft log, so work through one member delays locks through another. The
-//! members therefore exchange their loads in health probes, and each applies the narrowest window.
+//! members therefore exchange their loads in health probes. Each applies its own window, or the one
+//! that a quorum of the voters calls for if that is narrower. A minority cannot throttle the cluster,
+//! because its delay may come from its own link or disk.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -19,16 +22,29 @@ pub(super) struct Feedback {
     controller: Controller,
     /// The load of each peer, and when it arrived.
     peers: BTreeMap<u64, (Load, Instant)>,
+    /// The load that a quorum of the voters has reported.
+    of_quorum: Load,
 }
 
 impl Feedback {
-    pub(super) fn worst(&self) -> Load {
-        let peers = self.peers.values();
-        peers.fold(self.controller.load(), |worst, (load, _)| Load {
-            delay: worst.delay.max(load.delay),
-            window: worst.window.min(load.window),
-        })
+    /// Returns the load that this member acts on.
+    pub(super) fn load(&self) -> Load {
+        let own = self.controller.load();
+        Load {
+            delay: own.delay.max(self.of_quorum.delay),
+            window: own.window.min(self.of_quorum.window),
+        }
     }
+}
+
+/// Returns the worst load that a majority of `loads` reaches.
+fn of_majority(mut loads: Vec<Load>) -> Load {
+    let middle = loads.len() / 2;
+    loads.sort_by_key(|it| it.window);
+    let window = loads.get(middle).map_or(WINDOW_MAX, |it| it.window);
+    loads.sort_by_key(|it| Reverse(it.delay));
+    let delay = loads.get(middle).map_or(Duration::ZERO, |it| it.delay);
+    Load { delay, window }
 }
 
 /// RAII guard that samples a batch of renewals, also if its clients give up.
@@ -54,9 +70,9 @@ impl Drop for RenewalTimer<'_> {
 }
 
 impl Health<'_> {
-    /// Returns the longest delay and the narrowest window in the cluster.
+    /// Returns this member's load, or that of a quorum of the voters if that is worse.
     pub fn load(self) -> Load {
-        self.core.shared.overload.feedback.lock().worst()
+        self.core.shared.overload.feedback.lock().load()
     }
 
     /// Returns this member's own delay, and the window that this delay calls for.
@@ -77,7 +93,7 @@ impl<'a> Leases<'a> {
 }
 
 impl Core {
-    /// Whether locks or renewals on any member are delayed beyond the target.
+    /// Whether locks or renewals on this member or on a quorum are delayed beyond the target.
     pub(super) fn is_congested(&self) -> bool {
         self.health().load().delay > DELAY_TARGET
     }
@@ -113,10 +129,17 @@ impl Core {
         // Two rounds of health probes.
         let is_recent = |at: &Instant| at.elapsed() < self.identity().election_timeout;
         loop {
+            let voters = self.membership().voters();
             let (own, worst) = {
                 let mut feedback = overload.feedback.lock();
                 feedback.peers.retain(|_, (_, at)| is_recent(at));
-                (feedback.controller.step(), feedback.worst())
+                let own = feedback.controller.step();
+                let load_of = |id: &u64| match feedback.peers.get(id) {
+                    _ if *id == self.member_id() => own,
+                    report => report.map_or_else(Load::default, |(load, _)| *load),
+                };
+                feedback.of_quorum = of_majority(voters.iter().map(load_of).collect());
+                (own, feedback.load())
             };
             overload.resize(worst.window);
             delay.set(own.delay);
@@ -133,12 +156,11 @@ mod tests {
     use super::super::{Overload, Pool};
     use super::*;
 
-    /// Returns the pools of a member whose peer reports a long delay.
+    /// Returns the pools of a member whose quorum reports a long delay.
     fn delayed() -> Overload {
         let overload = Overload::new(Duration::MAX);
         let (delay, window) = (10 * INTERVAL, WINDOW_MIN);
-        let report = (Load { delay, window }, Instant::now());
-        overload.feedback.lock().peers.insert(2, report);
+        overload.feedback.lock().of_quorum = Load { delay, window };
         overload
     }
 
@@ -153,7 +175,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_delay_on_a_peer_paces_only_bulk_work() {
+    async fn a_delay_on_a_quorum_paces_only_bulk_work() {
         let overload = delayed();
         for (pool, expected) in [
             (&overload.acquisitions, Duration::ZERO),
@@ -177,5 +199,15 @@ mod tests {
         };
         let paused = pause(&overload, &overload.bulk_writes, demand).await;
         assert_eq!(paused, Duration::ZERO);
+    }
+
+    #[test]
+    fn only_the_load_of_a_majority_counts() {
+        let (delay, window) = (INTERVAL, WINDOW_MIN);
+        let (slow, idle) = (Load { delay, window }, Load::default());
+        for (slow_count, voters, load) in [(1, 1, slow), (1, 3, idle), (2, 3, slow), (2, 4, idle)] {
+            let loads = (0..voters).map(|it| if it < slow_count { slow } else { idle });
+            assert_eq!(of_majority(loads.collect()), load);
+        }
     }
 }

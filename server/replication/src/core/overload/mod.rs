@@ -106,7 +106,7 @@ impl Overload {
             wait: READ_WAIT,
             wait_at_head: READ_WAIT_AT_HEAD,
         };
-        let seats = core_thread::general_thread_count().max(READ_SEATS_MIN) as u64;
+        let seats = core_thread::rpc_thread_count().max(READ_SEATS_MIN) as u64;
         let budget = response_budget(WINDOW_MAX);
         let bulk = Class::Bulk;
         Self {
@@ -140,10 +140,6 @@ impl Overload {
         let priority = pool.class.label();
         counter!("baton_requests_queued_total", "priority" => priority).increment(1);
         let _waiting = Waiting::new(gauge!("baton_requests_waiting", "priority" => priority));
-        // A client with one request at a time cannot flood a thread, and its connection may also carry its renewals.
-        if pool.class == Class::Bulk && pool.semaphore.has_waiter_of(flow) {
-            core_thread::note_excess();
-        }
         // The core thread has room for few calls, and lock calls need it more.
         core_thread::leave().await;
         let demand = demand.into();
@@ -152,8 +148,7 @@ impl Overload {
         // Writes to job queues are patient. Even a bulk one can carry an outcome, whose delay could
         // cost a worker its claim.
         if pool.class == Class::Bulk && !demand.is_patient {
-            // A member without sessions measures no delay, but its work still loads the others.
-            let pacing = self.feedback.lock().worst().pacing();
+            let pacing = self.feedback.lock().load().pacing();
             if !pacing.is_zero() {
                 // Waiting with the permit also holds back the rest of the queue.
                 sleep(pacing).await;

@@ -102,7 +102,7 @@ async fn start(urls: &str, protocols: Protocols) -> Running {
 fn start_with(urls: &str, protocols: Protocols, handlers: Handlers, metrics: Metrics) -> Running {
     let listeners = bind(&Url::parse_list(urls).unwrap(), false).unwrap();
     let address = listeners[0].address().unwrap();
-    let threads = Threads::start(2, 1).unwrap();
+    let threads = Threads::start(2).unwrap();
     let listeners = listeners.into_iter().map(|it| (it, protocols)).collect();
     let server = Server::start(
         listeners,
@@ -208,7 +208,7 @@ async fn drain_unaccepted_requests() {
         io::Write::write_all(&mut client, b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
         client
     });
-    let threads = Threads::start(2, 1).unwrap();
+    let threads = Threads::start(2).unwrap();
     let protocols = Protocols::Http(Paths::Client);
     let listeners = listeners.into_iter().map(|it| (it, protocols)).collect();
     let (limits, runtimes) = (ConnectionLimits::for_peers(), threads.runtimes());

@@ -3,10 +3,6 @@
 //! A cross-thread handoff needs a wakeup, which costs more than most calls. So connections use as few threads as the load
 //! allows: the core thread while they are few and make only brief calls, otherwise one RPC thread, doubling whenever a thread
 //! is saturated. A connection migrates together with its calls.
-//!
-//! A connection whose calls [queue as bulk work](core_thread::note_excess) keeps its thread busy, and a busy thread also waits
-//! longest for a CPU. While other connections are active too, such a connection therefore moves to
-//! a *bulk thread*. Those are additional, because sessions need every general thread in a failover.
 
 pub(super) mod offload;
 
@@ -44,10 +40,6 @@ const WINDOW: Duration = Duration::from_millis(50);
 const POLLS_PER_SAMPLE: u32 = 64;
 /// Cooldown after a saturation before scaling down.
 const SCALE_DOWN_COOLDOWN: Duration = Duration::from_secs(1);
-/// Time after a queued bulk call during which its connection counts as bulk, in milliseconds.
-const BULK_MS: u64 = 3000;
-/// Time after any other call during which threads are reserved for such calls, in milliseconds. It spans a renewal interval.
-const ORDINARY_MS: u64 = 5000;
 
 /// Runtimes that serve connections. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -57,20 +49,13 @@ pub struct Runtimes(Arc<Inner>);
 struct Inner {
     /// The core runtime, if it may serve connections.
     core: Option<Handle>,
-    /// The general threads, followed by the bulk threads.
     threads: Vec<Handle>,
-    /// Number of general threads.
-    general: usize,
     next: AtomicUsize,
-    /// Number of general threads in use. 0 means that eligible connections run on the core thread.
+    /// Number of RPC threads in use. 0 means that eligible connections run on the core thread.
     active_threads: AtomicUsize,
     started_at: Instant,
     /// Time of the last saturation, in milliseconds since `started_at`.
     saturated_at: AtomicU64,
-    /// Time until which any connection counts as bulk, in the same unit. 0 saves reading the clock.
-    bulk_until: AtomicU64,
-    /// Time until which the other connections count as active.
-    ordinary_until: AtomicU64,
     /// Connections and calls on the core's thread.
     core_tasks: AtomicUsize,
 }
@@ -82,28 +67,25 @@ struct ThreadId(usize);
 const CORE: ThreadId = ThreadId(0);
 
 impl Runtimes {
-    pub(super) fn new(threads: Vec<Handle>, general: usize) -> Self {
-        Self::with(None, threads, general)
+    pub(super) fn new(threads: Vec<Handle>) -> Self {
+        Self::with(None, threads)
     }
 
-    fn with(core: Option<Handle>, threads: Vec<Handle>, general: usize) -> Self {
+    fn with(core: Option<Handle>, threads: Vec<Handle>) -> Self {
         Self(Arc::new(Inner {
             active_threads: AtomicUsize::new(usize::from(core.is_none())),
             core,
             threads,
-            general,
             next: AtomicUsize::new(0),
             started_at: Instant::now(),
             saturated_at: AtomicU64::new(0),
-            bulk_until: AtomicU64::new(0),
-            ordinary_until: AtomicU64::new(0),
             core_tasks: AtomicUsize::new(0),
         }))
     }
 
     /// Serves everything on a single runtime.
     pub fn one(handle: Handle) -> Self {
-        Self::new(vec![handle], 1)
+        Self::new(vec![handle])
     }
 
     fn is_one(&self) -> bool {
@@ -113,13 +95,13 @@ impl Runtimes {
     /// Returns the same RPC threads, plus `core` for brief calls.
     #[must_use]
     pub fn and_core(&self, core: Handle) -> Self {
-        Self::with(Some(core), self.0.threads.clone(), self.0.general)
+        Self::with(Some(core), self.0.threads.clone())
     }
 
-    /// Returns the runtime of the next general thread, round-robin.
+    /// Returns the runtime of the next RPC thread, round-robin.
     pub fn next(&self) -> &Handle {
         let turn = self.0.next.fetch_add(1, Ordering::Relaxed);
-        &self.0.threads[turn % self.0.general]
+        &self.0.threads[turn % self.0.threads.len()]
     }
 
     fn at(&self, ThreadId(thread_id): ThreadId) -> &Handle {
@@ -133,20 +115,9 @@ impl Runtimes {
         self.0.started_at.elapsed().as_millis() as u64
     }
 
-    /// Returns the time if any connection counts as bulk.
-    fn now_if_bulk(&self) -> Option<u64> {
-        let until = self.0.bulk_until.load(Ordering::Relaxed);
-        let now = (until > 0).then(|| self.now())?;
-        if now >= until {
-            let bulk_until = &self.0.bulk_until;
-            let _ = bulk_until.compare_exchange(until, 0, Ordering::Relaxed, Ordering::Relaxed);
-        }
-        Some(now).filter(|now| *now < until)
-    }
-
     /// Adjusts the number of threads in use, given whether thread `thread_id` is saturated and the process's CPU utilization.
     fn rescale(&self, thread_id: ThreadId, is_saturated: bool, process: u64) {
-        let Inner { core, general, .. } = &*self.0;
+        let Inner { core, threads, .. } = &*self.0;
         let before = self.0.active_threads.load(Ordering::Relaxed);
         let now = self.now();
         let fewer = (before / 2).max(usize::from(core.is_none()));
@@ -154,7 +125,9 @@ impl Runtimes {
             self.0.saturated_at.store(now, Ordering::Relaxed);
             match thread_id {
                 CORE => before.max(1),
-                ThreadId(_) if *general > before.max(1) => (before.max(1) * 2).min(*general),
+                ThreadId(_) if threads.len() > before.max(1) => {
+                    (before.max(1) * 2).min(threads.len())
+                }
                 ThreadId(_) => return,
             }
         } else if now
@@ -236,8 +209,6 @@ pub(super) struct Placement {
     brief_calls: AtomicIsize,
     /// Long calls in progress.
     long_calls: AtomicUsize,
-    /// Time until which the connection counts as bulk.
-    bulk_until: AtomicU64,
     /// Whether the next call is brief.
     is_next_brief: AtomicBool,
 }
@@ -250,7 +221,6 @@ impl Placement {
             moves: AtomicUsize::new(0),
             brief_calls: AtomicIsize::new(0),
             long_calls: AtomicUsize::new(0),
-            bulk_until: AtomicU64::new(0),
             is_next_brief: AtomicBool::new(false),
         })
     }
@@ -262,40 +232,11 @@ impl Placement {
     /// Declares whether the call that is about to [begin](Self::begin) is brief.
     pub fn expect(&self, is_brief: bool) {
         self.is_next_brief.store(is_brief, Ordering::Relaxed);
-        if let Some(now) = self.runtimes.now_if_bulk()
-            && !self.is_bulk_at(now)
-        {
-            let ordinary_until = &self.runtimes.0.ordinary_until;
-            ordinary_until.store(now + ORDINARY_MS, Ordering::Relaxed);
-        }
         if is_brief {
             self.brief_calls.fetch_add(1, Ordering::Relaxed);
         } else {
             self.brief_calls.fetch_min(0, Ordering::Relaxed);
         }
-    }
-
-    fn note_excess(&self) {
-        let until = self.runtimes.now() + BULK_MS;
-        self.bulk_until.store(until, Ordering::Relaxed);
-        self.runtimes.0.bulk_until.store(until, Ordering::Relaxed);
-    }
-
-    fn is_bulk_at(&self, now: u64) -> bool {
-        now < self.bulk_until.load(Ordering::Relaxed)
-    }
-
-    /// Returns the connection's RPC thread if the threads are divided between bulk and other connections.
-    fn divided_thread(&self) -> Option<ThreadId> {
-        let (inner, now) = (&self.runtimes.0, self.runtimes.now_if_bulk()?);
-        let bulk = inner.threads.len() - inner.general;
-        if bulk == 0 || now >= inner.ordinary_until.load(Ordering::Relaxed) {
-            return None;
-        }
-        Some(match self.is_bulk_at(now) {
-            true => ThreadId(1 + inner.general + self.number % bulk),
-            false => ThreadId(1 + self.number % inner.general),
-        })
     }
 
     /// Returns the thread for a task that currently runs on `from`.
@@ -313,9 +254,7 @@ impl Placement {
             && self.long_calls.load(Ordering::Relaxed) == 0;
         match is_for_core {
             true => CORE,
-            false => self
-                .divided_thread()
-                .unwrap_or(ThreadId(1 + self.number % active_threads.max(1))),
+            false => ThreadId(1 + self.number % active_threads.max(1)),
         }
     }
 
@@ -478,9 +417,6 @@ impl Future for PlacedTask {
                 .brief_calls
                 .store(-PENALTY, Ordering::Relaxed);
         }
-        if requests.is_excess {
-            this.placement.note_excess();
-        }
         if requests.takes_long {
             this.placement.brief_calls.fetch_min(0, Ordering::Relaxed);
             if !this.is_connection && this.long.is_none() {
@@ -520,9 +456,9 @@ mod tests {
         }
     }
 
-    /// Starts two general threads and a bulk thread, with the test's thread as the core thread.
+    /// Starts two RPC threads, with the test's thread as the core thread.
     fn runtimes() -> (Threads, Runtimes) {
-        let threads = Threads::start(2, 1).unwrap();
+        let threads = Threads::start(2).unwrap();
         let runtimes = threads.runtimes().and_core(Handle::current());
         (threads, runtimes)
     }
@@ -562,22 +498,6 @@ mod tests {
         threads.stop();
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn bulk_connections_get_their_own_threads_only_while_others_are_active() {
-        let (threads, runtimes) = runtimes();
-        runtimes.set_active_threads(2);
-        let [first, second, bulk] = [(); 3].map(|()| Placement::new(&runtimes));
-        let placed = || [&first, &second, &bulk].map(|it| it.choose_thread(None, false).0);
-        bulk.note_excess();
-        bulk.expect(false);
-        assert_eq!(placed(), [1, 2, 1]);
-        second.expect(true);
-        assert_eq!(placed(), [1, 2, 3]);
-        tokio::time::advance(Duration::from_millis(BULK_MS)).await;
-        assert_eq!(placed(), [1, 2, 1]);
-        threads.stop();
-    }
-
     #[tokio::test]
     async fn a_call_that_turns_out_long_moves_off_the_core_thread_with_its_connection() {
         let (threads, runtimes) = runtimes();
@@ -609,7 +529,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_offloaded_call_does_not_block_its_thread_and_returns_to_it() {
-        let threads = Threads::start(1, 0).unwrap();
+        let threads = Threads::start(1).unwrap();
         let placement = Placement::new(threads.runtimes());
         let (sender, mut receiver) = mpsc::unbounded_channel();
         let (unblock, blocked) = std::sync::mpsc::channel::<()>();
@@ -629,7 +549,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_pause_delays_only_pausable_work_on_an_rpc_thread() {
-        let threads = Threads::start(1, 0).unwrap();
+        let threads = Threads::start(1).unwrap();
         let runtime = threads.runtimes().next();
         let paused = core_thread::pause_readers().await;
         let reader = runtime.spawn(core_thread::pausable(async {}));
@@ -642,8 +562,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_thread_count_follows_the_load() {
-        let threads: Vec<_> = (0..12).map(|_| Handle::current()).collect();
-        let runtimes = Runtimes::new(threads, 8).and_core(Handle::current());
+        let threads: Vec<_> = (0..8).map(|_| Handle::current()).collect();
+        let runtimes = Runtimes::new(threads).and_core(Handle::current());
         let active_threads = |thread_id, is_saturated, process| {
             runtimes.rescale(ThreadId(thread_id), is_saturated, process);
             runtimes.0.active_threads.load(Ordering::Relaxed)

@@ -879,7 +879,7 @@ mod tests {
         let mut builder = tokio::runtime::Builder::new_current_thread();
         let runtime = builder.enable_time().build().unwrap();
         let rpc_thread = runtime.handle().clone();
-        core_thread::set_rpc_threads(vec![rpc_thread.clone()], 1);
+        core_thread::set_rpc_threads(vec![rpc_thread.clone()]);
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         #[allow(clippy::disallowed_methods)] // The test needs a thread that it can block.
         let thread = std::thread::spawn(move || drop(runtime.block_on(stopped)));

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Result;
+use baton_recipes_core::session::DEFAULT_TTL_MS;
 use clap::{Args, value_parser};
 
 use super::bulk::Shape;
@@ -27,6 +28,8 @@ use supervisor::Supervisor;
 
 /// Number of clients of a neighbour, each with its own connection. For jobs, each client is a worker.
 const CLIENTS: usize = 64;
+/// TTL of the holders' and workers' sessions.
+const TTL: Duration = Duration::from_millis(DEFAULT_TTL_MS as u64);
 /// The run fails if a neighbour makes no progress for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(300);
 const PROGRESS: Duration = Duration::from_secs(10);
@@ -38,7 +41,7 @@ pub struct Options {
     /// The server executable. Default: batond next to this executable.
     #[arg(long, alias = "a")]
     server: Option<PathBuf>,
-    /// Number of lock holders, each with a session of 3 s.
+    /// Number of lock holders, each with a session of the default TTL.
     #[arg(long, default_value_t = 1000, value_parser = value_parser!(u32).range(1..))]
     holders: u32,
     /// Offered bulk load, as a multiple of its closed-loop maximum.

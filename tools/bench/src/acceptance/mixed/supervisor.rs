@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use tokio::time::sleep;
 
-use super::PROGRESS;
+use super::{PROGRESS, TTL};
 use crate::acceptance::deployment::Deployment;
 use crate::acceptance::fleet::Fleet;
 use crate::acceptance::holders::Lost;
@@ -14,7 +14,6 @@ use crate::acceptance::sampling::Sample;
 use crate::acceptance::verdict::per_member;
 use crate::usage::Usage;
 
-const HOLDER_TTL: Duration = Duration::from_secs(3);
 const SETUP_LIMIT: Duration = Duration::from_secs(300);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -34,7 +33,7 @@ impl Supervisor {
         kill_every: Option<Duration>,
     ) -> Result<Self> {
         println!("Starting {count} holders");
-        let holders = Fleet::start(&deployment.fleet_plan(count, HOLDER_TTL, SETUP_LIMIT)?)?;
+        let holders = Fleet::start(&deployment.fleet_plan(count, TTL, SETUP_LIMIT)?)?;
         holders.acquired().await;
         let acquired = holders.counts().acquired;
         ensure!(
@@ -96,7 +95,7 @@ impl Supervisor {
 
     pub async fn lost(&self) -> Result<Lost> {
         // A lease that ran out at the very end, or that a new leader has extended, has yet to be revoked.
-        sleep(HOLDER_TTL * if self.kills == 0 { 1 } else { 2 }).await;
+        sleep(TTL * if self.kills == 0 { 1 } else { 2 }).await;
         self.holders.lost(&self.deployment.cluster_client()?).await
     }
 }

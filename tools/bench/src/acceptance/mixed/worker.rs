@@ -2,18 +2,16 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::time::Duration;
 
 use baton_client::Client;
 use baton_recipes::{Error, NewJob, Session};
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
-use super::BACKOFF;
 use super::tally::Tally;
+use super::{BACKOFF, TTL};
 use crate::jobs::plan::Plan;
 
-const TTL: Duration = Duration::from_secs(3);
 /// Number of jobs that a worker claims at a time.
 const BATCH: usize = 20;
 
