@@ -182,3 +182,50 @@ fn the_lease_clock_stops_while_the_leader_has_no_quorum() {
         lease.expires(returned - ELECTION, latest).await;
     });
 }
+
+/// Grants a lease, causes `change` every `period`, and asserts that the lease ends within its bound.
+async fn expires_despite(cluster: &Cluster, period: Duration, change: impl AsyncFn(u64)) {
+    let (start, ttl) = (Instant::now(), 3 * TTL);
+    let id = Lease::with_ttl(cluster, ttl).await.id;
+    let mut under_leaders = Duration::ZERO;
+    loop {
+        sleep(period).await;
+        under_leaders += period;
+        let leader = cluster.leader();
+        if cluster.core(leader).unwrap().lease_view().ttl(id).is_none() {
+            return assert!(start.elapsed() >= ttl);
+        }
+        assert!(under_leaders < ttl * 12 / 5 + 3 * ELECTION);
+        change(leader).await;
+    }
+}
+
+#[test]
+fn an_abandoned_lease_expires_despite_frequent_transfers() {
+    with_seeds(1, async |_, cluster| {
+        expires_despite(&cluster, ELECTION / 2, async |leader| {
+            let core = cluster.core(leader).unwrap();
+            let next = leader % MEMBERS + 1;
+            core.membership().transfer_leader(next).await.unwrap();
+        })
+        .await;
+    });
+}
+
+#[test]
+fn an_abandoned_lease_expires_despite_frequent_restarts_of_all_members() {
+    with_seeds(1, async |_, cluster| {
+        expires_despite(&cluster, 5 * ELECTION / 2, async |_| {
+            for id in 1..=MEMBERS {
+                // A flushed store leaves no announcement for the apply loop to replay.
+                let _ = cluster.core(id).unwrap().maintenance().state_view().await;
+                cluster.crash(id).await;
+            }
+            for id in 1..=MEMBERS {
+                cluster.start_member(id).await;
+            }
+            successor(&cluster.core(1).unwrap(), 0).await;
+        })
+        .await;
+    });
+}

@@ -1,15 +1,19 @@
 //! Tracks Raft leadership, and expires leases while this member leads.
 
+use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
-use baton_proto::log::Expire;
 use baton_proto::log::command::Op;
-use baton_state_machine::{State, cost};
+use baton_proto::log::{Expire, LogId};
+use baton_state_machine::{Effect, State, cost};
 use batond_base::chaos::{Point, reach};
 use batond_base::core_thread::pausable;
+use batond_base::feature_level;
 use batond_storage::FAILED_DISK_HELP;
 use batond_storage::apply::activity::Activity;
-use batond_storage::apply::lessor::Lessor;
+use batond_storage::apply::lessor::{Lessor, Unapplied};
+use batond_storage::wal::{Log, Payload};
 use tokio::sync::watch::Sender;
 use tokio::time::Instant;
 
@@ -18,6 +22,8 @@ use crate::core::{Core, Leadership, ProposeError};
 
 /// Number of leases that a new leader loads between yields. No heartbeat is sent during a batch.
 const LEASE_BATCH: usize = 4096;
+/// Size of the end of the log in which a starting member looks for announcements.
+const RECALL_BYTES: u64 = 1 << 20;
 
 /// Derives [`Leadership`] from Raft's state, and starts and stops the lessor accordingly.
 pub(super) async fn watch(
@@ -78,9 +84,12 @@ pub(super) async fn watch(
             }
             !same
         });
+        let (term, heard_at) = raft.leader_contact();
+        lessor.note_leader(term, heard_at);
         if view.leads && view.leader == me {
             let opened = applied.borrow().is_some_and(|id| id.term == view.term);
             let quorum_at = raft.quorum_acked_at(&view);
+            lessor.note_leader(view.term, quorum_at);
             if opened && leading != Some(view.term) {
                 leading = Some(view.term);
                 lead(&core, &lessor, view.term).await;
@@ -109,6 +118,54 @@ pub(super) async fn watch(
             return;
         }
     }
+}
+
+/// Replays the recent announcements among the entries that were applied before this start, so that
+/// a leader that restarts again and again still expires abandoned leases.
+pub(super) fn recall_announcements(
+    lessor: &Lessor,
+    log: &Log,
+    applied: Option<LogId>,
+) -> io::Result<()> {
+    let Some(applied) = applied else {
+        return Ok(());
+    };
+    let first = log.state().purged.map_or(0, |it| it.index + 1);
+    let mut next = first.max(log.first_within(RECALL_BYTES));
+    let mut commands = Vec::new();
+    while next <= applied.index {
+        let entries = log.entries(next, applied.index + 1, usize::MAX)?;
+        let Some(last) = entries.last() else {
+            // A retraction may be among the entries that the log lacks.
+            return Ok(());
+        };
+        next = last.id.index + 1;
+        commands.extend(entries.into_iter().filter_map(|it| match it.payload {
+            Payload::Command(command) if it.id.term == applied.term => Some((it.id.index, command)),
+            _ => None,
+        }));
+    }
+    let mut changes = Unapplied::default();
+    let indexed = commands
+        .iter()
+        .map(|(index, it)| (*index, Some(it.clone())));
+    changes.record(0, indexed.collect());
+    for (index, command) in commands {
+        if let Some(Op::Expire(expire)) = feature_level::decode(index, command)?.op
+            && expire.term == applied.term
+        {
+            // The ID of a lease that was granted or ended may have been reused.
+            let left = expire
+                .left
+                .iter()
+                .filter(|it| changes.last_affecting(it.id) == 0);
+            lessor.effects(&Vec::from_iter(left.map(|it| Effect::LeaseLeft {
+                id: it.id,
+                left: it.ms.map(Duration::from_millis),
+            })));
+        }
+    }
+    Ok(())
 }
 
 /// Loads all leases into the lessor and activates it.

@@ -192,6 +192,9 @@ impl Node {
 
         let has_keys = recovered.has_keys;
         let lessor = Arc::new(Lessor::new(identity.election_timeout));
+        if recovered.state.leases_from(i64::MIN).next().is_some() {
+            leadership::recall_announcements(&lessor, &log, recovered.applied)?;
+        }
         let (compactor, compacted) = watch::channel(0_i64);
         let compaction_hashes = Arc::new(CompactionHashes::new(recovered.state.compact_revision()));
         let auth = Arc::new(Auth::new(&options.auth, &recovered.state));

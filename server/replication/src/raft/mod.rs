@@ -561,6 +561,11 @@ impl Raft {
         self.timers.silence()
     }
 
+    /// Returns the latest term whose leader was heard from, and the time of its last message.
+    pub fn leader_contact(&self) -> (u64, tokio::time::Instant) {
+        self.timers.leader_contact()
+    }
+
     /// On the leader, returns when a quorum last acknowledged it.
     pub fn quorum_acked_at(&self, view: &View) -> tokio::time::Instant {
         self.timers.quorum_acked_at(view)

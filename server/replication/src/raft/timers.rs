@@ -116,6 +116,11 @@ impl Timers {
         }
     }
 
+    /// Returns the latest term whose leader was heard from, and the time of its last message.
+    pub fn leader_contact(&self) -> (u64, Instant) {
+        self.inner.lock().leader_contact
+    }
+
     /// Returns the time since the last message from a leader.
     pub fn silence(&self) -> Duration {
         self.inner.lock().leader_contact.1.elapsed()

@@ -5,20 +5,25 @@
 //! is void in any other, so a stalled leader cannot end a lease that its successor has extended. A new leader gives every lease
 //! its full TTL plus an election timeout, which covers whatever its predecessors promised.
 //!
-//! *Quiet* leases are the exception. Clients renew after a third of the TTL. If a lease goes unrenewed for longer, the leader
-//! announces its remaining time in a log entry, and the next leader continues from there. If a quiet lease is renewed after all,
-//! the leader commits a retraction before it acknowledges the renewal. So a lease that is renewed in time costs no entry, and an
-//! abandoned one ends on time, or an election timeout after a failover. Announcements are not replicated state: a member that
-//! missed one gives the full TTL.
+//! *Quiet* leases are the exception. The leader announces their remaining time in the log, and the
+//! next leader continues from there. If a quiet lease is renewed after all, the leader commits a
+//! retraction before it acknowledges the renewal. So a lease that is renewed in time costs no entry.
+//! A retraction waits behind bulk writes, and load is also what makes renewals late. A lease
+//! therefore becomes quiet only if
 //!
-//! A retraction waits behind all bulk writes in the Raft log, and load is also what makes renewals late. The leader therefore
-//! announces only long leases, whose holders have time for that wait.
+//! - it has gone unrenewed for 40% of its TTL, and is long or has not been renewed in this term; or
+//! - it has not been renewed in this term, and the previous leader had no time to announce it.
+//!
+//! Of two consecutive leaders, at least one thus announces an abandoned lease, however short their
+//! terms are. Announcements are not replicated state, and a member that has none gives the full
+//! TTL. The leader repeats them for the members that restart.
 //!
 //! The lease clock stops while the leader has no quorum, because no renewal can succeed then: see
 //! [`Lessor::note_quorum`].
 //!
 //! Renewals do not wait for the apply loop; `Leases::renew_local` explains why that is safe.
 
+mod announced;
 mod bindings;
 mod cadence;
 mod unapplied;
@@ -41,6 +46,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use announced::Announced;
 use cadence::Cadence;
 
 /// Time that a lease outlives its TTL. It covers the transit of the response, so the lease does not expire early for a client
@@ -48,14 +54,18 @@ use cadence::Cadence;
 const GRACE: Duration = Duration::from_millis(100);
 /// Maximum number of leases that one entry expires. Each may have many keys, and applying an entry must stay fast.
 const EXPIRE_BATCH_MAX: usize = 500;
+/// Maximum number of announcements in one entry. A new leader may announce all leases at once.
+const ANNOUNCE_BATCH_MAX: usize = 5000;
+/// Maximum number of announcements that are repeated per election timeout.
+const REPEAT_BATCH_MAX: usize = 500;
 /// Maximum number of timers that are handled without yielding. After a leader change, all timers of one TTL fire together.
 const TIMER_BATCH_MAX: usize = 2000;
 /// Delay before a failed proposal is retried.
 const RETRY: Duration = Duration::from_millis(200);
 /// Percentage of its TTL after which an unrenewed lease counts as quiet.
 const QUIET_PERCENT: u32 = 40;
-/// Minimum TTL of a lease that is announced, in election timeouts.
-const ANNOUNCED_TIMEOUTS: u32 = 20;
+/// Minimum TTL of a long lease, in election timeouts.
+const LONG_TIMEOUTS: u32 = 20;
 /// Maximum delay of an expiry, in election timeouts, while a blocked thread may have unread renewals.
 const DRAIN_TIMEOUTS: u32 = 30;
 
@@ -65,7 +75,10 @@ pub struct Lessor {
     election_timeout: Duration,
     primary: Mutex<Option<Primary>>,
     /// Locked after `primary`.
-    announced: Mutex<AnnouncedDeadlines>,
+    announced: Mutex<Announced>,
+    /// Leases that this member renewed as leader before it had loaded them, with the term of the
+    /// renewal. They get their full TTL regardless of announcements. Locked after `primary`.
+    renewed_early: Mutex<BTreeMap<i64, u64>>,
     /// Signals that the next timer may be earlier, or that this member became leader.
     rearm: Notify,
     /// Signals that an announcement was queued.
@@ -82,24 +95,6 @@ pub struct Lessor {
 #[error("not a primary lessor")]
 pub struct NotPrimary;
 
-/// The announced deadlines of quiet leases. An announcement is valid only for the next leader, because any intervening leader may
-/// have renewed the lease.
-#[derive(Debug, Default)]
-struct AnnouncedDeadlines {
-    in_term: BTreeMap<i64, Instant>,
-    in_term_before: BTreeMap<i64, Instant>,
-    /// Leases that this member renewed as leader before it had loaded them, with the term of the renewal. They get their full TTL
-    /// regardless of announcements.
-    renewed: BTreeMap<i64, u64>,
-}
-
-impl AnnouncedDeadlines {
-    fn forget_announcements(&mut self) {
-        self.in_term.clear();
-        self.in_term_before.clear();
-    }
-}
-
 /// State of the primary lessor, which exists while this member leads one term.
 #[derive(Debug, Default)]
 struct Primary {
@@ -113,6 +108,10 @@ struct Primary {
     /// When a quorum last acknowledged this leader.
     quorum_at: Option<Instant>,
     announcements: Announcements,
+    /// The leases whose remaining time was announced, and for which no retraction is queued.
+    quiet: BTreeSet<i64>,
+    /// The ID from which the next repetition of announcements continues.
+    repeat_from: i64,
 }
 
 /// Announcements and retractions, in the order in which they have to reach the log.
@@ -136,8 +135,8 @@ struct Lease {
     ttl: Duration,
     /// Time without a renewal after which the lease is quiet.
     quiet_after: Duration,
-    /// The remaining time was announced, and no retraction is queued.
-    is_quiet: bool,
+    /// Until the first renewal of an inherited lease, the remaining time at which it is quiet.
+    quiet_below: Option<Duration>,
     /// Number of announcements that must be committed before a renewal is acknowledged.
     retracted_at: usize,
     deadline: Instant,
@@ -149,37 +148,32 @@ struct Lease {
 }
 
 impl Lease {
-    /// Returns when the lease becomes quiet or, if it already is, expires.
-    fn next_timer(&self) -> Instant {
+    /// Returns when the lease becomes quiet.
+    fn quiet_at(&self) -> Instant {
         // Assume that the last renewal was one full TTL before the deadline.
-        let quiet_for = (self.ttl + GRACE).saturating_sub(self.quiet_after);
-        match self.deadline.checked_sub(quiet_for) {
-            Some(quiet) if !self.is_quiet => quiet,
-            _ => self.deadline,
-        }
+        let usual = (self.ttl + GRACE).saturating_sub(self.quiet_after);
+        let quiet_at = self.deadline.checked_sub(self.quiet_below.unwrap_or(usual));
+        quiet_at.unwrap_or(self.deadline)
+    }
+
+    /// Returns the remaining time, rounded up to whole milliseconds.
+    fn left_ms(&self, now: Instant) -> Option<u64> {
+        let left = self.deadline.saturating_duration_since(now).as_millis();
+        u64::try_from(left).ok().map(|left| left.saturating_add(1))
     }
 
     /// Resets the deadline to a full TTL from now.
     fn extend(&mut self) {
         // Never shorten the extension that a new leader granted.
         self.deadline = self.deadline.max(Instant::now() + self.ttl + GRACE);
+        self.quiet_below = None;
     }
 }
 
 impl Primary {
-    fn grant(&mut self, id: i64, ttl: Duration, quiet_after: Duration, deadline: Instant) {
+    fn grant(&mut self, id: i64, mut lease: Lease) {
         self.revoke(id);
-        let mut lease = Lease {
-            ttl,
-            quiet_after,
-            is_quiet: false,
-            retracted_at: 0,
-            deadline,
-            timer: deadline,
-            ending: false,
-            cadence: Cadence::default(),
-        };
-        lease.timer = lease.next_timer();
+        lease.timer = lease.quiet_at();
         self.timers.insert((lease.timer, id));
         self.leases.insert(id, lease);
     }
@@ -187,6 +181,7 @@ impl Primary {
     fn revoke(&mut self, id: i64) {
         if let Some(lease) = self.leases.remove(&id) {
             self.timers.remove(&(lease.timer, id));
+            self.quiet.remove(&id);
         }
         assert!(
             self.timers.len() <= self.leases.len(),
@@ -201,7 +196,7 @@ impl Primary {
         };
         let was_due = lease.deadline;
         lease.extend();
-        let was_quiet = std::mem::take(&mut lease.is_quiet);
+        let was_quiet = self.quiet.remove(&id);
         if was_quiet {
             lease.retracted_at = self.announcements.push(id, None);
             // This holder renews less often than usual, so raise its threshold.
@@ -239,18 +234,29 @@ impl Primary {
                 due.lease_ids.push(id);
                 continue;
             }
-            if !lease.is_quiet && lease.next_timer() <= now {
-                lease.is_quiet = true;
-                let left = lease.deadline.duration_since(now).as_millis();
-                // Round up to whole milliseconds.
-                let ms = u64::try_from(left).ok().map(|left| left.saturating_add(1));
-                self.announcements.push(id, ms);
+            if lease.quiet_at() <= now && self.quiet.insert(id) {
+                self.announcements.push(id, lease.left_ms(now));
                 quiet += 1;
             }
-            lease.timer = lease.next_timer();
+            lease.timer = match self.quiet.contains(&id) {
+                true => lease.deadline,
+                false => lease.quiet_at(),
+            };
             self.timers.insert((lease.timer, id));
         }
         (due, None)
+    }
+
+    /// Queues the announcements of the next quiet leases again, in rotation.
+    fn repeat_announcements(&mut self) {
+        let (later, earlier) = (self.repeat_from.., ..self.repeat_from);
+        let ids = self.quiet.range(later).chain(self.quiet.range(earlier));
+        for &id in ids.take(REPEAT_BATCH_MAX) {
+            if let Some(lease) = self.leases.get(&id).filter(|it| !it.ending) {
+                self.announcements.push(id, lease.left_ms(Instant::now()));
+            }
+            self.repeat_from = id.wrapping_add(1);
+        }
     }
 }
 
@@ -261,6 +267,7 @@ impl Lessor {
             election_timeout,
             primary: Mutex::new(None),
             announced: Mutex::default(),
+            renewed_early: Mutex::default(),
             rearm: Notify::new(),
             queued: Notify::new(),
             ended: Notify::new(),
@@ -279,11 +286,19 @@ impl Lessor {
         });
     }
 
-    /// Returns how long a lease may go unrenewed before its remaining time is announced.
-    fn quiet_after(&self, ttl: Duration) -> Duration {
-        match ttl >= ANNOUNCED_TIMEOUTS * self.election_timeout {
-            true => ttl * QUIET_PERCENT / 100,
-            false => ttl + GRACE,
+    fn new_lease(&self, ttl: Duration, deadline: Instant) -> Lease {
+        Lease {
+            ttl,
+            quiet_after: match ttl >= LONG_TIMEOUTS * self.election_timeout {
+                true => ttl * QUIET_PERCENT / 100,
+                false => ttl + GRACE,
+            },
+            quiet_below: None,
+            retracted_at: 0,
+            deadline,
+            timer: deadline,
+            ending: false,
+            cadence: Cadence::default(),
         }
     }
 
@@ -292,16 +307,24 @@ impl Lessor {
     pub fn load_leases(&self, leases: impl IntoIterator<Item = (i64, Duration)>) -> Option<i64> {
         let mut primary = self.primary.lock();
         let primary = primary.as_mut()?;
-        let announced = self.announced.lock();
-        let from = Instant::now() + self.election_timeout + GRACE;
+        let (announced, renewed) = (self.announced.lock(), self.renewed_early.lock());
+        let now = Instant::now();
         let mut last = None;
         for (id, ttl) in leases {
-            let deadline = match announced.in_term_before.get(&id) {
-                // Give holders that could not renew during the election the time to do so.
-                Some(end) if !announced.renewed.contains_key(&id) => (*end).clamp(from, from + ttl),
-                _ => from + ttl,
+            let full = ttl + self.election_timeout + GRACE;
+            let mut lease = self.new_lease(ttl, now + full);
+            let patience = self.election_timeout + ttl * QUIET_PERCENT / 100;
+            let had_time = announced.previous_term_length() > patience + self.election_timeout;
+            lease.quiet_below = match announced.inherited(id) {
+                _ if renewed.contains_key(&id) => None,
+                Some(deadline) => {
+                    lease.deadline = deadline.min(lease.deadline);
+                    Some(full)
+                }
+                None if had_time => Some(full - patience),
+                None => Some(full),
             };
-            primary.grant(id, ttl, self.quiet_after(ttl), deadline);
+            primary.grant(id, lease);
             last = Some(id);
         }
         last
@@ -311,11 +334,17 @@ impl Lessor {
     pub fn lead(&self) {
         if let Some(primary) = self.primary.lock().as_mut() {
             primary.complete = true;
-            let mut announced = self.announced.lock();
-            announced.renewed.retain(|_, term| *term > primary.term);
+            let mut renewed = self.renewed_early.lock();
+            renewed.retain(|_, term| *term > primary.term);
         }
         self.rearm.notify_one();
         self.ended.notify_waiters();
+    }
+
+    /// Records that the leader of `term`, which may be this member, was alive `at` that time.
+    pub fn note_leader(&self, term: u64, at: Instant) {
+        let mut announced = self.announced.lock();
+        announced.note_leader(term, at, self.election_timeout);
     }
 
     /// Records that a quorum acknowledged this leader `at` that time.
@@ -350,6 +379,10 @@ impl Lessor {
         quorum_at.elapsed() > self.election_timeout
     }
 
+    fn has_quorum(&self, primary: &Primary) -> bool {
+        !primary.quorum_at.is_some_and(|at| self.is_outage(at))
+    }
+
     /// Drops all deadlines, because this member is no longer the leader.
     pub fn follow(&self) {
         *self.primary.lock() = None;
@@ -379,39 +412,33 @@ impl Lessor {
                 Effect::LeaseGranted { id, ttl } => {
                     counter!("etcd_debugging_lease_granted_total").increment(1);
                     histogram!("etcd_debugging_lease_ttl_total").record(ttl.as_secs_f64());
+                    announced.grant(id, now + ttl);
                     if let Some(primary) = primary.as_mut() {
-                        primary.grant(id, ttl, self.quiet_after(ttl), now + ttl + GRACE);
+                        primary.grant(id, self.new_lease(ttl, now + ttl + GRACE));
                     }
                 }
                 Effect::LeaseRevoked { id } => {
                     counter!("etcd_debugging_lease_revoked_total").increment(1);
-                    announced.in_term.remove(&id);
-                    announced.in_term_before.remove(&id);
+                    announced.revoke(id);
                     if let Some(primary) = primary.as_mut() {
                         primary.revoke(id);
                     }
                 }
                 Effect::LeaseLeft { id, left } => {
-                    match left {
-                        // Allow for clock drift between members.
-                        Some(left) => announced.in_term.insert(id, now + left + left / 1000),
-                        None => announced.in_term.remove(&id),
-                    };
+                    announced.set(id, left);
                     // The announcement was about an earlier lease with the same id.
                     if let Some(primary) = primary.as_mut().filter(|_| left.is_some())
                         && let Some(lease) = primary.leases.get_mut(&id)
-                        && !lease.is_quiet
+                        && !primary.quiet.contains(&id)
                         && lease.retracted_at == 0
                     {
                         lease.retracted_at = primary.announcements.push(id, None);
                         self.queued.notify_one();
                     }
                 }
-                Effect::TermBegun => {
-                    announced.in_term_before = std::mem::take(&mut announced.in_term)
-                }
+                Effect::TermBegun => announced.begin_term(),
                 // A CORRUPT alarm voids the retractions that are committed while it is raised.
-                Effect::LeasesReplaced | Effect::AlarmsChanged => announced.forget_announcements(),
+                Effect::LeasesReplaced | Effect::AlarmsChanged => announced.forget(),
                 _ => {}
             }
         }
@@ -445,7 +472,7 @@ impl Lessor {
         let Some(ttl) = ttl else {
             return Some(0);
         };
-        self.announced.lock().renewed.insert(id, term);
+        self.renewed_early.lock().insert(id, term);
         if let Some(lease) = primary.as_mut().and_then(|r| r.leases.get_mut(&id)) {
             lease.extend();
         }
@@ -588,8 +615,10 @@ impl Lessor {
 
     fn take_due(&self, cutoff: Instant) -> (Option<Expire>, Option<Instant>) {
         let mut primary = self.primary.lock();
-        let has_quorum = |it: &Primary| !it.quorum_at.is_some_and(|at| self.is_outage(at));
-        let Some(primary) = primary.as_mut().filter(|it| it.complete && has_quorum(it)) else {
+        let Some(primary) = primary
+            .as_mut()
+            .filter(|it| it.complete && self.has_quorum(it))
+        else {
             return (None, None);
         };
         let (due, next) = primary.take_due(cutoff, EXPIRE_BATCH_MAX);
@@ -623,9 +652,20 @@ impl Lessor {
 
     /// Commits the queued announcements in order. Independent of expiries, which wait for the apply loop.
     async fn announce<F: Future<Output = bool>>(&self, propose: impl Fn(Expire) -> F) {
+        let mut repeat_at = Instant::now();
         loop {
+            if repeat_at <= Instant::now() {
+                repeat_at = Instant::now() + self.election_timeout;
+                if let Some(primary) = self.primary.lock().as_mut()
+                    && primary.announcements.uncommitted.is_empty()
+                    && self.has_quorum(primary)
+                {
+                    primary.repeat_announcements();
+                }
+            }
             let Some(batch) = self.next_announcements() else {
-                self.queued.notified().await;
+                let queued = tokio::time::timeout_at(repeat_at, self.queued.notified());
+                let _ = queued.await;
                 continue;
             };
             if !propose(batch.clone()).await {
@@ -652,7 +692,7 @@ impl Lessor {
         let batch = Expire {
             term: primary.term,
             lease_ids: Vec::new(),
-            left: left.take(EXPIRE_BATCH_MAX).copied().collect(),
+            left: left.take(ANNOUNCE_BATCH_MAX).copied().collect(),
         };
         (!batch.left.is_empty()).then_some(batch)
     }
@@ -692,6 +732,10 @@ mod tests {
         lessor.prepare(term);
         lessor.load_leases(leases.into_iter().map(|(id, ttl)| (id, seconds(ttl))));
         lessor.lead();
+    }
+
+    fn quiet(lessor: &Lessor) -> Vec<i64> {
+        Vec::from_iter(lessor.primary.lock().as_ref().unwrap().quiet.clone())
     }
 
     /// Runs the lessor, applying what it proposes, and returns when each lease ended.
@@ -770,9 +814,7 @@ mod tests {
         lead(&leader, 1, []);
         both(&granted(7, 100));
         both(&granted(8, 100));
-        let entries = Cell::new(0);
         let run = leader.run(|expire: Expire| {
-            entries.set(entries.get() + 1);
             both(&applied(&expire));
             async { Ok::<_, Infallible>(()) }
         });
@@ -784,7 +826,6 @@ mod tests {
             () = run => {}
             () = renew => {}
         }
-        assert_eq!(entries.get(), 2);
         both(&[Effect::TermBegun]);
         lead(&next, 2, [(7, 100), (8, 100)]);
         let ends = ends(&next, seconds(300)).await;
@@ -833,13 +874,87 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_long_lease_is_announced() {
+    async fn only_a_long_lease_is_announced_in_the_term_of_its_last_renewal() {
         let lessor = Lessor::new(ELECTION);
         lead(&lessor, 1, []);
         lessor.effects(&granted(7, 19));
         lessor.effects(&granted(8, 20));
         assert_eq!(ends(&lessor, seconds(18)).await, []);
-        assert!(lessor.announced.lock().in_term.keys().eq(&[8]));
+        assert_eq!(quiet(&lessor), [8]);
+    }
+
+    /// Runs a term of `length` as the leader, and returns whether lease 7 has ended.
+    async fn ends_in_term(lessor: &Lessor, term: u64, ttl: i64, length: Duration) -> bool {
+        lessor.effects(&[Effect::TermBegun]);
+        lessor.note_leader(term, Instant::now());
+        lead(lessor, term, [(7, ttl)]);
+        let heartbeats = async {
+            loop {
+                tokio::time::sleep(ELECTION / 10).await;
+                lessor.note_leader(term, Instant::now());
+            }
+        };
+        tokio::select! {
+            ends = ends(lessor, length) => !ends.is_empty(),
+            ends = heartbeats => ends,
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_abandoned_lease_ends_however_short_the_terms_are() {
+        for (ttl, term_ms) in [(15, 12_000), (15, 6500), (15, 50), (2, 700), (3600, 3000)] {
+            let (lessor, start) = (Lessor::new(ELECTION), Instant::now());
+            let length = Duration::from_millis(term_ms);
+            for term in 1.. {
+                if ends_in_term(&lessor, term, ttl, length).await {
+                    break;
+                }
+                assert!(
+                    start.elapsed() < seconds(ttl) + 2 * ELECTION,
+                    "{ttl} {term_ms}"
+                );
+            }
+            assert!(start.elapsed() >= seconds(ttl));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_single_failover_announces_only_a_lease_that_stays_unrenewed() {
+        let lessor = Lessor::new(ELECTION);
+        for tick in 0..100 {
+            lessor.note_leader(1, Instant::now() + tick * ELECTION / 10);
+        }
+        tokio::time::advance(seconds(10)).await;
+        lessor.note_leader(2, Instant::now());
+        lead(&lessor, 2, [(7, 10), (8, 10)]);
+        assert_eq!(ends(&lessor, seconds(4)).await, []);
+        assert_eq!(lessor.renew(7).await, Ok(10));
+        assert_eq!(ends(&lessor, seconds(5)).await, []);
+        assert_eq!(quiet(&lessor), [8]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_outage_costs_an_announced_lease_one_election_timeout() {
+        let lessor = Lessor::new(ELECTION);
+        lessor.note_leader(1, Instant::now());
+        let left = Some(seconds(6));
+        lessor.effects(&[Effect::LeaseLeft { id: 7, left }]);
+        tokio::time::advance(seconds(60)).await;
+        lessor.effects(&[Effect::TermBegun]);
+        lessor.note_leader(2, Instant::now());
+        lead(&lessor, 2, [(7, 10)]);
+        let remaining = lessor.remaining(7).unwrap().unwrap() + GRACE;
+        assert_eq!(remaining.as_secs(), 5);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_announcement_does_not_shorten_a_later_lease_with_the_same_id() {
+        let lessor = Lessor::new(ELECTION);
+        lessor.effects(&granted(7, 100));
+        let left = Some(seconds(1));
+        lessor.effects(&[Effect::LeaseLeft { id: 7, left }, Effect::TermBegun]);
+        lead(&lessor, 2, [(7, 100)]);
+        assert!(lessor.remaining(7).unwrap() >= Some(seconds(99)));
     }
 
     /// The intervening leader may ignore announcements, as earlier releases do.
@@ -866,7 +981,7 @@ mod tests {
                 tokio::time::sleep(seconds(10)).await;
                 assert_eq!(lessor.renew(7).await, Ok(30));
             }
-            assert!(!lessor.primary.lock().as_ref().unwrap().leases[&7].is_quiet);
+            assert!(quiet(&lessor).is_empty());
         };
         tokio::select! {
             () = run => {}
@@ -934,7 +1049,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_failed_expiry_is_retried() {
         let lessor = Lessor::new(ELECTION);
-        lead(&lessor, 3, [(7, 2)]);
+        lead(&lessor, 3, []);
+        lessor.effects(&granted(7, 2));
         let attempts = Cell::new(0);
         let run = lessor.run(|expire: Expire| {
             assert_eq!((expire.term, &expire.lease_ids[..]), (3, &[7][..]));
@@ -952,7 +1068,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_renewal_of_an_expiring_lease_waits_and_returns_zero() {
         let lessor = Lessor::new(ELECTION);
-        lead(&lessor, 1, [(7, 2)]);
+        lead(&lessor, 1, []);
+        lessor.effects(&granted(7, 2));
         let renewed = Cell::new(None);
         let run = lessor.run(|_| async {
             tokio::time::sleep(Duration::from_secs(3)).await;
