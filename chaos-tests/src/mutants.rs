@@ -230,6 +230,9 @@ trials! {
         caught by ["one cluster"] in 20 runs starting with 1;
     "copy-joins-original": Simulation, as in |seed| operator::with(seed, [Incident::Stage]),
         caught by ["operator"] in 5 runs starting with 1;
+    "copy-ignores-floor": Simulation, as in |seed| operator::with(seed, [Incident::Overlap; 4]),
+        caught by ["one cluster", "durability"] in 20 runs starting with 1;
+    "failover-restarts-ttl": Simulation, as in leader_churn, caught by ["lease"] in 2 runs starting with 1;
 }
 
 /// Returns an unnamed plan with a heavy load.
@@ -283,6 +286,14 @@ fn restarts_after_compaction(seed: u64) -> Plan {
 fn paused_leaders(seed: u64) -> Plan {
     let pause = (3000, Fault::Pause { target: LEADER });
     light_scenario(seed, 3, Lease, vec![pause; 4])
+}
+
+/// Transfers leadership more often than a lease can expire.
+fn leader_churn(seed: u64) -> Plan {
+    let transfer = |n: u64| PlannedFault::new(FIRST_MS + 2500 * n, 50, Fault::MoveLeader);
+    let mut plan = scenario(seed, 3, &[Lease], (0..16).map(transfer).collect());
+    plan.workloads = vec![Load::new(Register, 2, 200), Load::new(Lease, 3, 60)];
+    plan
 }
 
 impl Trial {

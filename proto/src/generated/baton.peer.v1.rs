@@ -376,6 +376,12 @@ pub struct MembersResponse {
     /// Set while the sender waits for the other members to import their etcd data directories.
     #[prost(message, optional, tag = "6")]
     pub migration: ::core::option::Option<Migration>,
+    /// The sender's last log entry, read after the quorum's confirmation. Absent up to release 0.1.4.
+    #[prost(message, optional, tag = "7")]
+    pub last_log: ::core::option::Option<super::super::log::v1::LogId>,
+    /// The clusters whose other members `--force-new-cluster` has declared lost on the sender.
+    #[prost(uint64, repeated, tag = "8")]
+    pub lost_clusters: ::prost::alloc::vec::Vec<u64>,
 }
 /// Asks autopilot to admit a member without data. As for `MembersRequest`, the `Hello` has no IDs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -424,6 +430,12 @@ pub struct JoinResponse {
     /// The receiver knows of a cluster, or of a member other than the caller that is about to recover one.
     #[prost(bool, tag = "8")]
     pub backs_another: bool,
+    /// The cluster ID in the data of a receiver that is still starting.
+    #[prost(uint64, tag = "9")]
+    pub cluster_id: u64,
+    /// The last log entry in that data. Absent up to release 0.1.4, and if the log is unreadable.
+    #[prost(message, optional, tag = "10")]
+    pub last_log: ::core::option::Option<super::super::log::v1::LogId>,
 }
 /// Nested message and enum types in `JoinResponse`.
 pub mod join_response {
@@ -637,6 +649,9 @@ pub struct Load {
     /// The window for other work that this delay calls for, in units of cost.
     #[prost(uint64, tag = "2")]
     pub window: u64,
+    /// The bytes of bulk writes for which its volume has room. Absent from an earlier release.
+    #[prost(uint64, optional, tag = "3")]
+    pub disk_budget: ::core::option::Option<u64>,
 }
 /// A member's contribution to the overview.
 #[derive(Clone, PartialEq, ::prost::Message)]

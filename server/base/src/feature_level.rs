@@ -68,6 +68,8 @@ pub const WITH_BATCHES: u32 = 17;
 pub const WITH_HOLD_TOMBSTONES: u32 = baton_state_machine::HOLD_TOMBSTONES_LEVEL;
 /// First feature level at which taken-over markers are deleted. Older releases could miss one.
 pub const WITH_MARKER_EXPIRY: u32 = 18;
+/// First feature level at which autopilot promotes only up to the expected size.
+pub const WITH_STANDBYS: u32 = 18;
 /// First feature level with commands that open a session, and that acquire and release its holds.
 pub const WITH_SESSION_COMMANDS: u32 = 19;
 /// First feature level with tenants, sets, supersession and an isolation budget.
@@ -88,6 +90,11 @@ fn of(version: &str) -> u32 {
         .rfind('+')
         .and_then(|at| version[at..].strip_prefix(MARK));
     level.and_then(|level| level.parse().ok()).unwrap_or(0)
+}
+
+/// Returns a member's feature level, or `None` if the member has not started yet.
+pub fn of_member(state: &State, id: u64) -> Option<u32> {
+    state.member_version(id).map(of)
 }
 
 /// Returns the cluster's feature level, the minimum over all members. A member that has not started yet counts as level 0, unless

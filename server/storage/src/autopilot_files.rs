@@ -1,13 +1,17 @@
 //! The marker files in the data directory, most of them autopilot's.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use super::fs_util::{ownership_hint, sync_dir, write_atomically, write_durably};
-use super::{DataDir, Disk};
+use super::{DataDir, Disk, read_identity};
 
 /// Directory for the data of the previous identity. Earlier ones get a numeric suffix.
 const RETIRED: &str = "removed-member";
+
+/// Name of such a directory while it is being deleted.
+const DOOMED: &str = "removed-member.deleting";
 
 /// A small file that records one fact durably.
 #[derive(Clone, Debug)]
@@ -141,15 +145,45 @@ impl Marker {
     }
 }
 
-/// Moves a member's data aside, next to any earlier such data, and returns its new path. The data is kept because it
-/// may have writes that a cluster from `--force-new-cluster` lacks. Can be repeated after an interruption.
-pub fn retire(data_dir: DataDir, has_wal_dir: bool) -> io::Result<PathBuf> {
+/// Whether the member has set aside the data of an earlier identity.
+pub fn has_retired_data(data_dir: &Path) -> bool {
+    data_dir.join(RETIRED).exists()
+}
+
+/// Deletes the retired data that was merely removed from `cluster_id`, which has all of its writes.
+fn delete_superseded(data_dir: &Path, cluster_id: u64) -> io::Result<()> {
+    let doomed = data_dir.join(DOOMED);
+    if doomed.exists() {
+        fs::remove_dir_all(&doomed)?;
+    }
+    for entry in fs::read_dir(data_dir)?.collect::<io::Result<Vec<_>>>()? {
+        let path = entry.path();
+        let is_number = |it: &OsStr| it.to_string_lossy().parse::<u64>().is_ok();
+        if path.file_stem().is_some_and(|it| it == RETIRED)
+            && path.extension().is_none_or(is_number)
+            && matches!(read_identity(&path), Ok(Some(it)) if it.cluster_id == cluster_id)
+            && !Marker::stale(&path).exists()
+            && !Marker::twin(&path).exists()
+        {
+            // A partly deleted directory would no longer be recognized.
+            fs::rename(&path, &doomed)?;
+            fs::remove_dir_all(&doomed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Moves aside the data of a member that joins `cluster_id` under a new ID, and returns its new
+/// path. Earlier such data is kept if it may have writes that this cluster lacks. Can be repeated
+/// after an interruption.
+pub fn retire(data_dir: DataDir, has_wal_dir: bool, cluster_id: u64) -> io::Result<PathBuf> {
     let (member, retired) = (
         data_dir.path().join("member"),
         data_dir.path().join(RETIRED),
     );
     // After an interruption, the remaining files must not serve.
     Marker::removed(data_dir.path()).write("")?;
+    delete_superseded(data_dir.path(), cluster_id)?;
     if retired.exists() {
         let mut names = (1..u64::MAX).map(|n| retired.with_extension(n.to_string()));
         fs::rename(

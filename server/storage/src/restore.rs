@@ -181,7 +181,8 @@ pub async fn append(log: &Log, payloads: Vec<Payload>) -> io::Result<()> {
     wait_durable(|done| log.append(entries.collect(), done)).await
 }
 
-async fn wait_durable(start: impl FnOnce(wal::Done)) -> io::Result<()> {
+/// Starts a write to the WAL, and waits until it is durable.
+pub async fn wait_durable(start: impl FnOnce(wal::Done)) -> io::Result<()> {
     let (done, is_done) = oneshot::channel();
     start(Box::new(move |result| {
         let _ = done.send(result);

@@ -574,15 +574,16 @@ async fn the_state_store_is_rewritten_after_a_failed_fsync() -> Result {
     Ok(())
 }
 
-/// Mounts a small file system at `$1` and runs a command twice, growing the file system in between. The first exit status goes to
-/// the file `$2`. The mount is private to the process. Exits with 77 if mounting is not permitted.
+/// Mounts a file system at `$1` that another file nearly fills, and runs a command twice, deleting that file in between. The first
+/// exit status goes to the file `$2`. The mount is private to the process. Exits with 77 if mounting is not permitted.
 const RUN_TWICE_ON_SMALL_DISK: &str = r#"
-    mount -t tmpfs -o size=16m none "$1" || exit 77
+    mount -t tmpfs -o size=128m none "$1" || exit 77
+    head -c 112m /dev/zero >"$1/other"
     disk="$1" status="$2"
     shift 2
     "$@"
     echo $? >"$status"
-    mount -o remount,size=128m "$disk"
+    rm "$disk/other"
     exec "$@"
 "#;
 
@@ -624,6 +625,63 @@ async fn a_full_disk_stops_the_process_and_loses_no_acknowledged_write() -> Resu
     let found = found??;
     assert_eq!(fs::read_to_string(&status)?.trim(), "1");
     assert!(found >= acknowledged, "{found} of {acknowledged}");
+    Ok(())
+}
+
+/// Mounts a volume at `$1`, and runs a command on it twice. The first process ID goes to `$2`.
+const RUN_TWICE_ON_VOLUME: &str = r#"
+    mount -t tmpfs -o size=100m none "$1" || exit 77
+    pid="$2"
+    shift 2
+    "$@" &
+    echo $! >"$pid"
+    wait
+    exec "$@"
+"#;
+
+#[tokio::test]
+#[ignore = "needs root"]
+async fn a_member_refuses_puts_before_its_data_fills_the_volume_and_can_restart() -> Result {
+    let cluster = Cluster::on_disk(&baton(), 1)?;
+    let (member, pid) = (&cluster.members[0], cluster.directory().join("pid"));
+    fs::create_dir_all(member.data_directory())?;
+    let mut process = Command::new("unshare")
+        .args(["--mount", "sh", "-c", RUN_TWICE_ON_VOLUME, "sh"])
+        .args([&member.data_directory(), &pid])
+        .arg(baton().path())
+        .args(member.arguments())
+        .stderr(fs::File::create(member.log_file())?)
+        .spawn()?;
+    let (client, mut value) = (member.client(), vec![0; 200_000]);
+    StdRng::seed_from_u64(1).fill_bytes(&mut value);
+    let outcome = async {
+        let mut acknowledged = 0;
+        loop {
+            match client
+                .put(format!("key{acknowledged}"), value.clone())
+                .await
+            {
+                Ok(_) => acknowledged += 1,
+                Err(error) if format!("{error:?}").contains("space exceeded") => break,
+                Err(_) => poll_again().await,
+            }
+        }
+        Command::new("kill")
+            .args(["-9", fs::read_to_string(&pid)?.trim()])
+            .status()?;
+        while client.revision().await.is_err() {
+            poll_again().await;
+        }
+        anyhow::Ok((acknowledged, count_keys(&client).await?))
+    };
+    let outcome = tokio::time::timeout(TIMEOUT, outcome).await;
+    process.kill()?;
+    process.wait()?;
+    let (acknowledged, found) = outcome??;
+    assert!(
+        acknowledged > 50 && found >= acknowledged,
+        "{found} of {acknowledged}"
+    );
     Ok(())
 }
 

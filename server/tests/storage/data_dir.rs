@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use baton_state_machine::{RowChange, Table};
+use batond_storage::autopilot_files::{Marker, retire};
 use batond_storage::wal::{Driver, Log, LogOptions, Vote};
 use batond_storage::{DataDir, DataDirError, Identity, StateStore, inspect};
 use bytes::Bytes;
@@ -309,4 +310,28 @@ fn inspection_of_an_empty_directory_finds_nothing() {
     assert_eq!(found["identity"], serde_json::Value::Null);
     assert!(found["log"]["error"].is_string(), "{found}");
     assert_eq!(found["state"], serde_json::Value::Null);
+}
+
+#[test]
+fn retiring_keeps_only_the_earlier_data_that_may_have_other_writes() {
+    let root = tempfile::tempdir().unwrap();
+    let stale = Marker::stale(root.path());
+    // The cluster that the data belongs to, and whether it was found stale.
+    for (cluster_id, is_stale) in [(1, false), (2, true), (2, false), (2, false), (2, false)] {
+        let mut dir = DataDir::open(root.path()).unwrap();
+        dir.claim(Identity { cluster_id, ..ME }).unwrap();
+        if is_stale {
+            stale.write("").unwrap();
+        }
+        retire(dir, false, 2).unwrap();
+    }
+    let entries = fs::read_dir(root.path()).unwrap();
+    let kept = entries.filter_map(|it| {
+        let path = it.unwrap().path();
+        let identity = batond_storage::read_identity(&path).ok()??;
+        Some((identity.cluster_id, Marker::stale(&path).exists()))
+    });
+    let mut kept = Vec::from_iter(kept);
+    kept.sort_unstable();
+    assert_eq!(kept, [(1, false), (2, false), (2, true)]);
 }

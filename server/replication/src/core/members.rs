@@ -14,6 +14,7 @@ use baton_proto::peer::{
 };
 use batond_base::config::MemberRules;
 use batond_base::feature_level;
+use batond_startup::Position;
 use tokio::sync::watch;
 
 use super::autopilot::stored_size;
@@ -88,6 +89,16 @@ impl Membership<'_> {
     /// Becomes true once this member is known to have been removed from the cluster.
     pub fn removed(self) -> watch::Receiver<bool> {
         self.core.shared.peers.removed()
+    }
+
+    /// Returns the position of this member's Raft log.
+    pub fn last_log(self) -> Position {
+        self.core.shared.raft.last_entry().into()
+    }
+
+    /// Records that this member was removed from the cluster, as a peer has reported.
+    pub fn set_removed(self) {
+        self.core.shared.peers.forget(self.core.member_id());
     }
 
     /// Returns the name that a member has published in an entry that is not applied here yet.

@@ -12,6 +12,7 @@
 
 pub mod admission;
 mod autopilot;
+mod disk_budget;
 mod health;
 mod leadership;
 mod leases;
@@ -139,6 +140,7 @@ struct Shared {
     committed: AtomicU64,
     /// Set when this member raises the `NOSPACE` alarm because of its quota.
     has_raised_nospace: AtomicBool,
+    disk_budget: disk_budget::DiskBudget,
     /// See [`Membership::announce_stop`].
     is_stop_requested: AtomicBool,
     /// See [`Core::is_leaving`].
@@ -229,6 +231,7 @@ impl Core {
             compaction_hashes,
             request_times: RequestTimes::default(),
             has_raised_nospace: false.into(),
+            disk_budget: disk_budget::DiskBudget::new(),
             is_stop_requested: false.into(),
             is_leaving: false.into(),
             health: Default::default(),

@@ -1,8 +1,10 @@
-//! Background jobs: compaction, checkpoints, clearing the `NOSPACE` alarm, and divergence detection.
+//! Background jobs: compaction, checkpoints, watching the free disk space, clearing the `NOSPACE`
+//! alarm, and divergence detection.
 
 mod checkpoint;
 pub(crate) mod compaction;
 pub mod corruption_check;
+mod disk_space;
 mod nospace;
 
 use batond_base::background::join_loops;
@@ -30,6 +32,7 @@ pub async fn run(
     join_loops!(
         on_history,
         checkpoint::run(core),
+        disk_space::run(core),
         corruption_check::run(data_checks, core.clone())
     );
 }

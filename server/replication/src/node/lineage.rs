@@ -9,6 +9,7 @@ use baton_proto::log::command::Op;
 use baton_proto::peer::Hello;
 use baton_state_machine::State;
 use batond_base::incarnation::Incarnation;
+use batond_startup::{Lineage, LineageConflict};
 use batond_storage::REPLACE_MEMBER_HELP;
 use batond_storage::autopilot_files::Marker;
 use batond_storage::wal::{Log, Payload};
@@ -17,7 +18,6 @@ use prost::Message;
 use super::NodeOptions;
 use super::recovery::Recovered;
 use crate::core::{Core, Identity};
-use crate::peer::{Lineage, LineageConflict};
 
 /// Advice for the operator of a member that has bootstrapped a second cluster.
 pub const TWIN_HELP: &str = "See docs/recovery.md#a-member-has-lost-its-data";

@@ -62,9 +62,6 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Number of consecutive empty polls after which the proposals count as drained.
 const DRAIN_EMPTY_POLLS: u32 = 4;
 
-/// Timeout for one leadership transfer.
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(400);
-
 /// etcd's error for a removed member. Scripts such as Bitnami's entry point search the server log for it.
 pub const REMOVED_MEMBER_ERROR: &str = "the member has been permanently removed from the cluster";
 
@@ -112,6 +109,8 @@ pub struct NodeOptions {
     pub process_id: u64,
     /// The clusters that this member's data belonged to before, oldest first.
     pub ancestors: Vec<Ancestor>,
+    /// Whether the data directory had no data before this start, under any identity.
+    pub is_new: bool,
     /// The expected size and the observers of the cluster that this member was recovered from.
     pub inheritance: Option<Inheritance>,
 }
@@ -373,6 +372,7 @@ impl Node {
         core.raft().recovered().await;
         core.wait_until_voter(|node| node.joins).await;
         publish::publish(core, options).await;
+        Box::pin(core.keep_voters_in_upgrade(options.is_new)).await;
         core.until_voter_or_standby().await;
         if let Some(founding) = &options.founding {
             Box::pin(founding.complete(core)).await;
@@ -408,7 +408,8 @@ impl Node {
 
     /// Transfers leadership if this member is the leader and has a successor.
     pub async fn hand_over(&self) {
-        self.core.membership().hand_over(TRANSFER_TIMEOUT).await;
+        let limit = self.core.peers().net().round_trip_max() * 2 / 5;
+        self.core.membership().hand_over(limit).await;
     }
 
     /// [Prepares the membership](Core::depart) for this member's exit. Returns whether it has left.

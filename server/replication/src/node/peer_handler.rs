@@ -5,7 +5,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use baton_proto::peer::{
     Call, ChangeMembersRequest, Frame, Hello, JoinRequest, JoinResponse, LeaseRemainingResponse,
@@ -27,9 +26,6 @@ use crate::core::Core;
 use crate::maintenance::corruption_check::{kv_hash, monitor};
 use crate::peer::{Accept, Direction, PROTOCOL_VERSIONS, PeerStream, REMOVED, Transfer};
 use crate::raft::{self, ChangeMembersError, Proposed, ReadRequester};
-
-/// How long a membership query waits for quorum. The caller's own timeout is not much longer.
-const BARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The refusal for a joining member of another cluster.
 pub const TOKEN_MISMATCH: &str = "the peer has a different --initial-cluster-token";
@@ -183,9 +179,6 @@ impl Acceptor {
             return Ok(());
         }
         lineage::check(&self.core, &hello, self.data_dir.as_deref())?;
-        if hello.passed_on {
-            peers.cannot_connect(hello.from);
-        }
         let this = self.clone();
         let seed = self.seed();
         match hello.purpose() {
@@ -285,7 +278,9 @@ impl Acceptor {
                     let is_formed = !self.core.state().read().members().is_empty();
                     let may_be_old = is_formed && {
                         let barrier = self.core.read_barrier();
-                        let passed = tokio::time::timeout(BARRIER_TIMEOUT, barrier).await;
+                        // The caller's own timeout is twice as long.
+                        let limit = self.core.peers().net().round_trip_max();
+                        let passed = tokio::time::timeout(limit, barrier).await;
                         !matches!(passed, Ok(Ok(())))
                     };
                     reply::Answer::Members(self.members(may_be_old))
@@ -313,6 +308,7 @@ impl Acceptor {
     }
 
     fn members(&self, may_be_old: bool) -> MembersResponse {
+        let lost = self.core.peers().lineage().lock().lost_clusters.clone();
         MembersResponse {
             cluster_id: self.core.identity().cluster_id,
             members: self
@@ -327,6 +323,8 @@ impl Acceptor {
             bootstrap_token: self.tokens.bootstrap.clone(),
             configured_token: self.tokens.configured.clone(),
             migration: None,
+            last_log: Some(self.core.raft().last_entry()),
+            lost_clusters: Vec::from_iter(lost),
         }
     }
 

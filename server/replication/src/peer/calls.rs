@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use baton_proto::peer::{Call, Frame, Hello, Purpose, Refused, Reply, call, frame, reply};
+use batond_startup::Lineage;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 
 use super::routes::Router;
 use super::traffic::{HeartbeatStats, Link};
-use super::{Accept, FRAMES_BUFFERED, Lineage, PeerNet, PeerStream, send_paced};
+use super::{Accept, FRAMES_BUFFERED, PeerNet, PeerStream, send_paced};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -165,11 +166,6 @@ impl Peers {
     /// Stores a peer's offer: a stream that the peer opened for this member to use.
     pub fn offered(&self, hello: &Hello, stream: PeerStream) {
         self.shared.router.offered(hello.from, hello.start, stream);
-    }
-
-    /// Records that a peer could not dial this member directly.
-    pub fn cannot_connect(&self, from: u64) {
-        self.shared.router.cannot_connect(from);
     }
 
     /// Relays a stream to its destination until either end closes.

@@ -186,6 +186,10 @@ impl PeerNet for GrpcNet {
         .boxed()
     }
 
+    fn round_trip_max(&self) -> Duration {
+        self.round_trip_max
+    }
+
     fn tls_rejection(&self, url: &str) -> BoxFuture<'static, Option<String>> {
         let dialed = self.proxies.get(url).map_or(url, String::as_str);
         self.connector.clone().rejection(dialed.to_owned()).boxed()

@@ -5,14 +5,12 @@
 
 mod calls;
 mod grpc;
-mod lineage;
 mod routes;
 mod tls;
 mod traffic;
 
 pub use calls::{CallError, Peers};
 pub use grpc::{Accept, GrpcNet, NOT_FOR_CLIENTS, serve};
-pub use lineage::{Lineage, LineageConflict};
 pub use routes::dialed_within;
 pub use traffic::{Direction, HeartbeatStats, Transfer};
 
@@ -39,7 +37,7 @@ const BYTES_BUFFERED: usize = 4 << 20;
 pub const REMOVED: io::ErrorKind = io::ErrorKind::PermissionDenied;
 
 /// Returns the longest expected round trip. It follows the election timeout, which is raised for distant members.
-fn round_trip_max(election_timeout: Duration) -> Duration {
+pub fn round_trip_max(election_timeout: Duration) -> Duration {
     election_timeout.max(Duration::from_secs(1))
 }
 
@@ -80,6 +78,11 @@ pub trait PeerNet: Send + Sync + 'static {
     /// No member responds there, or the responder is a different member or in a different cluster. The kind is [`REMOVED`]
     /// if the peer knows that this member was removed.
     fn open(&self, urls: Vec<String>, hello: Hello) -> BoxFuture<'static, io::Result<PeerStream>>;
+
+    /// Returns the [longest expected round trip](round_trip_max).
+    fn round_trip_max(&self) -> Duration {
+        round_trip_max(Duration::ZERO)
+    }
 
     /// Dials `url` on a new connection, and returns the reason if either side rejects the other's certificate.
     fn tls_rejection(&self, _url: &str) -> BoxFuture<'static, Option<String>> {

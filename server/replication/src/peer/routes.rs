@@ -4,6 +4,9 @@
 //! Each member keeps one unused stream open to every peer: an *offer*. The offer shows whether the peer is reachable, and the
 //! peer may use it as if it had opened it. So a follower that receives heartbeats can reach its leader, even if the leader
 //! accepts no connections.
+//!
+//! Trying a route has no effect on other routes: a race may only mean that the link is slow. Each
+//! connection's own keepalive decides whether it is dead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -13,13 +16,14 @@ use std::time::Duration;
 
 use baton_proto::peer::{Frame, Hello, Purpose, frame};
 use batond_base::config::Url;
+use batond_startup::Lineage;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio::time::Instant;
 
-use super::{Accept, Lineage, PROTOCOL_VERSIONS, PeerNet, PeerStream, REMOVED, round_trip_max};
+use super::{Accept, PROTOCOL_VERSIONS, PeerNet, PeerStream, REMOVED, round_trip_max};
 
 /// The start of the error with which a member of another cluster refuses a stream.
 const CLUSTER_ID_MISMATCH: &str = "cluster ID mismatch";
@@ -35,17 +39,29 @@ const LOCAL_RETRY_INTERVAL: Duration = Duration::from_millis(40);
 /// exited.
 const REOPEN_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Time within which a running peer normally accepts a connection that replaces a closed one.
-const RECONNECT_TIME: Duration = Duration::from_millis(100);
+/// The timers that depend on the latency between members.
+struct Timeouts {
+    /// Time within which a running peer normally accepts a connection that replaces a closed one.
+    reconnect: Duration,
+    /// Delay before the next route is tried concurrently.
+    head_start: Duration,
+    /// Maximum wait for an offer, when the last one was just used or the peer has just started.
+    offer: Duration,
+    /// Timeout for opening a stream, including the connection. Also the minimum lifetime of a
+    /// relayed stream, because the direct route may merely be slow.
+    open: Duration,
+}
 
-/// Delay before the next route is tried concurrently.
-const HEAD_START: Duration = Duration::from_millis(500);
-
-/// Maximum wait for an offer, when the last one was just used or the peer has just started.
-const OFFER_WAIT: Duration = Duration::from_millis(100);
-
-/// Minimum lifetime of a relayed stream.
-const RELAY_TIME_MIN: Duration = Duration::from_secs(2);
+impl Timeouts {
+    fn new(round_trip_max: Duration) -> Self {
+        Self {
+            reconnect: round_trip_max / 5,
+            head_start: round_trip_max / 2,
+            offer: round_trip_max / 10,
+            open: 2 * round_trip_max,
+        }
+    }
+}
 
 /// Capacity of the channel that reports peer exits to Raft; never reached in practice.
 const EXITS_BUFFERED: usize = 64;
@@ -81,8 +97,7 @@ pub(super) struct Router {
     member_id: u64,
     /// Distinguishes this run of the process from earlier ones.
     start: u64,
-    /// Timeout for opening a stream, including the connection.
-    open_timeout: Duration,
+    timeouts: Timeouts,
     /// Number of streams opened, used as their serial number.
     opened: AtomicU64,
     peers: Mutex<BTreeMap<u64, PeerState>>,
@@ -154,7 +169,7 @@ impl Router {
             cluster_id,
             member_id,
             start,
-            open_timeout: 2 * round_trip_max(election_timeout),
+            timeouts: Timeouts::new(round_trip_max(election_timeout)),
             opened: AtomicU64::new(0),
             peers: Mutex::default(),
             members: watch::Sender::default(),
@@ -241,19 +256,10 @@ impl Router {
         next.as_mut().enable();
         let taken = self.with(from, take);
         if taken.is_none() {
-            tokio::time::timeout(OFFER_WAIT, next).await.ok()?;
+            tokio::time::timeout(self.timeouts.offer, next).await.ok()?;
             return self.with(from, take);
         }
         taken
-    }
-
-    /// Records that a peer reached this member through a relay or an offer. Its own connections are therefore dead, even if
-    /// that has not been detected here yet.
-    pub(super) fn cannot_connect(&self, from: u64) {
-        self.with(from, |peer| {
-            peer.offer = None;
-            peer.connections.send_modify(|ended| *ended += 1);
-        });
     }
 
     fn hello(&self, to: u64, purpose: Purpose) -> Hello {
@@ -293,7 +299,7 @@ impl Router {
         .into_iter();
         let head_start = match purpose {
             Purpose::Snapshot => Duration::MAX,
-            _ => HEAD_START,
+            _ => self.timeouts.head_start,
         };
         let mut failed = io::Error::from(io::ErrorKind::HostUnreachable);
         let mut opening = FuturesUnordered::new();
@@ -339,7 +345,10 @@ impl Router {
             Route::Offer => stream,
             // A stream to an unresponsive peer would take long to fail by itself.
             Route::Direct => until(stream, until_unreachable(is_reachable.clone())),
-            Route::Relay => until(stream, until_relay_unneeded(is_reachable.clone())),
+            Route::Relay => until(
+                stream,
+                until_relay_unneeded(is_reachable.clone(), self.timeouts.open),
+            ),
         });
         (route, opened)
     }
@@ -374,7 +383,7 @@ impl Router {
     async fn connect(&self, via: u64, hello: Hello) -> io::Result<PeerStream> {
         let urls = self.members.borrow().get(&via).cloned();
         let urls = urls.ok_or_else(|| io::Error::other("no known address for the peer"))?;
-        let opened = tokio::time::timeout(self.open_timeout, self.net.open(urls, hello)).await;
+        let opened = tokio::time::timeout(self.timeouts.open, self.net.open(urls, hello)).await;
         let opened = opened.unwrap_or_else(|_| Err(io::Error::from(io::ErrorKind::TimedOut)));
         if let Err(error) = &opened
             && error.kind() == REMOVED
@@ -392,7 +401,7 @@ impl Router {
         let (stream, mut connections) = offer.ok_or_else(none)?;
         let kind = Some(frame::Kind::Hello(hello));
         stream.tx.send(Frame { kind }).await.map_err(|_| none())?;
-        let stream = await_hello(stream, self.open_timeout).await?;
+        let stream = await_hello(stream, self.timeouts.open).await?;
         let gone = async move {
             if connections.changed().await.is_err() {
                 std::future::pending().await
@@ -413,7 +422,7 @@ impl Router {
         for through in relays {
             let opened = async {
                 let stream = self.connect(through, Hello { through, ..hello }).await?;
-                await_hello(stream, 2 * self.open_timeout).await
+                await_hello(stream, 2 * self.timeouts.open).await
             };
             match opened.await {
                 Ok(stream) => return Ok(stream),
@@ -459,7 +468,7 @@ impl Router {
     /// process can close its listener last, which resets the attempt, and a restarted process listens before it responds.
     async fn reconnect(&self, to: u64, hello: Hello) -> io::Result<PeerStream> {
         let mut opening = std::pin::pin!(self.connect(to, hello));
-        let prompt = tokio::time::timeout(RECONNECT_TIME, &mut opening).await;
+        let prompt = tokio::time::timeout(self.timeouts.reconnect, &mut opening).await;
         if !matches!(prompt, Ok(Ok(_))) {
             let _ = self.ended.send(to);
         }
@@ -509,9 +518,6 @@ impl Router {
             {
                 let kind = Some(frame::Kind::Hello(hello));
                 let _ = stream.tx.send(Frame { kind }).await;
-                if !is_for_leader(hello.purpose()) {
-                    self.cannot_connect(to);
-                }
                 // Validated like any inbound stream.
                 let _ = accept(hello, stream);
             } else {
@@ -590,9 +596,9 @@ async fn until_unreachable(mut is_reachable: watch::Receiver<bool>) {
     }
 }
 
-/// Resolves once the direct route works, but not before [`RELAY_TIME_MIN`]: that route may merely be slow.
-async fn until_relay_unneeded(is_reachable: watch::Receiver<bool>) {
-    tokio::time::sleep(RELAY_TIME_MIN).await;
+/// Resolves once the direct route works, but not before `time_min` has passed.
+async fn until_relay_unneeded(is_reachable: watch::Receiver<bool>, time_min: Duration) {
+    tokio::time::sleep(time_min).await;
     until_reachable(is_reachable).await;
 }
 
@@ -666,7 +672,8 @@ mod tests {
         router.set_urls(3, Vec::new());
         let accept: Accept = Arc::new(|_, _| Ok(()));
         let mut ended = router.ended();
-        let _ = tokio::time::timeout(2 * RECONNECT_TIME, router.offer_to_all(&accept)).await;
+        let _ =
+            tokio::time::timeout(2 * router.timeouts.reconnect, router.offer_to_all(&accept)).await;
         ended.try_recv() == Ok(3)
     }
 
@@ -727,7 +734,7 @@ mod tests {
     async fn a_starting_member_waits_for_its_leaders_offer() {
         let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
         let late = async {
-            tokio::time::sleep(OFFER_WAIT / 2).await;
+            tokio::time::sleep(router.timeouts.offer / 2).await;
             offer(&router)
         };
         let (opened, mut used) = tokio::join!(router.open(3, Purpose::Calls), late);
@@ -741,7 +748,7 @@ mod tests {
         set_reachable(false);
         let _used = offer(&router);
         let mut stream = router.open(3, Purpose::Heartbeats).await.unwrap();
-        let next = tokio::time::timeout(10 * RELAY_TIME_MIN, stream.rx.next());
+        let next = tokio::time::timeout(10 * router.timeouts.open, stream.rx.next());
         assert!(next.await.is_err(), "the offer is the only working route");
         set_reachable(true);
         assert!(stream.rx.next().await.is_none());

@@ -143,7 +143,7 @@ impl Raft {
         if self.defers_campaign() {
             return tokio::time::sleep(self.heartbeat_interval / 4).await;
         }
-        if !self.voters().contains(&self.member_id) {
+        if !self.voters().contains(&self.member_id) || self.is_below_floor(self.last_log_id()) {
             return self.timers.skip_campaign(&self.view());
         }
         let mut term = Term(self.view().term).next().0;

@@ -32,6 +32,7 @@ use baton_proto::peer::{
     TransferResponse, call, frame, reply,
 };
 use batond_base::core_thread::pausable;
+use batond_startup::Position;
 use batond_storage::apply::apply_loop::ApplyLoop;
 use batond_storage::flusher::Flusher;
 use batond_storage::wal::{Log, WeakLog};
@@ -76,6 +77,8 @@ pub struct RaftOptions {
     pub retains_by_size: bool,
     /// The storage quota. A small one also makes the log smaller.
     pub quota_bytes: Option<u64>,
+    /// This member votes for no log below this position, not even for its own.
+    pub floor: Position,
     /// Seed for all randomness.
     pub seed: u64,
 }
@@ -143,6 +146,7 @@ pub(crate) struct Raft {
     member_id: u64,
     heartbeat_interval: Duration,
     timers: Arc<Timers>,
+    floor: Position,
     seed: u64,
     apply_loop: Arc<ApplyLoop>,
     log: WeakLog,
@@ -267,6 +271,7 @@ impl Raft {
             member_id,
             heartbeat_interval,
             timers,
+            floor: options.floor,
             seed,
             apply_loop,
             log: weak_log,
@@ -606,7 +611,8 @@ impl Raft {
 
     /// Handles a vote request. Rejects it while a leader is alive, unless that leader initiated the election as a transfer.
     async fn vote(&self, request: VoteRequest, is_transfer: bool) -> Option<VoteResponse> {
-        if !is_transfer && self.timers.has_leader(&self.view()) {
+        let has_leader = !is_transfer && self.timers.has_leader(&self.view());
+        if has_leader || self.is_below_floor(request.last_log_id) {
             return Some(self.vote_reply(false));
         }
         if !self.wins_tie(&request) {
@@ -640,7 +646,21 @@ impl Raft {
         if !is_up_to_date {
             timers.record_outdated_candidate(term);
         }
-        self.vote_reply(is_up_to_date && timers.grants_pre_vote(&self.view(), from, term, wins_tie))
+        let is_eligible = is_up_to_date && !self.is_below_floor(request.last_log_id);
+        self.vote_reply(is_eligible && timers.grants_pre_vote(&self.view(), from, term, wins_tie))
+    }
+
+    /// Whether a log that ends with `last` may lack entries that this member has acknowledged.
+    fn is_below_floor(&self, last: Option<types::LogId>) -> bool {
+        let last = last.map(types::log_id_to_proto).unwrap_or_default();
+        Position::from(last) < self.floor
+    }
+
+    /// Returns the ID of the last log entry, which may not be durable yet. An empty log has 0.
+    pub fn last_entry(&self) -> log::LogId {
+        self.last_log_id()
+            .map(types::log_id_to_proto)
+            .unwrap_or_default()
     }
 
     /// Whether the candidate of `request` takes precedence over this member, if both campaign at once.

@@ -4,11 +4,11 @@ use std::io;
 use std::path::Path;
 
 use batond_base::config::Config;
+use batond_startup::Disk;
 use batond_storage::autopilot_files::Marker;
 use serde::{Deserialize, Serialize};
 
 use super::Host;
-use super::decision::Disk;
 
 /// The host and the files that a member runs on.
 #[derive(Serialize, Deserialize)]
@@ -81,13 +81,17 @@ pub(super) fn has_moved(config: &Config, registered: &[String]) -> bool {
     !last.is_empty() && last != config.advertised_peer_urls()
 }
 
-/// Makes the next start an ordinary restart, and uses up the operator's one-time permissions.
-pub(super) fn settle(config: &Config, host: &dyn Host) -> io::Result<()> {
-    Placement::save(config, |file| Some(host.file_id(file)));
+/// Uses up the operator's one-time permissions.
+pub(super) fn settle(config: &Config) -> io::Result<()> {
     Marker::restored(&config.data_dir).clear()?;
     Marker::refused(&config.data_dir).clear()?;
     Marker::create_cluster(&config.data_dir).clear()?;
     Marker::ignore_peers(&config.data_dir).clear()
+}
+
+/// Makes the next start an ordinary restart.
+pub(super) fn mark_own(config: &Config, host: &dyn Host) {
+    Placement::save(config, |file| Some(host.file_id(file)));
 }
 
 /// Makes the next start treat the directory as a copy.

@@ -1,19 +1,23 @@
-//! Gathers the evidence for the [decision](super::decision) of a member that has neither data nor autopilot.
+//! Gathers the evidence for the [decision](Round::decide) of a member that has neither data nor autopilot.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::peer::{Hello, MembersResponse, TookPartRequest, call, reply};
+use baton_proto::peer::{
+    Hello, JoinRequest, JoinResponse, MembersResponse, TookPartRequest, call, reply,
+};
 use batond_base::config::{Bootstrap, BootstrapMember, Config, InitialClusterState, member_id};
 use batond_replication::peer::PeerNet;
+use batond_startup::first_start::{Round, best};
+use batond_startup::{Action, Mode, Reason};
 use batond_storage::{Identity, Origin};
 use futures_util::future::join_all;
 
-use super::decision::{Action, Cluster, Disk, Evidence, Listing, Mode, Peers, Reason, decide};
+use super::advice::advice;
 use super::join_listener::JoinListener;
-use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, members_at, query_peer};
-use super::{BootError, Host, discovery};
+use super::peer_query::{anonymous_hello, members_at, query_peer, query_timeout};
+use super::{BootError, Host, discovery, survey};
 
 /// Pause before all members of a running cluster are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -90,11 +94,12 @@ async fn find_membership(
     let mut last_logged = None;
     let mut known = 0;
     loop {
-        let responses = query_peers(net, bootstrap).await;
+        let (starting, responses) = tokio::join!(
+            query_phases(net, config, bootstrap),
+            query_peers(net, bootstrap)
+        );
         let candidates = responses.iter().filter(|it| !is_replaced(&responses, it));
-        let mut running = candidates
-            .max_by_key(|it| (!it.may_be_old, it.members.len()))
-            .cloned();
+        let mut running = best(candidates).cloned();
         if running.is_none() && (joins || is_alone) {
             let listener = match listener {
                 Some(listener) => listener,
@@ -103,46 +108,31 @@ async fn find_membership(
             let is_meant = |running: &MembersResponse| {
                 is_its_own(running) && !is_replaced(std::slice::from_ref(running), running)
             };
-            running = listener.running_cluster(bootstrap, is_meant).await;
+            running = listener.running_cluster(net, bootstrap, is_meant).await;
         }
         let is_known = listener
             .as_ref()
             .is_some_and(JoinListener::is_known_to_peers);
         let is_known =
             running.is_none() && !joins && (is_known || is_known_to_peers(net, bootstrap).await);
-        let cluster = match &running {
-            Some(it) if it.migration.is_some() && is_its_own(it) => Cluster::Migrating,
-            Some(it) if it.members.is_empty() || !(joins || is_its_own(it)) => Cluster::None,
-            Some(it) if it.may_be_old => Cluster::NoQuorum,
-            Some(_) => Cluster::Live,
-            None => Cluster::None,
+        let members = running.as_ref().map_or(&[][..], |it| &it.members);
+        let me = match running.as_ref().is_some_and(|it| !it.may_be_old) {
+            true => find(config, &own, members).await,
+            false => None,
         };
-        let running = running
-            .filter(|_| cluster == Cluster::Live)
-            .unwrap_or_default();
-        let me = find(config, &own, &running.members).await;
-        let peers = Peers {
-            cluster,
-            listing: match me {
-                Some(me) if me.name.is_empty() => Listing::Reserved,
-                None if !is_known => Listing::Absent,
-                _ => Listing::Served,
-            },
-            is_complete: !is_known || known == KNOWN_PEER_RETRIES_MAX,
-            ..Peers::default()
-        };
-        let evidence = Evidence {
-            disk: Disk::Empty,
-            is_alone,
-            names_members: false,
+        let round = Round {
             mode: mode(config),
-            forces: config.force_new_cluster,
-            was_refused: false,
-            ignores_peers: false,
-            peers: Some(peers),
+            running: running.as_ref(),
+            is_own: running.as_ref().is_some_and(is_its_own),
+            me,
+            starting: &starting,
+            has_served: is_known,
+            is_complete: !is_known || known == KNOWN_PEER_RETRIES_MAX,
         };
+        let action = round.decide();
         let member = me.map_or(bootstrap.member_id, |it| it.id);
-        match decide(&evidence) {
+        let running = running.unwrap_or_default();
+        match action {
             Action::Create => return Ok(of_new_cluster(bootstrap)),
             Action::Join => return Ok(of_joined_cluster(&running, member)),
             Action::Refuse(Reason::NotAdded) => {
@@ -158,7 +148,7 @@ async fn find_membership(
             }
             Action::Wait(reason) => {
                 if last_logged.replace(reason) != Some(reason) {
-                    tracing::warn!("{}", reason.advice());
+                    tracing::warn!("{}", advice(reason));
                 }
             }
             Action::Ask => known += 1,
@@ -260,6 +250,27 @@ async fn query_peers(net: &dyn PeerNet, bootstrap: &Bootstrap) -> Vec<MembersRes
     join_all(queries).await.into_iter().flatten().collect()
 }
 
+/// Asks the peers for their phase. Returns the responses that arrive.
+async fn query_phases(
+    net: &dyn PeerNet,
+    config: &Config,
+    bootstrap: &Bootstrap,
+) -> Vec<JoinResponse> {
+    let request = JoinRequest {
+        token: config.first_start.token.clone(),
+        ..JoinRequest::default()
+    };
+    let urls = other_members(bootstrap).flat_map(|it| &it.peer_urls);
+    let queries =
+        urls.map(|url| tokio::time::timeout(query_timeout(net), survey::send(net, url, &request)));
+    join_all(queries)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .collect()
+}
+
 /// Whether a peer remembers this member taking part in the cluster.
 async fn is_known_to_peers(net: &dyn PeerNet, bootstrap: &Bootstrap) -> bool {
     let queries = other_members(bootstrap).map(|member| async {
@@ -276,7 +287,7 @@ async fn is_known_to_peers(net: &dyn PeerNet, bootstrap: &Bootstrap) -> bool {
             let opened = net.open(member.peer_urls.clone(), hello).await;
             query_peer(opened.ok()?, question).await
         };
-        let reply = tokio::time::timeout(QUERY_TIMEOUT, reply).await;
+        let reply = tokio::time::timeout(query_timeout(net), reply).await;
         matches!(reply, Ok(Some(reply::Answer::TookPart(reply))) if reply.took_part)
     });
     join_all(queries).await.contains(&true)

@@ -91,7 +91,10 @@ pub(super) async fn apply_once(
         }
         inheritance::save_from_log(&config.data_dir, store, log)?;
         // With the override, the other members may be meant to keep running.
-        data_dir.fork_cluster(member.new_cluster_id, !inquiry::ignores_peers(config))?;
+        data_dir.fork_cluster(
+            member.new_cluster_id,
+            !inquiry::permissions(config).ignores_peers,
+        )?;
         // etcd's runbooks may force a member without its usual flags.
         let is_outdated =
             |urls: &[String]| config.are_peer_urls_given && disk::has_moved(config, urls);
@@ -161,8 +164,9 @@ fn report(safeguards: Safeguards) {
         bump_amount = safeguards.bump_revision,
         bump_counters = safeguards.bump_counters,
         revoke_holds = safeguards.revoke_holds,
-        "--force-new-cluster: this is now the only member of its cluster. Remove the flag before the next start, never start \
-         the other members with their old data, and add new members with `batonctl member add` or through autopilot"
+        "--force-new-cluster: this is now the only member of its cluster. Remove the setting \
+         before the next start, and add the other members again. \
+         See docs/recovery.md#recover-from-a-surviving-member"
     );
     let flags = [
         "--force-new-cluster-bump-amount 1000000000",

@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use baton_proto::peer::{Frame, Hello, MembersResponse, Purpose, frame};
 use batond_base::config::{Bootstrap, Config};
-use batond_replication::peer::{self, Accept, PeerStream};
+use batond_replication::peer::{self, Accept, PeerNet, PeerStream};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::peer_query::{QUERY_TIMEOUT, anonymous_hello, query_members};
+use super::peer_query::{anonymous_hello, query_members, query_timeout};
 use super::{BootError, Host};
 
 /// Maximum number of queued peer streams. Peers retry rejected ones.
@@ -55,6 +55,7 @@ impl JoinListener {
     /// within a running cluster's retry interval.
     pub(super) async fn running_cluster(
         &mut self,
+        net: &dyn PeerNet,
         bootstrap: &Bootstrap,
         is_meant: impl Fn(&MembersResponse) -> bool,
     ) -> Option<MembersResponse> {
@@ -68,7 +69,7 @@ impl JoinListener {
             if hello.purpose() != Purpose::Offer {
                 continue;
             }
-            match query_offered(stream).await.filter(&is_meant) {
+            match query_offered(net, stream).await.filter(&is_meant) {
                 Some(running) if !running.may_be_old => return Some(running),
                 running => old = running.or(old),
             }
@@ -89,7 +90,10 @@ impl JoinListener {
 }
 
 /// Queries the membership over an offered stream, which the peer then treats as an inbound one.
-pub(super) async fn query_offered(mut offer: PeerStream) -> Option<MembersResponse> {
+pub(super) async fn query_offered(
+    net: &dyn PeerNet,
+    mut offer: PeerStream,
+) -> Option<MembersResponse> {
     let pending = async {
         let kind = Some(frame::Kind::Hello(anonymous_hello()));
         offer.tx.send(Frame { kind }).await.ok()?;
@@ -98,5 +102,5 @@ pub(super) async fn query_offered(mut offer: PeerStream) -> Option<MembersRespon
             _ => None,
         }
     };
-    timeout(QUERY_TIMEOUT, pending).await.ok()?
+    timeout(query_timeout(net), pending).await.ok()?
 }

@@ -1,17 +1,16 @@
-//! Member startup: [decides](decision) under which identity to start, opens the WAL and the state store, and binds the peer port.
+//! Member startup: [decides](batond_startup) under which identity to start, opens the WAL and the state store, and binds the peer port.
 
 mod advice;
 mod autopilot;
-mod decision;
 mod discovery;
 mod disk;
 mod etcd_import;
 mod first_start;
+mod floor;
 mod force_new_cluster;
 mod host;
 mod inquiry;
 mod join_listener;
-mod naming;
 mod patrol;
 mod peer_query;
 mod peer_server;
@@ -35,8 +34,9 @@ use batond_base::{blocking, feature_level};
 use batond_replication::core::Identity;
 use batond_replication::node::{ClusterTokens, Node, NodeOptions, Parts, recovery};
 use batond_replication::raft::RaftOptions;
+use batond_startup::{Disk, Position, Reason};
 use batond_storage::apply::apply_thread::ApplyThread;
-use batond_storage::autopilot_files::{Marker, retire};
+use batond_storage::autopilot_files::{Marker, has_retired_data, retire};
 use batond_storage::restore::{self, RestoreError};
 use batond_storage::wal::{LogOptions, OpenError};
 use batond_storage::{
@@ -52,6 +52,7 @@ use etcd_import::ImportError;
 use first_start::Membership;
 pub(super) use host::Host;
 use host::RealHost;
+use inquiry::Start;
 pub(super) use peer_server::start_probes;
 
 /// Base request timeout, to which the time for an election is added.
@@ -239,11 +240,8 @@ pub(super) fn rejoins_after_failure(config: &Config) -> bool {
     config.autopilot.is_some() && Marker::stale(&config.data_dir).exists()
 }
 
-/// Locks the data directory, and waits until the member may start. Also returns the new identity, if the member needs one.
-async fn open_data_dir(
-    config: &Config,
-    host: &dyn Host,
-) -> Result<(DataDir, Option<Membership>), BootError> {
+/// Locks the data directory, and waits until the member may start.
+async fn open_data_dir(config: &Config, host: &dyn Host) -> Result<(DataDir, Start), BootError> {
     let path = &config.data_dir;
     let bootstraps = batond_storage::read_identity(path)?.is_none() && config.autopilot.is_none();
     let open = || -> Result<DataDir, BootError> {
@@ -265,7 +263,7 @@ async fn open_data_dir(
         // Resolve before writing anything, so that a rejected start leaves no files behind.
         let new = first_start::resolve(config, host).await?;
         check_migration(&new)?;
-        return Ok((open()?, Some(new)));
+        return Ok((open()?, Start::New(new)));
     }
     // An unusable directory must fail before a join, or every restart would change the membership.
     let mut data_dir = open()?;
@@ -277,12 +275,14 @@ async fn open_data_dir(
         .map(|it| known_members(config, &data_dir, it))
         .unwrap_or_default();
     let forces = force_new_cluster::is_pending(config, &data_dir).map_err(BootError::Start)?;
-    let Some(new) = inquiry::resolve(config, host, found, members, forces).await? else {
-        return Ok((data_dir, None));
+    let new = match inquiry::resolve(config, host, &data_dir, members, forces).await? {
+        Start::New(new) => new,
+        start => return Ok((data_dir, start)),
     };
     check_migration(&new)?;
     if found.is_some() {
-        let kept = retire(data_dir, config.wal_dir.is_some()).map_err(BootError::Start)?;
+        let kept = retire(data_dir, config.wal_dir.is_some(), new.identity.cluster_id)
+            .map_err(BootError::Start)?;
         tracing::warn!(
             old_data = %kept.display(),
             "this member joins the running cluster under a new ID, and has set aside its removed, stale, copied or restored data. \
@@ -294,7 +294,7 @@ async fn open_data_dir(
     data_dir
         .save_members(&new.members)
         .map_err(BootError::Start)?;
-    Ok((data_dir, Some(new)))
+    Ok((data_dir, Start::New(new)))
 }
 
 /// Like [`start`], on any host.
@@ -312,7 +312,11 @@ pub(super) async fn start_on(
     )
     .await?;
     etcd_import::run(config, &*host).await?;
-    let (mut data_dir, first) = open_data_dir(config, &*host).await?;
+    let (mut data_dir, start) = open_data_dir(config, &*host).await?;
+    let (first, floor) = match start {
+        Start::WithData { floor } => (None, floor),
+        Start::New(first) => (Some(first), None),
+    };
     let found = data_dir.identity();
     let Membership {
         mut identity,
@@ -399,9 +403,8 @@ pub(super) async fn start_on(
         members.retain(|id, _| *id == identity.member_id);
     } else if Marker::stale(&config.data_dir).exists() {
         // The log is empty, so there was nothing to force.
-        return Err(inquiry::refusal(config, decision::Reason::Stale));
-    } else if members.len() <= 1 && disk::classify(config, &*host, &[]) == decision::Disk::Relocated
-    {
+        return Err(inquiry::refusal(config, Reason::Stale));
+    } else if members.len() <= 1 && disk::classify(config, &*host, &[]) == Disk::Relocated {
         force_new_cluster::detach_sole_copy(config, &mut data_dir, &*store, &log, starting)
             .await
             .map_err(BootError::Start)?;
@@ -412,9 +415,18 @@ pub(super) async fn start_on(
     }
     // Claim the directory only after the WAL exists, so that a claimed directory without a WAL implies data loss.
     data_dir.claim_with(identity, origin.clone())?;
-    disk::settle(config, &*host).map_err(BootError::Start)?;
+    if let Some(floor) = floor {
+        disk::mark_copied(config);
+        let adopted = floor::adopt_term(&log, identity.member_id, floor).await;
+        adopted.map_err(BootError::Start)?;
+        let (config, host) = (config.clone(), Arc::clone(&host));
+        tokio::spawn(floor::until_reached(config, host, log.downgrade(), floor));
+    } else {
+        disk::mark_own(config, &*host);
+    }
+    disk::settle(config).map_err(BootError::Start)?;
 
-    let options = NodeOptions {
+    let mut options = NodeOptions {
         has_joined,
         may_defer_keys,
         founding,
@@ -426,9 +438,11 @@ pub(super) async fn start_on(
         data_dir: Some(config.data_dir.clone()),
         process_id: host.random(),
         ancestors: data_dir.origin().ancestors,
+        is_new: found.is_none() && !has_retired_data(&config.data_dir),
         inheritance: inheritance::load(&config.data_dir, &config.advertised_peer_urls()),
         ..self::options(config, identity, members, host.random())
     };
+    options.raft.floor = floor.unwrap_or_default();
     let apply_thread = host
         .has_threads()
         .then(|| ApplyThread::spawn(config.rpc_threads));
@@ -550,6 +564,7 @@ pub fn options(
             catchup_entries: config.snapshot_catchup_entries,
             retains_by_size: !config.is_snapshot_catchup_given,
             quota_bytes: config.quota_backend_bytes,
+            floor: Position::default(),
             seed,
         },
         metric_names: config.metric_names.clone(),
@@ -558,6 +573,7 @@ pub fn options(
         data_dir: None,
         process_id: 0,
         ancestors: Vec::new(),
+        is_new: true,
         inheritance: None,
     }
 }

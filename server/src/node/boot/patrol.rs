@@ -7,16 +7,17 @@ use baton_proto::peer::JoinRequest;
 use batond_base::config::Config;
 use batond_replication::core::Core;
 use batond_replication::peer::PeerNet;
+use batond_startup::Reason;
 use futures_util::future::join_all;
 use tokio::time::sleep;
 
-use super::decision::Reason;
-use super::disk;
-use super::survey::send;
+use super::advice::advice;
+use super::survey::{self, send};
+use super::{disk, inquiry};
 
 /// Pause between two introductions to one host.
 pub(super) const INTRODUCTION_INTERVAL: Duration = Duration::from_millis(500);
-/// Pause before a member that has not reached itself tries again.
+/// Pause before a member that has not reached itself, or has no leader, asks again.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) async fn run(config: Config, net: Arc<dyn PeerNet>, core: Core, process_id: u64) {
@@ -33,10 +34,40 @@ pub(super) async fn run(config: Config, net: Arc<dyn PeerNet>, core: Core, proce
     let check = async {
         if finds_original(&*net, &core, &request, process_id).await {
             disk::mark_copied(&config);
-            core.fail(Reason::Clone.advice().to_owned());
+            core.fail(advice(Reason::Clone).to_owned());
         }
     };
-    tokio::join!(introductions, check);
+    let succession = async {
+        until_replaced(&*net, &core, &config).await;
+        core.membership().set_removed();
+    };
+    tokio::join!(introductions, check, succession);
+}
+
+/// Returns once this member has no leader, and a host in its flags has gone on without it.
+/// After a majority has moved, the member's own data names no address of the forced cluster.
+async fn until_replaced(net: &dyn PeerNet, core: &Core, config: &Config) {
+    let mut urls = inquiry::listed_urls(config);
+    urls.retain(|it| !config.advertised_peer_urls().contains(it));
+    let request = JoinRequest {
+        token: config.first_start.token.clone(),
+        ..JoinRequest::default()
+    };
+    let me = core.identity();
+    loop {
+        sleep(ADDRESS_INTERVAL).await;
+        if core.membership().leadership().borrow().leader != 0 {
+            continue;
+        }
+        let survey = survey::take(net, &urls, |_| request.clone()).await;
+        if survey.has_dropped(
+            me.cluster_id,
+            me.member_id,
+            Some(core.membership().last_log()),
+        ) {
+            return;
+        }
+    }
 }
 
 /// Tells the host at `url` of this member whenever that host is not in the cluster. Its own `--join` may predate this member.

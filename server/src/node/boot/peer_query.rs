@@ -8,8 +8,10 @@ use baton_proto::peer::{
 use batond_replication::peer::{self, PeerNet, PeerStream};
 use futures_util::StreamExt;
 
-/// Timeout of one query.
-pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
+/// Returns the timeout of one query.
+pub(super) fn query_timeout(net: &dyn PeerNet) -> Duration {
+    2 * net.round_trip_max()
+}
 
 /// Returns the `Hello` of a member that does not know its cluster yet.
 pub(super) fn anonymous_hello() -> Hello {
@@ -35,7 +37,9 @@ pub(super) async fn members_at(net: &dyn PeerNet, urls: &[String]) -> Option<Mem
         let opened = net.open(urls.to_vec(), anonymous_hello()).await;
         query_members(opened.ok()?).await
     };
-    tokio::time::timeout(QUERY_TIMEOUT, response).await.ok()?
+    tokio::time::timeout(query_timeout(net), response)
+        .await
+        .ok()?
 }
 
 /// Responds to the membership query on an anonymous stream.

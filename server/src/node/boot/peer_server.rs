@@ -59,7 +59,7 @@ pub(super) fn start_temporary(
         tls.make_certificate().map_err(BootError::Tls)?;
     }
     let limiter = ConnectionLimiter::prepare(config.rpc_threads).map_err(io::Error::other);
-    let (limiter, _) = limiter.map_err(BootError::Listen)?;
+    let limiter = limiter.map_err(BootError::Listen)?;
     let listeners = bind(&config.addresses.listen_peers, false).map_err(BootError::Listen)?;
     let (http, metrics) = (unavailable(), Calls::new(false));
     start(listeners, accept, http, metrics, limiter, tls.cloned()).map_err(BootError::Listen)

@@ -1,6 +1,5 @@
 //! The peer port of a member that has not decided yet: reports its phase, and collects what callers reveal.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +8,7 @@ use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, Purpose, call, reply};
 use batond_replication::node::TOKEN_MISMATCH;
 use batond_replication::peer::{Accept, PeerStream};
-use batond_storage::Identity;
+use batond_startup::Calls;
 use batond_storage::autopilot_files::Marker;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -21,10 +20,8 @@ use super::peer_query;
 const BACKING_TIME: Duration = Duration::from_secs(30);
 
 pub(super) struct Responder {
-    pub phase: Phase,
-    pub identity: Option<Identity>,
-    pub process_id: u64,
-    pub peer_urls: Vec<String>,
+    /// The part of each response that does not change.
+    pub response: JoinResponse,
     pub token: String,
     pub authorization: Marker,
     pub heard: Mutex<Heard>,
@@ -32,12 +29,7 @@ pub(super) struct Responder {
 
 #[derive(Default)]
 pub(super) struct Heard {
-    /// Peer URLs of the callers that have data.
-    pub urls: BTreeSet<String>,
-    /// The URLs among them of running members, which call only the hosts in their `--join`.
-    pub introduced: BTreeSet<String>,
-    /// A peer has dialed the ID in this member's data, and has reached this process.
-    pub was_dialed: bool,
+    pub calls: Calls,
     pub has_live_cluster: bool,
     /// Peer URLs of the one member whose recovery this member backs, and the time of its last claim.
     backed: Option<(Vec<String>, Instant)>,
@@ -75,11 +67,8 @@ impl Responder {
                 return Ok(());
             }
             let is_offer = hello.purpose() == Purpose::Offer;
-            let addressee = Identity {
-                cluster_id: hello.cluster_id,
-                member_id: hello.to,
-            };
-            self.heard.lock().was_dialed |= is_offer && self.identity == Some(addressee);
+            let own = (self.response.cluster_id, self.response.responder_id);
+            self.heard.lock().calls.was_dialed |= is_offer && own == (hello.cluster_id, hello.to);
             match is_offer && offered.try_send(stream).is_ok() {
                 true => Ok(()),
                 false => Err(io::Error::other("this member is still starting")),
@@ -88,18 +77,12 @@ impl Responder {
     }
 
     fn respond(&self, request: JoinRequest) -> JoinResponse {
-        let mut response = JoinResponse {
-            phase: self.phase.into(),
-            peer_urls: self.peer_urls.clone(),
-            responder_id: self.identity.map_or(0, |it| it.member_id),
-            process: self.process_id,
-            ..JoinResponse::default()
-        };
+        let mut response = self.response.clone();
         if request.token != self.token {
             response.refusal = TOKEN_MISMATCH.to_owned();
             return response;
         }
-        if self.phase == Phase::Waiting {
+        if response.phase() == Phase::Waiting {
             if request.create
                 && let Err(error) = self.authorization.write("")
             {
@@ -111,11 +94,7 @@ impl Responder {
         let mut heard = self.heard.lock();
         response.backs_another =
             heard.update_claim(&request.from_urls, request.claims) || heard.has_live_cluster;
-        // In every release, only a member that is starting sends a size.
-        if request.expected_size == 0 {
-            heard.introduced.extend(request.from_urls.clone());
-        }
-        heard.urls.extend(request.from_urls);
+        heard.calls.record(request);
         response
     }
 }

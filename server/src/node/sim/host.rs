@@ -185,10 +185,10 @@ impl SimHost {
         boot::init_on(&config, settings, &self).await;
     }
 
-    /// Requests a new expected size like `batonctl cluster resize`, but does not wait for the result.
-    pub fn resize(&self, size: u32) {
+    /// Requests a membership change like `batonctl`, but does not wait for the result.
+    pub fn change_members(&self, change: Kind) {
         if let Some((core, runtime)) = self.running.lock().clone() {
-            runtime.spawn(async move { core.membership().change(Kind::Resize(size)).await });
+            runtime.spawn(async move { core.membership().change(change).await });
         }
     }
 
@@ -231,6 +231,10 @@ impl PeerNet for SimHost {
         // No host has the number 0.
         let to = urls.iter().find_map(|url| Self::number_in(url));
         self.net.dial((self.number, to.unwrap_or(0)), hello)
+    }
+
+    fn round_trip_max(&self) -> Duration {
+        self.net.round_trip_max()
     }
 }
 

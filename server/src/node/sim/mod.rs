@@ -105,6 +105,7 @@ struct Inner {
     rng: SmallRng,
     /// Minimum and maximum frame latency.
     delay: (Duration, Duration),
+    election_timeout: Duration,
     /// Bandwidth limits in bytes per second, by member.
     rates: BTreeMap<u64, u64>,
     /// Number of changes to `rates`.
@@ -155,6 +156,7 @@ impl SimNet {
             inner: Arc::new(Mutex::new(Inner {
                 rng: SmallRng::seed_from_u64(seed),
                 delay,
+                election_timeout: Duration::ZERO,
                 rates: BTreeMap::new(),
                 rates_set: 0,
                 mishaps: FrameFaults::default(),
@@ -252,6 +254,11 @@ impl SimNet {
     pub fn cut_addresses(&self, members: BTreeSet<u64>) {
         self.inner.lock().unreachable = members;
         self.changed.send_replace(());
+    }
+
+    /// Sets the members' election timeout, from which the real network derives its timeouts.
+    pub fn set_election_timeout(&self, timeout: Duration) {
+        self.inner.lock().election_timeout = timeout;
     }
 
     /// Sets the minimum and maximum frame latency.
@@ -675,10 +682,13 @@ impl SimNet {
             rx: self.pipe(near, far, to, hello, near_sent),
         };
         accept(hello, far_stream)?;
-        Ok(PeerStream {
-            tx: near_tx,
-            rx: self.pipe(far, near, to, hello, far_sent),
-        })
+        let rx = self.pipe(far, near, to, hello, far_sent);
+        // The response travels back. Timers have a resolution of one millisecond.
+        let shortest = self.inner.lock().delay.0;
+        if shortest >= Duration::from_millis(1) {
+            tokio::time::sleep(shortest).await;
+        }
+        Ok(PeerStream { tx: near_tx, rx })
     }
 }
 
@@ -717,5 +727,9 @@ impl PeerNet for SimNet {
     fn open(&self, _urls: Vec<String>, hello: Hello) -> BoxFuture<'static, io::Result<PeerStream>> {
         let (from, to) = peer::ends(&hello);
         self.dial((self.machine(from), self.machine(to)), hello)
+    }
+
+    fn round_trip_max(&self) -> Duration {
+        peer::round_trip_max(self.inner.lock().election_timeout)
     }
 }

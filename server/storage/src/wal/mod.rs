@@ -293,6 +293,17 @@ pub fn survey<D: Disk>(disk: &D) -> Survey {
     }
 }
 
+/// Reads the vote and the bounds of the WAL on `disk`, without changing it.
+///
+/// # Errors
+/// The WAL cannot be read, or may be missing acknowledged data.
+pub fn read_state<D: Disk>(disk: &D) -> Result<LogState, OpenError> {
+    let names = disk.list().map_err(|source| OpenError::io("", source))?;
+    let mut progress = recover::Progress::default();
+    recover::recover(disk, &writer::segments(&names), &mut progress, 0)?;
+    Ok(progress.content.state)
+}
+
 impl std::fmt::Debug for Log {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Log").field(&self.state()).finish()

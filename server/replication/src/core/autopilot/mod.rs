@@ -11,7 +11,8 @@ mod recovery;
 
 use baton_proto::log::StoredMembership;
 use baton_proto::peer::member_change::Kind;
-use tokio::time::{Instant, timeout};
+use batond_base::feature_level::{self, WITH_STANDBYS};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{Core, Membership};
 use plan::REMOVAL_TIMEOUTS;
@@ -56,6 +57,35 @@ impl Core {
     /// Returns the change that sets a cluster's first expected size. It never makes a voter surplus.
     fn initial_size(&self, size: u32) -> Kind {
         Kind::Resize(size.max(self.membership().voters().len() as u32))
+    }
+
+    /// Raises the expected size to the number of voters of release 0.1.3. That release promotes
+    /// beyond the expected size, and each of its voters then leaves when it stops. This member
+    /// counts unless it `is_new`: a host that is added to replace another is only a surplus.
+    pub(crate) async fn keep_voters_in_upgrade(&self, is_new: bool) {
+        while let Some(expected) = self.membership().expected_size() {
+            let is_old = |id: &&u64| {
+                let level = feature_level::of_member(&self.state().read(), **id);
+                level.is_some_and(|it| it < WITH_STANDBYS)
+            };
+            let old = self.membership().voters().iter().filter(is_old).count();
+            let view = self.shared.raft.view();
+            let counts = old > 0 && !is_new && (!view.is_learner || view.is_auto_promoted);
+            let size = old + usize::from(counts);
+            if size <= expected {
+                return;
+            }
+            match self.membership().change(Kind::Resize(size as u32)).await {
+                Ok(_) => tracing::info!(
+                    size,
+                    "raised the expected size, so that the upgrade keeps all voters"
+                ),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot raise the expected size yet; retrying")
+                }
+            }
+            sleep(self.identity().election_timeout / 5).await;
+        }
     }
 
     /// Waits until this member is promoted, if autopilot admitted it, or until it is a *standby*: a

@@ -102,12 +102,18 @@ impl Core {
     /// help its clients, which fail over.
     pub(crate) fn load_for_peers(&self) -> Option<peer::Load> {
         let Load { delay, window } = self.health().own_load();
-        let delay_us = delay.as_micros() as u64;
-        (!self.health().is_out_of_service()).then_some(peer::Load { delay_us, window })
+        (!self.health().is_out_of_service()).then_some(peer::Load {
+            delay_us: delay.as_micros() as u64,
+            window,
+            disk_budget: Some(self.disk_budget()),
+        })
     }
 
     /// Records the load in a peer's health probe or report.
     pub(crate) fn record_peer_load(&self, member: u64, load: Option<peer::Load>) {
+        if let Some(bytes) = load.and_then(|it| it.disk_budget) {
+            self.shared.disk_budget.record(member, bytes);
+        }
         let load = load.map_or_else(Load::default, |it| Load {
             delay: Duration::from_micros(it.delay_us),
             window: it.window.clamp(WINDOW_MIN, WINDOW_MAX),

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use baton_proto::peer::JoinRequest;
 use baton_proto::peer::join_response::Phase;
 use batond_base::config::{Autopilot, Config, Url};
+use batond_startup::{Cluster, Reason};
 
 use crate::node::boot::Host;
 use crate::node::boot::advice::WaitLog;
-use crate::node::boot::decision::{Cluster, Reason};
-use crate::node::boot::survey::{INTERVAL, Survey};
+use crate::node::boot::survey::{self, INTERVAL};
 
 /// Returns once a cluster exists at the join addresses. If all of them are empty, the first one creates it.
 pub(in crate::node) async fn init_on(config: &Config, settings: &Autopilot, host: &dyn Host) {
@@ -23,7 +23,7 @@ pub(in crate::node) async fn init_on(config: &Config, settings: &Autopilot, host
     };
     let (mut log, mut outcome) = (WaitLog::default(), "the cluster already exists");
     loop {
-        let mut survey = Survey::take(&*net, &urls, |_| request(false)).await;
+        let mut survey = survey::take(&*net, &urls, |_| request(false)).await;
         if let Some(cluster) = survey
             .clusters()
             .find(|it| it.configured_token == config.first_start.token)
@@ -32,7 +32,7 @@ pub(in crate::node) async fn init_on(config: &Config, settings: &Autopilot, host
             return;
         }
         if survey.is_all_empty() && survey.in_phase(Phase::Creating).next().is_none() {
-            survey = Survey::take(&*net, &first, |_| request(true)).await;
+            survey = survey::take(&*net, &first, |_| request(true)).await;
             outcome = "the cluster now exists";
         }
         let reason = match survey.cluster() {

@@ -34,7 +34,8 @@ pub enum LineageConflict {
 }
 
 impl Lineage {
-    pub(super) fn stamp(&self, hello: Hello) -> Hello {
+    /// Adds what this member's data shows to the first frame of a stream.
+    pub fn stamp(&self, hello: Hello) -> Hello {
         Hello {
             cluster_incarnation: self.incarnation,
             from_is_new: self.is_new,

@@ -8,7 +8,7 @@ use baton_proto::peer::MembersResponse;
 use super::survey::Survey;
 
 /// The peer URLs that operators have configured.
-pub(super) struct Naming {
+pub(crate) struct Naming {
     /// The other hosts in this member's `--join` or `--initial-cluster`.
     pub listed: BTreeSet<String>,
     /// This member's advertised URLs.

@@ -45,7 +45,8 @@ fn combination(mut number: usize) -> Option<Evidence> {
         rival: pick(n, &[Rival::None, Rival::Behind, Rival::Ahead]),
         consent: pick(n, &[Consent::Minority, Consent::Majority, Consent::All]),
         is_named: pick(n, flag),
-        is_vote_safe: pick(n, flag),
+        knows_longest_log: pick(n, flag),
+        has_newer_data: pick(n, flag),
         is_complete: pick(n, flag),
     };
     let evidence = Evidence {
@@ -112,7 +113,10 @@ fn only_the_override_recovers_beside_a_live_cluster_or_a_rival() {
         |it, action| action == Force && !it.ignores_peers || restores_alone(it, action),
         |it, _| {
             saw(it, |p| {
-                p.is_complete && p.cluster < Cluster::Rejected && p.rival == Rival::None
+                p.is_complete
+                    && p.cluster < Cluster::Rejected
+                    && p.rival == Rival::None
+                    && !p.has_newer_data
             })
         },
     );
@@ -122,7 +126,7 @@ fn only_the_override_recovers_beside_a_live_cluster_or_a_rival() {
 fn a_restored_member_gives_a_live_cluster_time_to_dial_in() {
     check(
         |it, action| it.disk == Restored && action == Serve && !it.ignores_peers,
-        |it, _| saw(it, |p| p.is_complete && p.cluster != Cluster::Live),
+        |it, _| saw(it, |p| p.is_complete && !p.has_newer_data),
     );
 }
 
@@ -140,11 +144,7 @@ fn a_refused_recovery_does_not_succeed_because_the_peers_fall_silent() {
 fn a_restore_under_autopilot_needs_a_majority_and_no_survivor() {
     check(
         |it, action| it.mode == Mode::Autopilot && restores_alone(it, action),
-        |it, _| {
-            saw(it, |p| {
-                p.consent != Consent::Minority && p.cluster <= Cluster::Dormant
-            })
-        },
+        |it, _| saw(it, |p| p.consent != Consent::Minority && !p.has_newer_data),
     );
 }
 
@@ -152,7 +152,7 @@ fn a_restore_under_autopilot_needs_a_majority_and_no_survivor() {
 fn a_creation_is_neither_made_nor_advised_while_any_data_is_known() {
     check(
         |_, action| match action {
-            Wait(reason) | Refuse(reason) => reason.advice().contains("batond init"),
+            Wait(reason) | Refuse(reason) => reason == Reason::NoCluster,
             _ => action == Create,
         },
         |it, _| {
@@ -186,10 +186,8 @@ fn a_copy_votes_only_at_its_registered_address_and_never_against_an_absent_membe
         |it, action| matches!(it.disk, Copied | Relocated) && action == Serve && !it.ignores_peers,
         |it, _| {
             saw(it, |p| match it.is_alone {
-                true => {
-                    p.address != Address::Original && p.is_complete && p.cluster <= Cluster::Dormant
-                }
-                false => p.address == Address::ThisProcess && p.is_vote_safe,
+                true => p.address != Address::Original && p.is_complete && !p.has_newer_data,
+                false => p.address == Address::ThisProcess && p.knows_longest_log,
             })
         },
     );
@@ -207,7 +205,7 @@ fn a_disk_image_with_other_peer_urls_votes_only_at_its_registered_address() {
 fn a_moved_member_serves() {
     let has_moved = |disk, p: Peers| match p.address {
         Address::ThisProcess => {
-            disk == Readdressed || matches!(disk, Copied | Relocated) && p.is_vote_safe
+            disk == Readdressed || matches!(disk, Copied | Relocated) && p.knows_longest_log
         }
         Address::Silent | Address::Original => false,
     };
@@ -215,7 +213,8 @@ fn a_moved_member_serves() {
         |it, _| {
             !it.forces
                 && saw(it, |p| {
-                    let may_have_grown = !p.is_complete || p.cluster > Cluster::Dormant;
+                    let may_have_grown =
+                        !p.is_complete || p.has_newer_data || p.cluster == Cluster::Live;
                     p.listing != Listing::Reserved
                         && has_moved(it.disk, p)
                         && !(it.is_alone && may_have_grown)

@@ -1,9 +1,9 @@
 //! The one decision at start-up: a pure function from the disk, the flags and the peers' responses to an action.
 //!
-//! docs/recovery.md shows it as a table.
+//! docs/design/start-up.md shows it as a table.
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Evidence {
+pub(crate) struct Evidence {
     pub disk: Disk,
     /// The data lists no other member.
     pub is_alone: bool,
@@ -21,8 +21,9 @@ pub(super) struct Evidence {
 }
 
 /// The contents of the data directory.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Disk {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Disk {
+    /// No member owns the directory.
     Empty,
     /// Empty, with the authorization to create a cluster.
     Authorized,
@@ -36,6 +37,7 @@ pub(super) enum Disk {
     Relocated,
     /// A restored backup that has not served yet.
     Restored,
+    /// The member is known to have been removed from its cluster.
     Removed,
     /// A peer has shown that the data lacks entries or votes of this member.
     Stale,
@@ -45,52 +47,62 @@ pub(super) enum Disk {
 
 impl Disk {
     /// Whether the data was last used with other peer URLs.
-    pub fn has_moved(self) -> bool {
+    fn has_moved(self) -> bool {
         matches!(self, Self::Readdressed | Self::Relocated)
     }
 }
 
 /// `--autopilot`, or else `--initial-cluster-state`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub enum Mode {
+    /// `--autopilot`.
     Autopilot,
+    /// `--initial-cluster-state=new`.
     New,
+    /// `--initial-cluster-state=existing`.
     Existing,
 }
 
 /// The summary of one round of responses.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Peers {
+pub(crate) struct Peers {
     pub cluster: Cluster,
-    /// The operator has [named](super::naming) a live cluster. Any other one is only evidence.
+    /// The operator has [named](crate::naming) a live cluster. Any other one is only evidence.
     pub is_named: bool,
     pub listing: Listing,
     pub address: Address,
     pub rival: Rival,
     pub consent: Consent,
-    /// This member's vote cannot outweigh an absent member's log: the others have a leader, or all of them respond and need it.
-    pub is_vote_safe: bool,
+    /// The longest log of this member's cluster is known: the other members have a leader, or all
+    /// of them have reported theirs.
+    pub knows_longest_log: bool,
+    /// A peer has a longer log of this member's cluster, or one that cannot be compared.
+    pub has_newer_data: bool,
     /// The peers have had time to respond or dial in, so their silence is evidence too.
     pub is_complete: bool,
 }
 
 /// The strongest sign of a cluster at any peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Cluster {
+pub enum Cluster {
+    /// No peer has data.
     #[default]
     None,
     /// A peer has data under which it does not vote: removed, stale, or about to be recovered.
     Dormant,
+    /// Peers are importing etcd's data.
     Migrating,
+    /// A peer has the data of a member, but no quorum.
     NoQuorum,
     /// A peer runs, but the TLS handshake fails, so it may have quorum.
     Rejected,
+    /// A cluster has quorum, or enough of its voters respond to elect a leader.
     Live,
 }
 
 /// The cluster's record of a member that needs an ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Listing {
+pub(crate) enum Listing {
     #[default]
     Absent,
     /// A quorum has reserved an ID that has never voted.
@@ -102,7 +114,7 @@ pub(super) enum Listing {
 
 /// The process at the peer URLs that are registered for the ID in the data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Address {
+pub(crate) enum Address {
     #[default]
     Silent,
     ThisProcess,
@@ -110,9 +122,10 @@ pub(super) enum Address {
     Original,
 }
 
-/// Another member that is about to create or recover a cluster. The lowest peer URL goes ahead.
+/// Another member that is about to create or recover a cluster. The longest log goes ahead, and
+/// among equal ones the lowest peer URL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Rival {
+pub(crate) enum Rival {
     #[default]
     None,
     /// The rival has yet to give way.
@@ -122,7 +135,7 @@ pub(super) enum Rival {
 
 /// The share of the known hosts, including this one, that confirm that they are in no cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Consent {
+pub(crate) enum Consent {
     #[default]
     Minority,
     Majority,
@@ -130,14 +143,16 @@ pub(super) enum Consent {
     All,
 }
 
+/// The next step of a starting member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Action {
+pub enum Action {
     /// Ask the peers, and decide again.
     Ask,
     /// Start under the ID in the data.
     Serve,
     /// Start as the only member.
     Force,
+    /// Found a new cluster.
     Create,
     /// Ask the leader for a new ID, and decide again.
     RequestId,
@@ -149,9 +164,10 @@ pub(super) enum Action {
     Refuse(Reason),
 }
 
-/// Why a member does not start. [`super::advice`] has the texts.
+/// Why a member does not start. The server's `boot/advice.rs` explains each reason.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
+#[allow(missing_docs)]
+pub enum Reason {
     NoCluster,
     NoFounders,
     NoResponse,
@@ -169,7 +185,6 @@ pub(super) enum Reason {
     Clone,
     Unregistered,
     UnverifiedCopy,
-    Outgrown,
     DataLost,
     Stale,
     Twin,
@@ -191,7 +206,7 @@ impl Evidence {
     }
 }
 
-pub(super) fn decide(evidence: &Evidence) -> Action {
+pub(crate) fn decide(evidence: &Evidence) -> Action {
     if let Some(action) = without_peers(evidence) {
         return action;
     }
@@ -203,7 +218,7 @@ pub(super) fn decide(evidence: &Evidence) -> Action {
         _ if evidence.needs_id() && has_autopilot => join_or_create(evidence.disk, peers),
         _ if evidence.needs_id() => bootstrap(evidence.mode, peers),
         _ if evidence.recovers() => recover(evidence, peers),
-        Disk::Restored if peers.cluster == Cluster::Live => Action::Wait(Reason::LiveCluster),
+        Disk::Restored if peers.has_newer_data => Action::Wait(Reason::Survivor),
         Disk::Restored if !peers.is_complete => Action::Ask,
         // It needs the votes of a majority that was restored from the same backup.
         Disk::Restored => Action::Serve,
@@ -275,15 +290,12 @@ fn bootstrap(mode: Mode, peers: Peers) -> Action {
 /// A member that is forced, or was restored alone. `--force-new-cluster` declares silent peers lost, and so does a restore in etcd.
 fn recover(evidence: &Evidence, peers: Peers) -> Action {
     let is_automatic = evidence.mode == Mode::Autopilot && !evidence.forces;
-    let is_outdated = matches!(evidence.disk, Disk::Restored | Disk::Removed | Disk::Stale);
     match (peers.cluster, peers.rival) {
         (Cluster::Live, _) if is_automatic => join(peers),
         (Cluster::Live, _) => Action::Refuse(Reason::LiveCluster),
         (Cluster::Rejected, _) => Action::Wait(Reason::Rejected),
         _ if peers.address == Address::Original => Action::Refuse(Reason::Clone),
-        (Cluster::NoQuorum | Cluster::Migrating, _) if is_outdated => {
-            Action::Wait(Reason::Survivor)
-        }
+        _ if peers.has_newer_data => Action::Wait(Reason::Survivor),
         (_, Rival::Ahead) if !is_automatic => Action::Refuse(Reason::Rival),
         (_, Rival::Ahead | Rival::Behind) => Action::Wait(Reason::Rival),
         _ if (is_automatic || evidence.was_refused) && peers.consent == Consent::Minority => {
@@ -308,14 +320,13 @@ fn move_or_clone(evidence: &Evidence, peers: Peers) -> Action {
         Address::ThisProcess if evidence.disk == Disk::Readdressed || evidence.ignores_peers => {
             Action::Serve
         }
-        Address::ThisProcess if !evidence.is_alone && peers.is_vote_safe => Action::Serve,
-        // The copy may be an old one.
+        Address::ThisProcess if !evidence.is_alone && peers.knows_longest_log => Action::Serve,
         Address::ThisProcess if !evidence.is_alone => Action::Wait(Reason::UnverifiedCopy),
         _ if can_join => Action::RequestId,
         Address::Original => Action::Refuse(Reason::Clone),
         _ if !evidence.is_alone => Action::Wait(Reason::Unregistered),
         // A sole member needs no vote, so it would serve beside a cluster that has grown since the copy.
-        _ if peers.cluster > Cluster::Dormant => Action::Wait(Reason::Outgrown),
+        _ if peers.has_newer_data => Action::Wait(Reason::Survivor),
         _ if !peers.is_complete => Action::Ask,
         _ => Action::Serve,
     }
