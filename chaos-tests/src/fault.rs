@@ -115,11 +115,13 @@ pub enum Incident {
     Stage,
     /// All members move to new addresses at once.
     Relocate,
+    /// Two members have a mishap at once, while the others may lag.
+    Overlap,
 }
 
 impl Incident {
     /// All incidents.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Wipe,
         Self::Restore,
         Self::Force,
@@ -130,7 +132,16 @@ impl Incident {
         Self::Disaster,
         Self::Stage,
         Self::Relocate,
+        Self::Overlap,
     ];
+
+    /// Whether the operator can cause this incident without autopilot.
+    pub fn is_static(self) -> bool {
+        !matches!(
+            self,
+            Self::Clone | Self::Resize | Self::BootRetired | Self::Stage
+        )
+    }
 }
 
 /// The action at a failpoint.

@@ -89,6 +89,9 @@ pub struct Server {
     pub heartbeat_ms: u64,
     /// `--election-timeout`, in milliseconds.
     pub election_ms: u64,
+    /// In simulation, the one-way latency of every peer link, in milliseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub latency_ms: Option<u64>,
     /// `--snapshot-count`: entries between snapshots. Small, so that snapshots are taken and sent.
     pub snapshot_count: u64,
     /// Filesystem of the data directories.
@@ -272,6 +275,7 @@ impl Default for Server {
         Self {
             heartbeat_ms: 100,
             election_ms: 1000,
+            latency_ms: None,
             snapshot_count: 1000,
             disk: DiskKind::Directory,
             flags: Vec::new(),

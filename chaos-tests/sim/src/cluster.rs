@@ -27,8 +27,12 @@ use crate::failpoints::{self, Failpoints};
 use crate::invariants::{Invariants, RaftPosition};
 use crate::machine::{Machine, Millis, World};
 
-/// Minimum and maximum latency of a peer frame in the absence of faults.
-pub const DELAY: (Duration, Duration) = (Duration::from_micros(200), Duration::from_millis(4));
+/// Returns the minimum and maximum latency of a peer frame in the absence of faults.
+pub fn delay_of(plan: &Plan) -> (Duration, Duration) {
+    let latency = Duration::from_millis(plan.server.latency_ms.unwrap_or(0));
+    let jitter = (Duration::from_micros(200), Duration::from_millis(4));
+    (latency + jitter.0, latency + jitter.1)
+}
 
 /// Entries kept below a snapshot, unless the plan's flags set another number.
 const CATCHUP_ENTRIES: u64 = 20;
@@ -235,7 +239,8 @@ impl Cluster {
         let clients = runtime(seed::stream_seed(plan.seed, "clients"));
         let (net, recorder, began) = clients.block_on(async {
             baton_client::simulation::simulate(Some(seed::stream_seed(plan.seed, "recipes")));
-            let net = SimNet::new(seed::stream_seed(plan.seed, "net"), DELAY);
+            let net = SimNet::new(seed::stream_seed(plan.seed, "net"), delay_of(plan));
+            net.set_election_timeout(config.election_timeout);
             (net, Recorder::begin(), Instant::now())
         });
         let world = World {

@@ -134,7 +134,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
         witnessed: Witnessed::default(),
         machines: cluster.control().machines(),
     };
-    let limit = plan.duration_ms + REST_MS;
+    let limit = plan.duration_ms + REST_MS * plan.server.election_ms.div_ceil(1000);
     let mut judgement = if plan.has_operator() {
         let operator = operator::drive(&mut cluster, plan, context)?;
         cluster.run(limit, operator)?

@@ -33,6 +33,9 @@ pub fn plan(seed: u64) -> Plan {
         faults: faults(members, duration_ms, &mut rng),
         gates: gates(),
     };
+    if draw_slow_links(&mut plan) {
+        return plan;
+    }
     draw_users(&mut plan, true);
     draw_members(&mut plan, true);
     draw_quotas(&mut plan);
@@ -40,6 +43,7 @@ pub fn plan(seed: u64) -> Plan {
     draw_shards(&mut plan);
     draw_log_settings(&mut plan);
     draw_log_repairs(&mut plan);
+    draw_leader_churn(&mut plan);
     draw_observer(&mut plan);
     let is_stale = |planned: &PlannedFault| matches!(planned.fault, Fault::StaleSnapshot { .. });
     if plan.faults.iter().any(is_stale) {
@@ -98,6 +102,66 @@ fn draw_log_repairs(plan: &mut Plan) {
             PlannedFault::new(at_ms + isolated_ms, down_ms, crash),
         ]);
         at_ms += isolated_ms + down_ms + 2 * election_ms;
+    }
+}
+
+/// In one of six runs with peers, draws a latency together with timers that suit it. The other
+/// workloads have deadlines that assume a fast network, so such a run uses only keys and watches.
+fn draw_slow_links(plan: &mut Plan) -> bool {
+    const TIMINGS: [(u64, u64); 4] = [(200, 2000), (300, 3000), (500, 5000), (500, 5000)];
+    let mut rng = seed::stream(plan.seed, "slow links");
+    if plan.members < 3 || !rng.random_ratio(1, 6) {
+        return false;
+    }
+    let (heartbeat_ms, election_ms) = *TIMINGS.choose(&mut rng).unwrap_or(&TIMINGS[0]);
+    (plan.server.heartbeat_ms, plan.server.election_ms) = (heartbeat_ms, election_ms);
+    plan.server.latency_ms = Some(election_ms * rng.random_range(4..=8) / 100);
+    plan.workloads = vec![
+        Load::new(Workload::Register, 2 * plan.members as u32, 200),
+        Load::new(Workload::Watch, 2, 200),
+    ];
+    plan.faults.clear();
+    let mut at_ms = election_ms;
+    for _ in 0..3 {
+        let target = *[Target::Follower, Target::Any]
+            .choose(&mut rng)
+            .unwrap_or(&Target::Any);
+        let fault = match rng.random_range(0..5) {
+            0 => Fault::Reset { target },
+            1 => Fault::Isolate { target },
+            2 => Fault::Terminate { target },
+            _ => Fault::Kill { target },
+        };
+        let hold_ms = rng.random_range(50..2 * election_ms);
+        plan.faults.push(PlannedFault::new(at_ms, hold_ms, fault));
+        at_ms += hold_ms + rng.random_range(0..6 * election_ms);
+    }
+    plan.duration_ms = at_ms + 8 * election_ms;
+    true
+}
+
+/// In one of eight runs with peers, replaces the faults with a long series of leader changes that
+/// come faster than most leases expire.
+fn draw_leader_churn(plan: &mut Plan) {
+    let mut rng = seed::stream(plan.seed, "leader churn");
+    if plan.members < 3 || plan.has(Workload::Members) || !rng.random_ratio(1, 8) {
+        return;
+    }
+    plan.workloads = vec![
+        Load::new(Workload::Register, 2, 200),
+        Load::new(Workload::Lease, 3, 60),
+    ];
+    plan.faults.clear();
+    plan.duration_ms = 40_000;
+    let period_ms = plan.server.election_ms + rng.random_range(1000..2000);
+    for at_ms in (WARM_UP_MS..plan.duration_ms - period_ms).step_by(period_ms as usize) {
+        let target = Target::Leader;
+        let fault = match rng.random_range(0..4) {
+            0 => Fault::Kill { target },
+            1 => Fault::Terminate { target },
+            _ => Fault::MoveLeader,
+        };
+        plan.faults.push(PlannedFault::new(at_ms, 50, fault));
     }
 }
 

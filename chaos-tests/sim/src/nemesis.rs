@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::client_net::ClientNet;
-use crate::cluster::{Cluster, Control, DELAY, POLL_INTERVAL, ProcessCommand};
+use crate::cluster::{Cluster, Control, POLL_INTERVAL, ProcessCommand, delay_of};
 use crate::failpoints::Failpoints;
 
 /// Workload name of the nemesis's calls.
@@ -43,6 +43,8 @@ pub struct Nemesis {
     disks: Vec<Disks>,
     active: Arc<Mutex<Active>>,
     seed: u64,
+    /// The latency of a peer frame in the absence of faults.
+    delay: (Duration, Duration),
     heartbeat: Duration,
 }
 
@@ -91,6 +93,7 @@ impl Nemesis {
             disks: machines.map(|machine| machine.disks.clone()).collect(),
             active: Arc::default(),
             seed: plan.seed,
+            delay: delay_of(plan),
             heartbeat: Duration::from_millis(plan.server.heartbeat_ms),
         }
     }
@@ -161,7 +164,7 @@ impl Nemesis {
             .cut_links(active.cut.values().flatten().copied().collect());
         self.wire
             .cut(active.clients.values().flatten().copied().collect());
-        let (mut shortest, mut longest) = DELAY;
+        let (mut shortest, mut longest) = self.delay;
         for (ms, jitter) in active.delay.values() {
             shortest += Duration::from_millis(ms.saturating_sub(*jitter));
             longest += Duration::from_millis(ms + jitter);

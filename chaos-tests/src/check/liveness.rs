@@ -10,7 +10,7 @@ use baton_proto::etcdserverpb as pb;
 
 use super::effects::{is_ok, needs_quorum};
 use super::fault_spans::{self, fault_spans};
-use super::timing::downtimes;
+use super::timing::{Timing, downtimes};
 use super::{members, write_outage};
 use crate::history::{History, Member, Nanos, Operation, Outcome, Request, Response, WatchEvent};
 use crate::plan::Plan;
@@ -40,6 +40,7 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
     through_faults(history, plan.members, &mut judgement);
     between_faults(history, plan.members, &mut judgement);
     write_outage::check(history, plan, &mut judgement);
+    on_slow_links(history, plan, &mut judgement);
     let closing: Vec<&Operation> = history
         .operations
         .iter()
@@ -154,6 +155,31 @@ fn between_faults(history: &History, members: u64, judgement: &mut Judgement) {
                 break;
             }
         }
+    }
+}
+
+/// Latency alone fails no call, once the cluster has had four election timeouts to settle.
+fn on_slow_links(history: &History, plan: &Plan, judgement: &mut Judgement) {
+    if plan.server.latency_ms.is_none() {
+        return;
+    }
+    let (timing, settling) = (Timing::of(history), 4 * plan.server.election_ms * 1_000_000);
+    let is_settled = |op: &&Operation| {
+        let since = op.called.checked_sub(settling);
+        since.is_some_and(|since| timing.is_calm(since, op.returned))
+    };
+    let calls = history.operations.iter().filter(|op| needs_quorum(op));
+    let calls = Vec::from_iter(calls.filter(is_settled));
+    judgement.count("calls on slow links", calls.len());
+    if let Some(op) = calls
+        .iter()
+        .find(|op| matches!(op.outcome, Outcome::Unknown(_)))
+    {
+        let what = format!(
+            "member {} timed out on a slow link without a fault",
+            op.member
+        );
+        judgement.violated(Violation::new(what).by([op.id]).at(op.returned));
     }
 }
 

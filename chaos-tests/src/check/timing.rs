@@ -98,6 +98,27 @@ impl Timing {
         self.calm_since(to).is_some_and(|since| since <= from)
     }
 
+    /// Returns the undisturbed time between `from` and `to`, less `overhead` for each term. A term
+    /// without that much undisturbed time may have committed nothing, and restarts the count.
+    pub fn time_under_leaders(&self, from: Nanos, to: Nanos, overhead: Nanos) -> Nanos {
+        let changes = self
+            .reigns
+            .iter()
+            .copied()
+            .filter(|at| from < *at && *at < to);
+        let bounds = Vec::from_iter([from].into_iter().chain(changes).chain([to]));
+        bounds.windows(2).fold(0, |total, term| {
+            let troubles = self.troubles.iter();
+            let troubled = troubles.map(|(a, b)| term[1].min(*b).saturating_sub(term[0].max(*a)));
+            let calm = term[1].saturating_sub(term[0] + troubled.sum::<Nanos>());
+            match calm.checked_sub(overhead) {
+                Some(counted) => total + counted,
+                None if term[1] == to => total,
+                None => 0,
+            }
+        })
+    }
+
     /// How many leaders of new terms were first seen after `from` and not after `to`.
     pub fn leader_changes(&self, from: Nanos, to: Nanos) -> usize {
         self.reigns
@@ -252,6 +273,15 @@ mod tests {
             fault("kill", 110, failed),
         ]);
         assert_eq!(Timing::of(&history).calm_since(1_000_000), None);
+    }
+
+    #[test]
+    fn time_under_leaders_adds_up_until_a_term_is_too_short() {
+        let terms = [(2, 0, 30), (3, 32, 60), (4, 62, 64), (5, 66, 90)];
+        let looks = terms.map(|(term, first, last)| [leads(1, term, first), leads(1, term, last)]);
+        let timing = Timing::of(&History::of(looks.into_iter().flatten()));
+        assert_eq!(timing.time_under_leaders(0, 60, 5), 25 + 23);
+        assert_eq!(timing.time_under_leaders(0, 90, 5), 19);
     }
 
     #[test]

@@ -1,11 +1,12 @@
 //! The operator's commands on the hosts, each recorded in the history, and the hosts' service manager.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Result, anyhow};
+use baton_proto::peer::member_change::Kind;
 use batond::node::sim::{CopyKind, SimHost, SimNet, Volumes};
 use batond_replication::core::Core;
 use chaos_tests::history::{Member, MemberEvent, MemberStep, Record, Recorder};
@@ -31,6 +32,12 @@ const DIVERGED: &str = "found data inconsistency";
 
 pub struct Fleet {
     pub control: Control,
+    pub autopilot: bool,
+    /// The hosts that run with `--initial-cluster-state=existing`.
+    added: BTreeSet<Member>,
+    election_timeout: Duration,
+    /// When the operator may send the next membership change.
+    next_change: Option<Instant>,
     /// Two sites of equal size. A host's flags name only hosts of its own site.
     hosts: BTreeMap<Member, SimHost>,
     /// The hosts whose service is enabled, and when each was last seen running.
@@ -47,6 +54,10 @@ impl Fleet {
         let fleet = Self {
             hosts: cluster.use_hosts(&volumes),
             control: cluster.control().clone(),
+            autopilot: plan.server.autopilot,
+            added: BTreeSet::new(),
+            election_timeout: Duration::from_millis(plan.server.election_ms),
+            next_change: None,
             enabled: BTreeMap::new(),
             flags: flags_of(plan),
             volumes,
@@ -62,15 +73,51 @@ impl Fleet {
     fn configure(&self, host: Member, extra: &[&str]) {
         // A host's configuration lists no host that was added later.
         let first = *self.site_of(host).start();
-        let join = Vec::from_iter((first..=host.max(first + FOUNDERS - 1)).map(SimHost::peer_url));
+        let listed = first..=host.max(first + FOUNDERS - 1);
         let mut flags = self.flags.clone();
-        flags.extend([
-            format!("--name=m{host}"),
-            format!("--join={}", join.join(",")),
-        ]);
-        let switches = ["--autopilot", "--autopilot-insecure"].iter().chain(extra);
-        flags.extend(switches.map(ToString::to_string));
+        flags.push(format!("--name=m{host}"));
+        if self.autopilot {
+            let join = Vec::from_iter(listed.map(SimHost::peer_url)).join(",");
+            flags.extend(["--autopilot", "--autopilot-insecure"].map(str::to_owned));
+            flags.push(format!("--join={join}"));
+        } else {
+            let members = listed.map(|it| format!("m{it}={}", SimHost::peer_url(it)));
+            flags.push(format!(
+                "--initial-cluster={}",
+                Vec::from_iter(members).join(",")
+            ));
+        }
+        if self.added.contains(&host) {
+            flags.push("--initial-cluster-state=existing".to_owned());
+        }
+        flags.extend(extra.iter().map(ToString::to_string));
         self.hosts[&host].configure(flags);
+    }
+
+    /// Scales a time that suits an election timeout of up to 1 s.
+    pub fn stretch(&self, time: Duration) -> Duration {
+        time.mul_f64(self.election_timeout.as_secs_f64().max(1.0))
+    }
+
+    pub fn mark_added(&mut self, host: Member) {
+        self.added.insert(host);
+        self.configure(host, &[]);
+    }
+
+    pub fn is_restored(&self, host: Member) -> bool {
+        self.hosts[&host]
+            .data_dir()
+            .join("member/restored")
+            .exists()
+    }
+
+    /// Requests a membership change, unless the last request may still be in progress.
+    pub fn change_members(&mut self, host: Member, change: Kind) {
+        if self.next_change.is_none_or(|at| at <= Instant::now()) {
+            self.next_change = Some(Instant::now() + self.election_timeout);
+            self.operate(host, &format!("{change:?}"))
+                .change_members(change);
+        }
     }
 
     pub fn all(&self) -> RangeInclusive<Member> {
@@ -143,7 +190,11 @@ impl Fleet {
     pub async fn stop(&mut self, host: Member, signal: ProcessCommand) {
         self.enabled.remove(&host);
         self.control.order(host, signal).await;
-        let _ = timeout(COMMAND_TIMEOUT, self.control.sees(host, |it| !it.runs)).await;
+        let _ = timeout(
+            self.stretch(COMMAND_TIMEOUT),
+            self.control.sees(host, |it| !it.runs),
+        )
+        .await;
         self.kill(host).await;
     }
 
@@ -163,12 +214,12 @@ impl Fleet {
 
     pub fn init(&self, host: Member) {
         let init = self.operate(host, "batond init").clone().init();
-        tokio::spawn(timeout(COMMAND_TIMEOUT, init));
+        tokio::spawn(timeout(self.stretch(COMMAND_TIMEOUT), init));
     }
 
     pub fn resize(&self, host: Member, size: usize) {
         self.operate(host, &format!("resize to {size}"))
-            .resize(size as u32);
+            .change_members(Kind::Resize(size as u32));
     }
 
     pub async fn force(&self, host: Member) {

@@ -33,6 +33,10 @@ impl Operator {
             }
             Incident::Restore => {
                 self.fleet.restore(victim).await?;
+                if !self.fleet.autopilot {
+                    // Without faults, because such a restore declares silent peers lost.
+                    return Ok(());
+                }
                 self.start_amid_faults(&[victim]).await
             }
             // Without faults, because the flag declares silent peers lost.
@@ -47,6 +51,7 @@ impl Operator {
             Incident::Disaster => self.recover_from_disaster(victim, backed_up).await,
             Incident::Stage => self.stage(victim).await,
             Incident::Relocate => self.relocate().await,
+            Incident::Overlap => self.overlap().await,
         }
     }
 
@@ -105,7 +110,10 @@ impl Operator {
                 self.stop(host).await;
             }
         }
-        for host in stale {
+        for host in stale
+            .into_iter()
+            .filter(|it| !self.replacements.contains_key(it))
+        {
             self.fleet.start(host).await;
         }
         self.pause(EXPOSURE_MS).await
@@ -167,14 +175,14 @@ impl Operator {
             self.retired.insert(survivor);
         }
         for other in &others {
-            self.fleet.wipe(*other).await?;
+            self.replace(*other).await?;
         }
         let copied = if self.rng.random() {
             self.fleet.force(host).await;
             self.clients.served_at(host)
         } else {
             // etcd's runbook restores every member.
-            let more = if self.rng.random_bool(0.25) {
+            let more = if self.rng.random_bool(0.25) && self.fleet.autopilot {
                 &others[..]
             } else {
                 &[]
@@ -198,7 +206,7 @@ impl Operator {
     }
 
     /// Starts `hosts`, and causes random partitions and crashes while they find their place.
-    async fn start_amid_faults(&mut self, hosts: &[Member]) -> Result<()> {
+    pub(super) async fn start_amid_faults(&mut self, hosts: &[Member]) -> Result<()> {
         for _ in 0..3 {
             let mut some = Vec::from_iter(self.site());
             some.retain(|_| self.rng.random_bool(0.4));
@@ -213,7 +221,10 @@ impl Operator {
                     }
                 }
             }
-            for host in hosts {
+            for host in hosts
+                .iter()
+                .filter(|it| !self.replacements.contains_key(it))
+            {
                 self.fleet.start(*host).await;
             }
             let longest = if self.rng.random() { 200 } else { 3000 };
@@ -262,6 +273,7 @@ impl Operator {
 
     pub(super) async fn pause(&mut self, millis: Range<u64>) -> Result<()> {
         let time = Duration::from_millis(self.rng.random_range(millis));
+        let time = self.fleet.stretch(time);
         self.attend(time, |_| false).await.map(drop)
     }
 

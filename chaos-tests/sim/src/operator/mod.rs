@@ -1,15 +1,18 @@
-//! A careless operator, who runs an autopilot cluster whose members start through the server's own start-up code.
+//! A careless operator, who runs a cluster whose members start through the server's own start-up code.
 //!
-//! The operator causes the plan's incidents one after another. After each, it heals the network and starts all members, and the
+//! The operator causes the plan's incidents one after another, and one of them is an
+//! [overlap](overlap) of two. After each, it heals the network and starts all members, and the
 //! cluster must converge with no more help than the server logs advise.
 
 mod advice;
 mod clients;
 mod fleet;
 mod incidents;
+mod overlap;
+mod replacement;
 mod sites;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -26,7 +29,8 @@ use crate::cluster::{Cluster, POLL_INTERVAL};
 use clients::Clients;
 use fleet::{FOUNDERS, Fleet};
 
-/// Exceeds the 30 s for which a member backs a silent peer's recovery.
+/// Exceeds the 30 s for which a member backs a silent peer's recovery. Longer election
+/// timeouts than 1 s stretch it.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(45);
 
 /// Returns the driver of a plan with an operator.
@@ -42,6 +46,8 @@ pub(crate) fn drive(
         size: FOUNDERS as usize,
         retired: BTreeSet::new(),
         is_recovering: false,
+        replacements: BTreeMap::new(),
+        moved: BTreeMap::new(),
         rng: context.rng("operator"),
         context,
         judgement: Judgement::new(
@@ -64,6 +70,10 @@ struct Operator {
     retired: BTreeSet<Member>,
     /// Whether a disaster recovery is in progress.
     is_recovering: bool,
+    /// Without autopilot, the emptied hosts that have yet to be added, with their new IDs.
+    replacements: BTreeMap<Member, u64>,
+    /// The hosts with an up-to-date copy of their files, and since when each has been waiting.
+    moved: BTreeMap<Member, Option<Instant>>,
     rng: SmallRng,
     context: Context,
     judgement: Judgement,
@@ -95,7 +105,9 @@ impl Operator {
     }
 
     async fn play(&mut self, plan: &Plan) -> Result<()> {
-        self.fleet.init(1);
+        if self.fleet.autopilot {
+            self.fleet.init(1);
+        }
         self.converge().await?;
         for (number, planned) in plan.faults.iter().enumerate() {
             let Fault::Operator { incident } = planned.fault else {
@@ -137,7 +149,11 @@ impl Operator {
     /// Heals the network, starts all members, and waits until each of them serves.
     async fn converge(&mut self) -> Result<()> {
         self.fleet.partition(&[]);
-        for host in &self.members {
+        for host in self
+            .members
+            .iter()
+            .filter(|it| !self.replacements.contains_key(it))
+        {
             self.fleet.start(*host).await;
         }
         let since = self.context.recorder.now();
@@ -162,7 +178,8 @@ impl Operator {
                 core.is_ready()
                     && core.membership().voters().len() == self.size
                     && core.membership().voters().iter().all(|id| ids.contains(id))
-                    && core.membership().expected_size() == Some(self.size)
+                    && core.membership().expected_size()
+                        == self.fleet.autopilot.then_some(self.size)
             })
     }
 
@@ -194,7 +211,9 @@ impl Operator {
     }
 
     async fn require(&mut self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<()> {
-        let held = self.attend(CONVERGENCE_TIMEOUT, holds).await?;
+        let held = self
+            .attend(self.fleet.stretch(CONVERGENCE_TIMEOUT), holds)
+            .await?;
         held.then_some(()).with_context(|| Stuck(what.to_owned()))
     }
 
@@ -208,6 +227,8 @@ impl Operator {
             if is_done(self) {
                 return Ok(true);
             }
+            self.continue_replacement().await;
+            self.override_moved_members()?;
             self.fleet.supervise().await;
             sleep(POLL_INTERVAL).await;
         }

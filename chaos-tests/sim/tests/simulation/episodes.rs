@@ -98,8 +98,25 @@ fn every_incident_of_the_operator_is_reproducible_and_harmless() {
 }
 
 #[test]
+fn a_cluster_without_autopilot_survives_every_incident() {
+    let incidents = Incident::ALL.into_iter().filter(|it| it.is_static());
+    let mut plan = operator::with(1, incidents);
+    plan.server.autopilot = false;
+    assert_eq!(run(&plan).verdict.first(), None);
+}
+
+#[test]
+fn members_that_reconnect_over_a_round_trip_of_700_ms_keep_serving() {
+    let is_slow = |plan: &Plan| plan.members == 3 && plan.server.latency_ms == Some(350);
+    let plan = (1..).map(generate::plan).find(is_slow);
+    assert_eq!(run(&plan.expect("a slow plan")).verdict.first(), None);
+}
+
+#[test]
 fn a_drawn_run_in_which_no_load_comes_to_anything_proves_nothing() {
-    let drawn = (1..).map(generate::plan).find(|plan| plan.members == 5);
+    let drawn = (1..)
+        .map(generate::plan)
+        .find(|plan| plan.members == 5 && plan.server.latency_ms.is_none());
     let idle = Plan {
         duration_ms: 1000,
         workloads: Vec::new(),

@@ -5,6 +5,8 @@
 //!   acknowledged renewal, unless a client may have revoked it.
 //! * A lease is gone within its TTL plus an election timeout and some slack, counted from the last renewal, leader change or
 //!   fault. This is not checked if the run ends with a fault.
+//! * However often the leader changes, a lease is gone once the cluster has had a leader for 2.4
+//!   TTLs, two election timeouts and that slack since the last renewal.
 //! * All keys of a lease are deleted in one revision, and none is attached later.
 //! * No renewal succeeds after the lease was revoked or seen to be gone.
 //! * Members agree on the remaining TTL, and list the lease while it certainly exists.
@@ -184,7 +186,17 @@ impl Judge {
 
     /// Returns the deadline of a lease that was alive at `at`, if that deadline had passed.
     fn late(&self, account: &Account, at: Nanos) -> Option<Nanos> {
-        self.due(account, at).filter(|until| at > *until)
+        let in_one_term = self.due(account, at).filter(|until| at > *until);
+        in_one_term.or_else(|| self.late_across_terms(account, at))
+    }
+
+    fn late_across_terms(&self, account: &Account, at: Nanos) -> Option<Nanos> {
+        account.ttl?;
+        let (renewed, election) = (account.last_renewed(at)?, nanos(self.slack.election));
+        let ttl = nanos(Duration::from_secs(account.longest_ttl.cast_unsigned()));
+        let allowed = ttl / 5 * 12 + election + self.slack.nanos();
+        let unrenewed = self.timing.time_under_leaders(renewed, at, election);
+        unrenewed.checked_sub(allowed).map(|excess| at - excess)
     }
 
     /// Returns the deadline of a lease that was alive at `at`, provided that no disturbance intervenes.
