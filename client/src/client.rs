@@ -174,6 +174,7 @@ impl Client {
             options,
             dialer,
             token,
+            incarnation: Default::default(),
         };
         Ok(Self::of(core, namespace))
     }
@@ -204,6 +205,7 @@ impl Client {
             options: core.options.clone(),
             dialer: core.dialer.clone(),
             token: core.token.another(),
+            incarnation: Default::default(),
         };
         Ok(Self::of(core, self.namespace.clone()))
     }
@@ -222,6 +224,7 @@ impl Client {
             options: core.options.clone(),
             dialer: core.dialer.clone(),
             token: Token::given(token.as_ref())?,
+            incarnation: Default::default(),
         };
         Ok(Self::of(core, self.namespace.clone()))
     }

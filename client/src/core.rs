@@ -9,6 +9,7 @@ use tonic::{Response, Status};
 
 use crate::connection::{Connection, Dialer, Raw};
 use crate::endpoints::{Endpoint, Endpoints, backoff};
+use crate::incarnation::Incarnation;
 use crate::retry::{self, Effect, Failure, Next};
 use crate::token::{Token, TokenError};
 use crate::{Error, Options, Refusal};
@@ -50,6 +51,7 @@ pub(crate) struct Core {
     pub(crate) options: Arc<Options>,
     pub(crate) dialer: Arc<Dialer>,
     pub(crate) token: Token,
+    pub(crate) incarnation: Incarnation,
 }
 
 impl Core {

@@ -27,8 +27,19 @@ impl Client {
             ttl: i64::try_from(seconds).unwrap_or(i64::MAX),
             id,
         };
-        let policy = self.policy(Rpc::LeaseGrant(id));
-        call!(self, policy, LeaseClient.lease_grant(request))
+        let core = &self.shared.core;
+        let send = |via| async move {
+            let response = LeaseClient::new(via).lease_grant(request).await;
+            response.inspect(|it| core.incarnation.record(it))
+        };
+        core.call(self.policy(Rpc::LeaseGrant(id)), send).await
+    }
+
+    /// Returns the cluster's incarnation as of the latest grant or renewal. It changes when the
+    /// cluster is restored or recreated, and is 0 if the server does not report it.
+    #[doc(hidden)]
+    pub fn incarnation(&self) -> u64 {
+        self.shared.core.incarnation.get()
     }
 
     /// Revokes a lease and deletes its keys at a single revision.

@@ -92,6 +92,7 @@ mod counters;
 mod endpoints;
 mod error;
 mod guards;
+mod incarnation;
 mod inspect;
 mod jobs;
 mod kv;

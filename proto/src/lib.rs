@@ -84,3 +84,7 @@ pub const HTTP_PATHS: &[(&str, &str)] = include!("generated/http.rs");
 
 /// The gRPC method paths of all client-facing RPCs, sorted.
 pub const RPCS: &[&str] = include!("generated/rpcs.rs");
+
+/// Response metadata of etcd's `LeaseGrant` and `LeaseKeepAlive`, with the decimal
+/// `cluster_incarnation` of a session. No stream outlasts an incarnation.
+pub const INCARNATION_HEADER: &str = "baton-incarnation";

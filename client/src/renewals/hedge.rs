@@ -142,7 +142,7 @@ async fn renew(core: &Core, connection: Connection, id: i64) -> Option<pb::Lease
     // The sender stays open, because a proxy may cancel a call whose request stream has ended.
     let (requests, receiver) = mpsc::unbounded_channel();
     let _ = requests.send(pb::LeaseKeepAliveRequest { id });
-    let response = Responses::open(via, receiver).next().await;
+    let response = Responses::open(core, via, receiver).next().await;
     if response
         .as_ref()
         .is_err_and(|status| retry::classify(status) == Failure::Unauthenticated)

@@ -103,7 +103,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                 id: pending.request.id,
             });
         }
-        let mut responses = Responses::open(via, receiver);
+        let mut responses = Responses::open(&core, via, receiver);
         let mut last_response = Instant::now();
         let end = loop {
             let silence = last_response + core.options.attempt_timeout;

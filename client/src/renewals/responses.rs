@@ -9,6 +9,7 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use crate::connection::Raw;
+use crate::core::Core;
 
 type Opening =
     Pin<Box<dyn Future<Output = Result<Streaming<pb::LeaseKeepAliveResponse>, Status>> + Send>>;
@@ -21,13 +22,17 @@ pub(super) enum Responses {
 
 impl Responses {
     pub(super) fn open(
+        core: &Core,
         via: Raw,
         requests: mpsc::UnboundedReceiver<pb::LeaseKeepAliveRequest>,
     ) -> Self {
+        let incarnation = core.incarnation.clone();
         Self::Opening(Box::pin(async move {
             let mut client = LeaseClient::new(via);
             let opening = client.lease_keep_alive(UnboundedReceiverStream::new(requests));
-            Ok(opening.await?.into_inner())
+            let response = opening.await?;
+            incarnation.record(&response);
+            Ok(response.into_inner())
         }))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use baton_client::{BootInstant, Txn};
 use bytes::Bytes;
 use futures_util::future::{OptionFuture, join, select_all};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::sleep;
 use tracing::Span;
 
@@ -76,8 +76,10 @@ pub(super) enum Command {
 }
 
 impl Attempt {
+    /// Drops `_running` after the reservation, which the next attempt may need.
     pub(super) async fn run(
         self,
+        _running: watch::Sender<()>,
         shared: Arc<Shared>,
         mut reservation: Reservation,
         mut reply: Reply,
@@ -386,8 +388,6 @@ async fn serve_hold(
                         sleep(at.plus(shared.margin).remaining()).await;
                     }
                     let _ = leave(waiter).await;
-                    // Before the signals, which the session's next attempt waits for.
-                    drop(reservation);
                     break 'hold;
                 }
                 Some(Command::Release(released)) => {

@@ -104,16 +104,6 @@ impl Grant {
         &self.inner.names
     }
 
-    /// Makes the session's next request for the same names wait for the release in the background.
-    pub(super) fn note_drop(&self) {
-        if matches!(self.ended().now(), None | Some(LossReason::Suspended)) {
-            self.session()
-                .shared()
-                .dropped_guards
-                .add(self.names(), &self.inner.signals.lost);
-        }
-    }
-
     pub(super) fn period(&self) -> &Period {
         &self.inner.signals.period
     }

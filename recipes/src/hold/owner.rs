@@ -1,5 +1,7 @@
 //! [`Hold`]: the RAII owner inside every guard, which sends commands to the hold's task.
 
+use std::sync::Arc;
+
 use baton_client::Txn;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -8,7 +10,7 @@ use tracing::{Instrument, Span};
 use super::attempt::{Attempt, Command, Granted, Reply};
 use super::grant::Grant;
 use super::reservation::Reservation;
-use crate::session::{Enclosing, Running};
+use crate::session::{Enclosing, Interest, Running};
 use crate::{Error, Fence, LossReason, Name, Session};
 
 /// The owner of a hold. Dropping it releases the hold in the background.
@@ -16,6 +18,8 @@ pub struct Hold {
     pub(crate) grant: Grant,
     pub(crate) span: Span,
     commands: mpsc::UnboundedSender<Command>,
+    /// Shared with the next owner of a resumed or downgraded hold.
+    interest: Arc<Interest>,
     in_use: Mutex<Option<Running>>,
 }
 
@@ -24,15 +28,6 @@ impl std::fmt::Debug for Hold {
         f.debug_struct("Hold")
             .field("grant", &self.grant)
             .finish_non_exhaustive()
-    }
-}
-
-impl Drop for Hold {
-    fn drop(&mut self) {
-        // A resumed or downgraded hold has a new owner.
-        if self.commands.strong_count() == 1 {
-            self.grant.note_drop();
-        }
     }
 }
 
@@ -67,7 +62,9 @@ impl Hold {
         let (reply, response) = oneshot::channel();
         let (commands, received) = mpsc::unbounded_channel();
         let (names, enclosing) = (attempt.names.clone(), attempt.enclosing.clone());
-        tokio::spawn(attempt.run(session.shared().clone(), reservation, reply, received));
+        let shared = session.shared().clone();
+        let (interest, running) = shared.releases.track(names.clone());
+        tokio::spawn(attempt.run(running, shared, reservation, reply, received));
         let granted = tokio::select! {
             biased;
             // The task is dropped if the runtime shuts down.
@@ -75,7 +72,8 @@ impl Hold {
             // The task's cleanup outlasts the session.
             reason = session.shared().lost() => return Err(Error::Lost(reason)),
         };
-        Ok(granted.map(|granted| Self::new(session, names, enclosing, granted, commands)))
+        let interest = Arc::new(interest);
+        Ok(granted.map(|it| Self::new(session, names, enclosing, it, commands, interest)))
     }
 
     fn new(
@@ -84,6 +82,7 @@ impl Hold {
         enclosing: Enclosing,
         granted: Granted,
         commands: mpsc::UnboundedSender<Command>,
+        interest: Arc<Interest>,
     ) -> Self {
         let fence = |(name, key): (&Name, String)| Fence {
             name: name.as_str().to_owned(),
@@ -106,6 +105,7 @@ impl Hold {
             ),
             span: granted.span,
             commands,
+            interest,
         }
     }
 
@@ -221,6 +221,7 @@ impl Hold {
         let granted = response.await.unwrap_or(Ok(None))?;
         let (session, commands) = (self.grant.session(), self.commands.clone());
         let (names, enclosing) = (self.grant.names().to_vec(), self.grant.enclosing().clone());
-        Ok(granted.map(|granted| Self::new(session, names, enclosing, granted, commands)))
+        let interest = self.interest.clone();
+        Ok(granted.map(|it| Self::new(session, names, enclosing, it, commands, interest)))
     }
 }

@@ -53,7 +53,8 @@ impl Reservation {
                 _ = Deadline::passed(deadline) => None,
             };
         }
-        shared.dropped_guards.released(names).await;
+        let can_be_refused = !waits || deadline.is_some();
+        shared.releases.finished(names, can_be_refused).await;
         for name in names.iter().map(Name::as_str) {
             if let Some(first) = mode.sole_position(name, lease) {
                 let number = shared.key_numbers.take(lock::writers(name.as_bytes()));

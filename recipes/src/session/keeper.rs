@@ -73,7 +73,7 @@ pub(super) struct Keeper {
     pub(super) sent: BootInstant,
     /// The latest deadline that a successful renewal has established.
     pub(super) until: BootInstant,
-    /// The cluster's incarnation when the session was opened, if the session has a grace period.
+    /// The cluster's incarnation when the session was opened, or 0 if it is unknown.
     pub(super) incarnation: u64,
 }
 
@@ -124,6 +124,10 @@ impl Keeper {
         }
         for reply in waiting {
             let _ = reply.send(result.clone());
+        }
+        // Until this task ends, the session's holds keep releasing, and later requests wait for them.
+        if matches!(&result, Err(Error::Client(error)) if is_transient(error)) {
+            revoke_after_outage(self.shared.client.clone(), self.shared.id.0).await;
         }
     }
 
@@ -236,7 +240,7 @@ impl Keeper {
                 // Even while paused: a cleanup cannot settle once the lease is gone.
                 _ = doubted.changed() => {
                     if doubted.borrow().is_some() {
-                        renewals.push(renew(&shared, is_suspended.then_some(self.incarnation)));
+                        renewals.push(renew(&shared, self.incarnation, is_suspended));
                     }
                 }
                 _ = overdue.changed() => {
@@ -249,7 +253,7 @@ impl Keeper {
                         }
                         shared.suspend();
                         is_suspended = true;
-                        // An ordinary renewal cannot tell a restored cluster from the original.
+                        // An ordinary renewal may not tell a restored cluster from the original.
                         renewals.clear();
                         next = BootInstant::now();
                     } else if !is_paused {
@@ -258,7 +262,7 @@ impl Keeper {
                         }
                         self.sent = BootInstant::now();
                         next = self.sent.plus(self.interval());
-                        renewals.push(renew(&shared, is_suspended.then_some(self.incarnation)));
+                        renewals.push(renew(&shared, self.incarnation, is_suspended));
                     }
                 }
             }
@@ -280,7 +284,7 @@ impl Keeper {
         };
         tokio::select! {
             biased;
-            revoked = revoke(&shared.client, shared.id.0, self.expired_at()) => Ok(revoked?),
+            revoked = revoke_by(&shared.client, shared.id.0, self.expired_at()) => Ok(revoked?),
             () = give_up => Ok(()),
         }
     }
@@ -289,12 +293,19 @@ impl Keeper {
 /// Renews the lease. Returns `None` if it is gone, or if the cluster has another `incarnation`.
 async fn renew(
     shared: &Shared,
-    incarnation: Option<u64>,
+    incarnation: u64,
+    is_suspended: bool,
 ) -> Result<Option<Renewal>, baton_client::Error> {
     let (client, ttl) = (&shared.client, shared.ttl);
-    let Some(incarnation) = incarnation else {
-        return client.renew_hedged(shared.id.0, ttl).await;
-    };
+    if !is_suspended {
+        let renewal = client.renew_hedged(shared.id.0, ttl).await?;
+        let is_same = incarnation == 0 || [0, incarnation].contains(&client.incarnation());
+        if !is_same {
+            tracing::warn!(session = %shared.id, "the cluster was reset or restored");
+        }
+        return Ok(renewal.filter(|_| is_same));
+    }
+    // A confirmation needs the incarnation, which an older member reports only in this call.
     match client.renew_session(shared.id.0).await {
         Ok((response, sent)) => {
             Ok((response.cluster_incarnation == incarnation).then_some(Renewal { sent, ttl }))
@@ -304,9 +315,21 @@ async fn renew(
     }
 }
 
-/// Revokes a lease, and returns the last error at `expired_at`. In an outage, the attempts then
-/// continue in the background, because the next Raft leader extends the lease.
+/// Like [`revoke_by`], but in an outage the attempts then continue in the background.
 pub(crate) async fn revoke(
+    client: &Client,
+    id: i64,
+    expired_at: BootInstant,
+) -> Result<(), baton_client::Error> {
+    let result = revoke_by(client, id, expired_at).await;
+    if result.as_ref().is_err_and(is_transient) {
+        tokio::spawn(revoke_after_outage(client.clone(), id));
+    }
+    result
+}
+
+/// Revokes a lease, and returns the last error at `expired_at`.
+async fn revoke_by(
     client: &Client,
     id: i64,
     expired_at: BootInstant,
@@ -323,13 +346,13 @@ pub(crate) async fn revoke(
         }
     };
     tracing::warn!(session = %SessionId(id), "cannot revoke the lease: {error}");
-    if is_transient(&error) {
-        let client = client.clone();
-        tokio::spawn(async move {
-            while client.revoke(id).await.is_err_and(|it| is_transient(&it)) {
-                backoff.pause().await;
-            }
-        });
-    }
     Err(error)
+}
+
+/// Retries until the cluster responds, because the next Raft leader extends the lease.
+async fn revoke_after_outage(client: Client, id: i64) {
+    let mut backoff = Backoff::new();
+    while client.revoke(id).await.is_err_and(|it| is_transient(&it)) {
+        backoff.pause().await;
+    }
 }

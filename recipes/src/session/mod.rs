@@ -1,7 +1,6 @@
 //! Sessions: a lease that is kept alive in the background, with a local deadline that passes before the lease can expire.
 
 mod call_order;
-mod dropped_guards;
 mod id;
 mod inheritance;
 mod keeper;
@@ -9,6 +8,7 @@ mod key_numbers;
 mod manager;
 mod nesting;
 mod period;
+mod releases;
 mod shared;
 mod shared_reads;
 mod shutdown;
@@ -38,6 +38,7 @@ pub(crate) use key_numbers::KeyNumber;
 pub use manager::SessionManager;
 pub(crate) use nesting::{Enclosing, Holder};
 pub(crate) use period::Period;
+pub(crate) use releases::Interest;
 pub(crate) use shared::{Cleanup, Shared};
 pub(crate) use shutdown::{Running, Work};
 pub(crate) use state::label_of;
@@ -68,6 +69,7 @@ pub struct SessionBuilder {
     label: Option<String>,
     close_timeout: Duration,
     grace: Duration,
+    releases: releases::Releases,
 }
 
 impl SessionBuilder {
@@ -194,11 +196,11 @@ impl SessionBuilder {
         Ok(session)
     }
 
-    /// Returns the cluster's incarnation if there is a grace period, which is turned off without
-    /// one.
+    /// Returns the cluster's incarnation, or 0 if it is unknown. A grace period needs it, and is
+    /// otherwise turned off.
     async fn incarnation(&mut self, id: SessionId) -> Result<u64, Error> {
         if self.grace.is_zero() {
-            return Ok(0);
+            return Ok(self.client.incarnation());
         }
         let incarnation = match self.client.renew_session(id.0).await {
             Err(error) if error.refusal().is_some_and(|it| it.is_unimplemented()) => 0,
@@ -241,7 +243,7 @@ impl SessionBuilder {
             withdrawals: tokio::sync::Semaphore::new(shared::WITHDRAWALS_MAX),
             first_keys: Default::default(),
             cycles: Default::default(),
-            dropped_guards: Default::default(),
+            releases: self.releases,
             turns: Lock::default(),
             push_order: call_order::CallOrder::default(),
             shutdown: Shutdown::new(self.close_timeout),
@@ -306,6 +308,7 @@ impl Session {
             label: None,
             close_timeout: Duration::from_secs(30),
             grace: Duration::ZERO,
+            releases: Default::default(),
         }
     }
 

@@ -13,11 +13,11 @@ use parking_lot::Mutex as Lock;
 use tokio::sync::{Semaphore, watch};
 
 use super::call_order::CallOrder;
-use super::dropped_guards::DroppedGuards;
 use super::id::SessionId;
 use super::key_numbers::KeyNumbers;
 use super::nesting::Enclosing;
 use super::period::Period;
+use super::releases::Releases;
 use super::shared_reads::SharedReads;
 use super::shutdown::{CLEANUP_TIMEOUT, Shutdown};
 use super::state::{LossReason, Lost, SessionState, label_of};
@@ -64,7 +64,7 @@ pub(crate) struct Shared {
     /// The session's runtime. A guard may be dropped on a thread that has none.
     pub(super) runtime: tokio::runtime::Handle,
     pub(crate) key_numbers: KeyNumbers,
-    pub(crate) dropped_guards: DroppedGuards,
+    pub(crate) releases: Releases,
     pub(crate) withdrawals: Semaphore,
     /// The oldest key of each wait queue.
     pub(crate) first_keys: SharedReads<Option<KeyValue>>,

@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use baton_recipes::{Error, LossReason, Session, SessionManager};
+use baton_test_cluster::grpc_proxy::Action;
+use baton_test_cluster::process::Cluster;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::support::{Server, is_unavailable, on_both, spawn_waiter};
+use crate::support::{Server, baton, deletes, is_unavailable, on_both, spawn_waiter};
 
 const SHORT: Duration = Duration::from_nanos(1);
 
@@ -79,4 +82,35 @@ on_both! {
         proxy.heal();
         server.wait_for_count("k", 0).await;
     }
+
+    async fn a_try_waits_for_the_release_by_an_earlier_session(server: Server) {
+        let (proxy, sessions, session) = server.session_for_outage(Duration::ZERO).await;
+        let guard = session.mutex("m").lock().await.unwrap();
+        proxy.cut();
+        guard.lost().await;
+        let (open, gate) = watch::channel(false);
+        proxy.always(Action::After(gate), |path, message| {
+            deletes(path, message, "m/") || path.ends_with("/LeaseRevoke")
+        });
+        drop(guard);
+        proxy.heal();
+        let mutex = sessions.session().await.unwrap().mutex("m");
+        let error = mutex.lock().timeout(SHORT).await.unwrap_err();
+        assert!(is_unavailable(&error), "{error}");
+        open.send_replace(true);
+        assert!(mutex.try_lock().await.unwrap().is_some());
+    }
+}
+
+#[tokio::test]
+async fn a_renewal_by_another_incarnation_ends_the_session() {
+    let mut cluster = Cluster::start(&baton(), 1).await.unwrap();
+    let member = &mut cluster.members[0];
+    let client = baton_client::Client::new([member.url()]).unwrap();
+    let session = Session::open(&client, Duration::from_secs(20))
+        .await
+        .unwrap();
+    member.kill();
+    member.start_with(&["--force-new-cluster".into()]).unwrap();
+    assert_eq!(session.lost().await, LossReason::Revoked);
 }

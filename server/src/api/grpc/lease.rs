@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use baton_proto::etcdserverpb as pb;
+use baton_proto::{INCARNATION_HEADER, etcdserverpb as pb};
 use baton_state_machine::Access;
 use batond_coordination::Coordinator;
 use batond_coordination::rpc::Context;
@@ -35,6 +35,14 @@ impl Lease {
             coordinator: coordinator.clone(),
         }
     }
+
+    /// Lets a client tell that its lease has survived in a backup, without its later keys.
+    fn with_incarnation<T>(&self, message: T) -> Response<T> {
+        let mut response = Response::new(message);
+        let value = self.rpc.core.session_incarnation().into();
+        response.metadata_mut().insert(INCARNATION_HEADER, value);
+        response
+    }
 }
 
 handlers!({
@@ -47,7 +55,7 @@ handlers!({
         ) -> Result<Response<pb::LeaseGrantResponse>, Status> {
             let caller = self.rpc.admit::<rpcs::LeaseGrant>(&request)?;
             let response = self.rpc.grant(&caller, request.into_inner()).await?;
-            Ok(Response::new(response))
+            Ok(self.with_incarnation(response))
         }
 
         async fn lease_revoke(
@@ -83,7 +91,7 @@ handlers!({
                     _ => {}
                 });
             let renewals = end_with(renewals, async move { Status::from(end.await) });
-            Ok(Response::new(renewals.boxed()))
+            Ok(self.with_incarnation(renewals.boxed()))
         }
 
         async fn lease_time_to_live(
