@@ -18,7 +18,7 @@ use crate::commands::{
     verbs, version, watch, why,
 };
 use crate::context::Context;
-use crate::error::{BAD_ARGUMENTS, Failure, Result};
+use crate::error::{BAD_ARGUMENTS, Failure, LOST, Result};
 use crate::flags::{self, Flags};
 use crate::help;
 use crate::missing::Subjects;
@@ -194,7 +194,12 @@ pub async fn run() -> Result<()> {
         outage::monitor(&context.client);
     }
     let running = dispatch(command, &context);
-    subjects.report_missing(&context, running).await
+    let done = subjects.report_missing(&context, running).await;
+    done.map_err(|failure| match context.flags.outage_exit_code {
+        // A lost hold may have cut its command short, which the script must know.
+        Some(code) if failure.is_transient && failure.code != LOST => failure.with_code(code),
+        _ => failure,
+    })
 }
 
 /// Boxes each command, so that the optimizer does not inline all of them into one function.

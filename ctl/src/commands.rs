@@ -43,7 +43,7 @@ pub mod shard;
 pub mod snapshot;
 mod stray;
 mod terminations;
-mod timeout;
+pub mod timeout;
 pub mod txn;
 pub mod verbs;
 pub mod version;

@@ -2,6 +2,8 @@
 //!
 //! Exit codes and standard output stay the command's own: scripts prepare a queue before its first job, and repeat deletions.
 
+use std::time::Duration;
+
 use baton_client::{Client, Get, prefix_end};
 use baton_proto::v1 as pb;
 use baton_recipes::{Error, Service, ShardGroup};
@@ -10,6 +12,7 @@ use baton_recipes_core::{job_queue, latch, run_once, shards};
 use clap::ArgMatches;
 
 use crate::arguments::Program;
+use crate::commands::timeout::Timeout;
 use crate::context::Context;
 use crate::error::{BAD_CONNECTION, ERROR, Failure, LOST, Result};
 use crate::output::print_stderr;
@@ -81,6 +84,8 @@ fn subjects_of(command: &str, action: &str) -> (IfMissing, &'static [(Kind, &'st
 pub struct Subjects {
     if_missing: IfMissing,
     names: Vec<(Kind, String)>,
+    /// The command's `--timeout`, which also bounds the lookup.
+    timeout: Option<Duration>,
 }
 
 struct Missing<'a> {
@@ -113,6 +118,7 @@ impl Subjects {
         Self {
             if_missing,
             names: names.collect(),
+            timeout: matches.try_get_one("timeout").ok().flatten().copied(),
         }
     }
 
@@ -124,7 +130,8 @@ impl Subjects {
     ) -> Result<()> {
         let mut missing = None;
         if self.if_missing == IfMissing::Succeeds {
-            match self.first_missing(&context.client).await {
+            let lookup = self.first_missing(&context.client);
+            match Timeout::start(self.timeout).prepare(lookup).await {
                 // The command would wait just as long for the same error.
                 Err(failure) if failure.is_transient || failure.code == BAD_CONNECTION => {
                     return Err(failure);

@@ -588,7 +588,7 @@ async fn the_timeout_includes_connecting_to_the_server() {
         .run("127.0.0.1:1", "lock --timeout 300ms name -- true", "")
         .await;
     assert_eq!(output.code, Some(75), "{output}");
-    assert!(output.err.contains("not acquired within 1s"), "{output}");
+    assert!(output.err.contains("responded within 1s"), "{output}");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Error messages and timeouts when a server is suspended, unreachable or reset.
 
+use baton_recipes::Session;
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
 use baton_test_cluster::proxy::Mode;
@@ -21,6 +22,55 @@ async fn a_rate_timeout_in_an_outage_blames_the_cluster() {
     let output = Tool::batonctl().run(&member.address(), line, "").await;
     assert_eq!(output.code, Some(75), "{output}");
     assert!(output.err.contains("cluster is unavailable"), "{output}");
+}
+
+/// Commands that wait. `lock held` and the like wait even while the cluster serves.
+const WAITS: [&str; 5] = [
+    "lock held --timeout=300ms -- true",
+    "elect held me --timeout=300ms -- true",
+    "barrier wait closed --timeout=300ms",
+    "latch wait l --count=1 --timeout=300ms",
+    "queue pop empty --timeout=300ms",
+];
+
+async fn exit_codes(address: &str, commands: &[&str]) -> Vec<Option<i32>> {
+    let run = async |command: &&str| {
+        let line = format!("--outage-exit-code=9 --command-timeout=1h {command}");
+        Tool::batonctl().run(address, &line, "").await.code
+    };
+    join_all(commands.iter().map(run)).await
+}
+
+#[tokio::test]
+async fn a_timeout_bounds_every_command_in_an_outage_and_can_have_its_own_exit_code() {
+    let cluster = single().await;
+    let member = &cluster.members[0];
+    member.signal(Signal::STOP);
+    let mut commands = WAITS.to_vec();
+    commands.extend([
+        "once task --timeout=300ms -- true",
+        "semaphore s --limit=1 --timeout=300ms -- true",
+        "rate r --limit=1 --timeout=300ms",
+        "queue push q job --wait --timeout=300ms",
+        "shard drain g w --wait --timeout=300ms",
+    ]);
+    let codes = exit_codes(&member.address(), &commands).await;
+    assert_eq!(codes, vec![Some(9); commands.len()]);
+}
+
+#[tokio::test]
+async fn a_timeout_on_a_serving_cluster_is_no_outage() {
+    let cluster = single().await;
+    let (member, tool) = (&cluster.members[0], Tool::batonctl());
+    tool.run(&member.address(), "barrier close closed", "")
+        .await;
+    let client = baton_client::Client::new([member.address()]).unwrap();
+    let session = Session::builder(&client).open().await.unwrap();
+    let _held = session.mutex("held").lock().await.unwrap();
+    for command in WAITS {
+        let codes = exit_codes(&member.address(), &[command]).await;
+        assert_eq!(codes, [Some(75)], "{command}");
+    }
 }
 
 /// The kernel accepts connections for a suspended process, which never responds.

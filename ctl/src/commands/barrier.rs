@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_recipes::Barrier as Gate;
 use clap::Subcommand;
 
-use super::timeout::{seconds, within};
+use super::timeout::{Timeout, seconds};
 use crate::context::Context;
 use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::output;
@@ -69,7 +69,9 @@ impl Barrier {
             }
             Self::Wait { name, timeout } => {
                 let failed = format!("barrier {name:?} was not opened");
-                within(timeout, gate(&name)?.wait(), &failed).await?;
+                Timeout::start(timeout)
+                    .wait(context, gate(&name)?.wait(), &failed)
+                    .await?;
                 Ok(())
             }
             Self::Status { name } => {

@@ -16,8 +16,8 @@ use futures_util::StreamExt;
 use super::hold::blockers::{describe_waiter, session_of};
 use super::hold::{HAND_OVER, Holding, Wording};
 use super::inspect::Kind;
-use super::session::{Options, TEMPORARY_TTL, close};
-use super::timeout::within;
+use super::session::{Options, TEMPORARY_TTL, close_after};
+use super::timeout::Timeout;
 use super::{stray, text, verbs};
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
@@ -258,15 +258,16 @@ impl Elect {
 impl Elect {
     async fn hand_over(&self, context: &Context, name: &str, value: &str) -> Result<()> {
         let mut signals = Signals::new(false)?;
-        let session = Session::open(&context.client, TEMPORARY_TTL).await?;
+        let timeout = Timeout::start(self.options.timeout.filter(|limit| !limit.is_zero()));
+        let opening = Session::open(&context.client, TEMPORARY_TTL);
+        let session = timeout.prepare(opening).await?;
         let handing = self.hand_over_by(context, &session, name, value);
         let failed = format!("the leader of {name:?} has not handed over");
-        let limit = self.options.timeout.filter(|limit| !limit.is_zero());
         let handed = tokio::select! {
-            handed = within(limit, handing, &failed) => handed,
+            handed = timeout.wait(context, handing, &failed) => handed,
             signal = signals.end() => Err(Failure::silent(exit_code_for(signal))),
         };
-        close(context, session).await;
+        close_after(context, session, &handed).await;
         handed?;
         output::print_line(format!("{value} leads {name}"))
     }

@@ -14,9 +14,11 @@ use baton_client::Refusal;
 use baton_recipes::{
     Error, Grant, Leadership, LossReason, MultiGuard, MutexGuard, Permit, ReadGuard, Session,
 };
+use futures_util::TryFutureExt;
 
 use self::nesting::Wanted;
 use super::session::{self, Options};
+use super::timeout::Timeout;
 use crate::arguments::Program;
 use crate::context::Context;
 use crate::error::{Failure, NOT_ACQUIRED, Result};
@@ -31,9 +33,6 @@ pub const HAND_OVER: &str = "hand over to session ";
 
 /// Timeout for cleanup after the server has already failed to respond.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// Minimum time allowed for the server's first response, however short `--timeout` is.
-const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 
 /// The guard of any kind of hold.
 pub enum Held {
@@ -112,6 +111,7 @@ pub struct Holding<'a> {
     /// Registered from the start, so that no signal is missed between two steps.
     signals: &'a mut Signals,
     grace: Duration,
+    timeout: Timeout,
 }
 
 fn is_denied(error: &Error) -> bool {
@@ -122,12 +122,9 @@ fn is_denied(error: &Error) -> bool {
 }
 
 /// Explains a denied session: permission on a lock's keys does not cover the session's own key.
-fn explain_open_error(error: Error, options: &Options) -> Failure {
+fn explain_open_error(error: Error) -> Failure {
     let is_denied = is_denied(&error);
     let mut failure = Failure::from(error);
-    if failure.is_transient && options.timeout.is_some() {
-        failure.code = NOT_ACQUIRED;
-    }
     if is_denied {
         failure.text.push_str(
             ": the user needs permission for both the lock keys and the session keys. Grant both with `batonctl role \
@@ -135,6 +132,15 @@ fn explain_open_error(error: Error, options: &Options) -> Failure {
         );
     }
     failure
+}
+
+/// Gives an outage during `--timeout` the exit code of a timeout, without blaming a holder.
+fn not_acquired_in_outage(failure: Failure, words: Wording, name: &str) -> Failure {
+    let what = format!(
+        "{} {name:?} was not acquired, because the cluster is unavailable",
+        words.what
+    );
+    failure.about(&what).with_code(NOT_ACQUIRED)
 }
 
 impl<'a> Holding<'a> {
@@ -147,22 +153,14 @@ impl<'a> Holding<'a> {
         command: &[OsString],
         signals: &'a mut Signals,
     ) -> Result<Self> {
-        let session = options.open(context, command);
-        let limit = options.timeout.map(|timeout| timeout.max(OPEN_TIMEOUT_MIN));
-        let opening = async {
-            match limit {
-                Some(limit) => tokio::time::timeout(limit, session).await,
-                None => Ok(session.await),
-            }
-        };
+        let timeout = Timeout::start(options.timeout);
+        let opening = options.open(context, command).map_err(explain_open_error);
         let session = tokio::select! {
-            session = opening => match session {
-                Ok(session) => session.map_err(|error| explain_open_error(error, options))?,
-                Err(_) => return Err(Failure::new(NOT_ACQUIRED, format!(
-                    "{} {name:?} was not acquired within {}: no server responded",
-                    words.what,
-                    go::duration(limit.unwrap_or_default()),
-                ))),
+            session = timeout.prepare(opening) => match session {
+                Err(failure) if failure.is_transient && options.timeout.is_some() => {
+                    return Err(not_acquired_in_outage(failure, words, name));
+                }
+                session => session?,
             },
             signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
         };
@@ -188,6 +186,7 @@ impl<'a> Holding<'a> {
             },
             signals,
             grace,
+            timeout,
         })
     }
 

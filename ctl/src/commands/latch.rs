@@ -8,7 +8,7 @@ use baton_recipes::CountdownLatch;
 use baton_recipes_core::latch;
 use clap::{Args, Subcommand};
 
-use super::timeout::{seconds, within};
+use super::timeout::{Timeout, seconds};
 use crate::context::Context;
 use crate::error::{Failure, NOT_ACQUIRED, Result};
 use crate::output::{self, json_line};
@@ -118,7 +118,9 @@ impl Latch {
             Self::Wait { which, timeout } => {
                 let latch = which.latch(context)?;
                 let failed = format!("latch {:?} was not opened", which.name);
-                within(timeout, latch.wait(), &failed).await
+                Timeout::start(timeout)
+                    .wait(context, latch.wait(), &failed)
+                    .await
             }
             Self::Status { which } => {
                 let missing = which.latch(context)?.missing().await?;

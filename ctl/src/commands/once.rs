@@ -14,11 +14,11 @@ use tokio::io::{AsyncReadExt, copy, sink};
 use tokio::net::unix::pipe;
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
 
 use super::hold::nesting::{self, Wanted};
 use super::inspect::Kind;
-use super::session::{Options, close, with_session};
+use super::session::{Options, close_after, with_session};
+use super::timeout::{Timeout, timed_out};
 use super::{text, verbs};
 use crate::arguments::name_and_command;
 use crate::context::Context;
@@ -135,6 +135,7 @@ pub async fn status(context: &Context, name: &str) -> Result<()> {
 #[derive(Default)]
 struct Start {
     has_started: Cell<bool>,
+    has_timed_out: Cell<bool>,
     notify: Notify,
 }
 
@@ -150,18 +151,17 @@ impl Run {
         }
         let name = text(name)?;
         let mut terminations = Signals::new(true)?;
-        let limit = self.options.timeout.filter(|limit| !limit.is_zero());
-        let until = limit.map(|limit| Instant::now() + limit);
+        let limit = Timeout::start(self.options.timeout);
         let start = Start::default();
         let done = loop {
             let session = tokio::select! {
-                session = self.options.open(context, command) => session?,
+                session = limit.prepare(self.options.open(context, command)) => session?,
                 signal = terminations.end() => return Err(Failure::silent(exit_code_for(signal))),
             };
             let done = match session.run_once(name) {
                 Ok(once) => {
                     let waiting =
-                        self.wait(&session, &once, command, &mut terminations, until, &start);
+                        self.wait(&session, &once, command, &mut terminations, limit, &start);
                     let wait = nesting::Wait {
                         context,
                         session: session.id(),
@@ -183,7 +183,13 @@ impl Run {
                 }
                 Err(error) => Err(error.into()),
             };
-            close(context, session).await;
+            let done = match done {
+                Err(failure) if start.has_timed_out.get() => {
+                    Err(timed_out(context, failure.text).await)
+                }
+                done => done,
+            };
+            close_after(context, session, &done).await;
             // If the session was lost before the command started, keep waiting with a new session.
             match done {
                 Err(failure) if failure.code == LOST && !start.has_started.get() => {}
@@ -204,7 +210,7 @@ impl Run {
         once: &RunOnce,
         command: &[OsString],
         terminations: &mut Signals,
-        until: Option<Instant>,
+        limit: Timeout,
         start: &Start,
     ) -> Result<Bytes> {
         let has_started = &start.has_started;
@@ -230,7 +236,7 @@ impl Run {
         };
         let mut done = std::pin::pin!(done);
         let timeout = async {
-            match until {
+            match limit.deadline() {
                 Some(until) => tokio::time::sleep_until(until).await,
                 None => std::future::pending().await,
             }
@@ -250,6 +256,7 @@ impl Run {
                     return Err(Failure::silent(exit_code_for(signal)));
                 },
                 () = &mut timeout, if !has_started.get() => if !has_started.get() {
+                    start.has_timed_out.set(true);
                     return Err(Failure::new(NOT_ACQUIRED, format!(
                         "{:?} did not complete within {}",
                         once.name(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use baton_recipes::{Error, Session, SessionBuilder};
 use clap::Args;
 
-use super::timeout::seconds;
+use super::timeout::{ALLOWANCE, seconds};
 use crate::context::Context;
 use crate::error::{Failure, Result};
 use crate::go::{self, rounded};
@@ -106,6 +106,16 @@ pub async fn with_session<T>(
 /// Closes a session. If the server does not respond, the lease expires.
 pub async fn close(context: &Context, session: Session) {
     let _ = tokio::time::timeout(context.flags.command_timeout, session.close()).await;
+}
+
+/// Closes a session after its work, but only briefly if that has met an outage.
+pub async fn close_after<T>(context: &Context, session: Session, work: &Result<T>) {
+    match work {
+        Err(failure) if failure.is_transient => {
+            let _ = tokio::time::timeout(ALLOWANCE / 2, session.close()).await;
+        }
+        _ => close(context, session).await,
+    }
 }
 
 /// Returns the default session label, such as `alice@web1 pid 4711: ./report.sh`.

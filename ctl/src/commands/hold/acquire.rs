@@ -5,7 +5,7 @@ use std::time::Duration;
 use baton_recipes::{Acquire, Error, Hold, Leadership, Position};
 use tokio::sync::oneshot;
 
-use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied, nesting};
+use super::{CLEANUP_TIMEOUT, Held, Holding, is_denied, nesting, not_acquired_in_outage};
 use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::go;
 use crate::output::word;
@@ -43,8 +43,10 @@ impl<'a> Holding<'a> {
         mut acquire: Acquire<G>,
         mut position: oneshot::Receiver<Position>,
     ) -> Result<Held> {
-        if let Some(timeout) = self.options.timeout {
-            acquire = acquire.timeout(timeout);
+        if let Some(deadline) = self.timeout.deadline() {
+            acquire = acquire.deadline(deadline);
+        } else if self.options.never_waits() {
+            acquire = acquire.timeout(Duration::ZERO);
         }
         let mut state = self.session.state();
         let mut in_jeopardy = false;
@@ -64,7 +66,8 @@ impl<'a> Holding<'a> {
                 biased;
                 held = &mut acquiring => return match held {
                     Ok(held) => Ok(self.report_acquired(held.into())),
-                    Err(Error::TimedOut(waited)) => {
+                    Err(Error::TimedOut(_)) => {
+                        let waited = self.options.timeout.unwrap_or_default();
                         let blockers = self.blockers().await.unwrap_or_default();
                         self.close().await;
                         Err(Failure::new(NOT_ACQUIRED, format!(
@@ -150,8 +153,7 @@ impl<'a> Holding<'a> {
         ))
     }
 
-    /// Closes the session after an error. An outage during `--timeout` has the exit code of a
-    /// timeout, but does not blame a holder.
+    /// Closes the session after an error.
     async fn give_up(&self, failure: Failure) -> Failure {
         if !failure.is_transient {
             self.close().await;
@@ -161,11 +163,7 @@ impl<'a> Holding<'a> {
         if failure.code == LOST || self.options.timeout.is_none() {
             return failure;
         }
-        let what = format!(
-            "{} {:?} was not acquired, because the cluster is unavailable",
-            self.words.what, self.name
-        );
-        failure.about(&what).with_code(NOT_ACQUIRED)
+        not_acquired_in_outage(failure, self.words, self.name)
     }
 
     fn nested_wait(&self) -> nesting::Wait<'a> {

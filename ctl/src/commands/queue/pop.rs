@@ -8,8 +8,8 @@ use clap::Args;
 use tokio::time::timeout;
 
 use super::command::{COMPLETED, JobCommand, Overrides, RETURNED, describe, failure};
-use crate::commands::session::{Options, close};
-use crate::commands::timeout::within;
+use crate::commands::session::{Options, close_after};
+use crate::commands::timeout::Timeout;
 use crate::context::Context;
 use crate::error::{Failure, LOST, NOT_ACQUIRED, Result};
 use crate::output;
@@ -52,16 +52,24 @@ pub struct Pop {
 impl Pop {
     pub async fn run(self, context: &Context) -> Result<()> {
         let mut signals = Signals::new(!self.command.is_empty())?;
-        let session = self.options.open(context, &self.command).await?;
-        let done = self.pop(context, &session, &mut signals).await;
-        close(context, session).await;
+        let limit = Timeout::start(self.options.timeout);
+        let opening = self.options.open(context, &self.command);
+        let session = limit.prepare(opening).await?;
+        let done = self.pop(context, &session, limit, &mut signals).await;
+        close_after(context, session, &done).await;
         done
     }
 
-    async fn pop(&self, context: &Context, session: &Session, signals: &mut Signals) -> Result<()> {
+    async fn pop(
+        &self,
+        context: &Context,
+        session: &Session,
+        limit: Timeout,
+        signals: &mut Signals,
+    ) -> Result<()> {
         let command = JobCommand::new(&self.command, session, &self.options)?;
         let job = tokio::select! {
-            job = self.wait(session) => job?,
+            job = self.wait(context, session, limit) => job?,
             signal = signals.end() => return Err(Failure::silent(exit_code_for(signal))),
         };
         if self.command.is_empty() {
@@ -101,7 +109,7 @@ impl Pop {
         })
     }
 
-    async fn wait(&self, session: &Session) -> Result<Job> {
+    async fn wait(&self, context: &Context, session: &Session, limit: Timeout) -> Result<Job> {
         let queue = self.overrides.queue(session, &self.name)?;
         if self.only_try || self.options.never_waits() {
             let none = || {
@@ -113,7 +121,7 @@ impl Pop {
             return queue.try_pop().await?.ok_or_else(none);
         }
         let none = format!("queue {:?} had no available job", self.name);
-        within(self.options.timeout, queue.pop(), &none).await
+        limit.wait(context, queue.pop(), &none).await
     }
 }
 

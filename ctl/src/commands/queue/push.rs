@@ -10,7 +10,7 @@ use clap::{Args, ValueEnum, value_parser};
 
 use super::wait::print_output;
 use crate::commands::session::with_session;
-use crate::commands::timeout::{positive, seconds};
+use crate::commands::timeout::{Timeout, positive, seconds};
 use crate::context::Context;
 use crate::error::{Failure, INVALID_INPUT, Result, unreadable_stdin};
 use crate::lines::lines;
@@ -94,7 +94,8 @@ fn header(text: &str) -> std::result::Result<(String, String), &'static str> {
 impl Push {
     pub async fn run(self, context: &Context) -> Result<()> {
         let view = QueueView::new(&context.client, &self.name)?;
-        if self.wait && view.policy().await?.completed_retention.is_none() {
+        let policy = Timeout::start(self.timeout).prepare(view.policy());
+        if self.wait && policy.await?.completed_retention.is_none() {
             return Err(Failure::error(format!(
                 "--wait needs completed jobs, which queue {:?} does not retain: set --completed-retention with `batonctl queue \
                  policy`. No job was pushed",

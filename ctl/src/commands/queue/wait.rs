@@ -7,9 +7,9 @@ use baton_recipes::{JobId, QueueView, WaitError};
 use clap::Args;
 
 use super::require_job_options;
-use crate::commands::timeout::seconds;
+use crate::commands::timeout::{Timeout, seconds, timed_out};
 use crate::context::Context;
-use crate::error::{Failure, NOT_ACQUIRED, Result};
+use crate::error::{Failure, Result};
 use crate::output::{self, json_line};
 
 /// Wait until a job has completed, and print its output
@@ -32,7 +32,8 @@ impl Wait {
     pub async fn run(self, context: &Context) -> Result<()> {
         let queue = QueueView::new(&context.client, &self.name)?;
         // The wait itself would retry an unreachable endpoint forever.
-        require_job_options(context, "`queue wait`").await?;
+        let check = require_job_options(context, "`queue wait`");
+        Timeout::start(self.timeout).prepare(check).await?;
         print_output(context, &queue, &self.job, self.timeout).await
     }
 }
@@ -45,11 +46,14 @@ pub async fn print_output(
     timeout: Option<Duration>,
 ) -> Result<()> {
     let output = queue.wait(job, timeout.unwrap_or(Duration::MAX)).await;
-    let output = output.map_err(|error| match error {
-        WaitError::Other(error) => error.into(),
-        WaitError::TimedOut(..) => Failure::new(NOT_ACQUIRED, error.to_string()),
-        error => Failure::error(output::on_one_line(&error.to_string())),
-    })?;
+    let output = match output {
+        Ok(output) => output,
+        Err(WaitError::Other(error)) => return Err(error.into()),
+        Err(error @ WaitError::TimedOut(..)) => {
+            return Err(timed_out(context, error.to_string()).await);
+        }
+        Err(error) => return Err(Failure::error(output::on_one_line(&error.to_string()))),
+    };
     if context.output.is_json() {
         return json_line(|json| {
             json.object(|json| {

@@ -7,7 +7,7 @@ use baton_recipes::{Error, ShardGroup};
 use clap::Args;
 
 use super::{Shards, explain};
-use crate::commands::timeout::{seconds, within};
+use crate::commands::timeout::{Timeout, seconds};
 use crate::context::Context;
 use crate::error::Result;
 use crate::output::{self, Object, json_line};
@@ -74,7 +74,9 @@ impl Drain {
         let is_member = group.drain(worker).await.map_err(explain)?;
         if self.wait {
             let failed = format!("worker {worker:?} did not hand off its shards");
-            within(self.timeout, handed_off(&group, worker), &failed).await?;
+            Timeout::start(self.timeout)
+                .wait(context, handed_off(&group, worker), &failed)
+                .await?;
         }
         let state = if self.wait { "drained" } else { "draining" };
         self.target.print(context, true, state, is_member)
