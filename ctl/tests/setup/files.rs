@@ -97,6 +97,15 @@ async fn the_key_of_another_ca_renews_nothing() {
 
 #[tokio::test]
 #[ignore = "needs openssl"]
+async fn generated_keys_are_on_the_fast_curve() {
+    let script = "batonctl cluster init ::1; cd baton-cluster
+        openssl x509 -text -in ca.crt | grep prime256v1 &&
+            openssl x509 -text -in members/n1/member.pem | grep prime256v1";
+    Workspace::new().ok(script).await;
+}
+
+#[tokio::test]
+#[ignore = "needs openssl"]
 async fn a_renewed_certificate_passes_strict_verification() {
     let script = "batonctl cluster init --san lb.example ::1; batonctl cert renew; cd baton-cluster
         openssl verify -x509_strict -purpose sslserver -verify_ip ::1 -verify_hostname lb.example \

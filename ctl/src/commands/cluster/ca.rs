@@ -44,7 +44,7 @@ impl Ca {
 
     /// Generates a CA, and saves `bundle` with its certificate. The key comes last, so that it never lacks a certificate.
     fn generate(directory: &Path, key_file: &str, bundle: &str) -> Result<()> {
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         let certificate = ca_params(&key).self_signed(&key)?.pem();
         files::write(
             &directory.join(CA_FILE),
@@ -152,9 +152,14 @@ impl Ca {
             print_stderr(format_args!("Warning: {problem}"));
         }
         params.not_after = params.not_after.min(expiry);
-        let key = KeyPair::generate()?;
+        let key = new_key()?;
         Ok(params.signed_by(&key, &self.issuer)?.pem() + &key.serialize_pem())
     }
+}
+
+/// rcgen defaults to P-384, whose handshakes are too slow for a failover of many clients.
+fn new_key() -> Result<KeyPair> {
+    Ok(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?)
 }
 
 /// Splits a bundle into parts with at most one certificate each.

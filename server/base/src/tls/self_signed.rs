@@ -41,7 +41,8 @@ fn generate(wanted: &SelfSigned) -> Result<(String, String), rcgen::Error> {
     params.not_before = ASN1Time::now().to_datetime();
     params.not_after = params.not_before + YEAR * u32::from(wanted.years.min(YEARS_MAX));
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-    let key = rcgen::KeyPair::generate()?;
+    // rcgen defaults to P-384, whose handshakes are too slow for a failover of many clients.
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let certificate = params.self_signed(&key)?;
     Ok((certificate.pem(), key.serialize_pem()))
 }
@@ -68,5 +69,13 @@ mod tests {
             years: u16::MAX,
         };
         generate(&wanted).unwrap();
+    }
+
+    #[test]
+    fn the_key_is_on_the_fast_curve() {
+        let hosts = vec!["localhost".to_owned()];
+        let (_, key) = generate(&SelfSigned { hosts, years: 1 }).unwrap();
+        let key = rcgen::KeyPair::from_pem(&key).unwrap();
+        assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256);
     }
 }
