@@ -75,7 +75,8 @@ pub struct Flags {
     #[arg(long, global = true, default_value = "5s", value_parser = go::parse_duration, help_heading = CONNECTION)]
     pub command_timeout: Duration,
 
-    /// Exit with this code if the cluster is unavailable, so that a script can tell an outage from a held lock
+    /// Exit with this code if the cluster is unavailable, so that a script can tell an outage from
+    /// a held lock
     #[arg(long, global = true, hide = true, value_name = "CODE", value_parser = clap::value_parser!(u8).range(1..), help_heading = OUTPUT)]
     pub outage_exit_code: Option<u8>,
 

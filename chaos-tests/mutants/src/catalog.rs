@@ -196,8 +196,10 @@ mutants! {
     FoundersStranded = "founders-stranded",
     /// A copy joins the cluster that its data lists, although its flags name only other hosts.
     CopyJoinsOriginal = "copy-joins-original",
-    /// A copy of the files votes whatever logs its peers have reported. An outdated one then drops acknowledged writes.
+    /// A copy of the files votes whatever logs its peers have reported. An outdated one then drops
+    /// acknowledged writes.
     CopyIgnoresFloor = "copy-ignores-floor",
-    /// A new leader never announces the leases that it has inherited. Frequent leader changes keep an abandoned one for ever.
+    /// A new leader never announces the leases that it has inherited. Frequent leader changes keep
+    /// an abandoned one for ever.
     FailoverRestartsTtl = "failover-restarts-ttl",
 }

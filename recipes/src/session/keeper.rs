@@ -125,7 +125,8 @@ impl Keeper {
         for reply in waiting {
             let _ = reply.send(result.clone());
         }
-        // Until this task ends, the session's holds keep releasing, and later requests wait for them.
+        // Until this task ends, the session's holds keep releasing, and later requests wait for
+        // them.
         if matches!(&result, Err(Error::Client(error)) if is_transient(error)) {
             revoke_after_outage(self.shared.client.clone(), self.shared.id.0).await;
         }

@@ -6,7 +6,8 @@ use baton_proto::peer::{JoinResponse, MembersResponse};
 
 use crate::decision::{Action, Cluster, Disk, Evidence, Listing, Mode, Peers, decide};
 
-/// Returns the most reliable of the peers' member lists. A peer that was emptied too has an empty one.
+/// Returns the most reliable of the peers' member lists. A peer that was emptied too has an empty
+/// one.
 pub fn best<'a>(lists: impl Iterator<Item = &'a MembersResponse>) -> Option<&'a MembersResponse> {
     lists.max_by_key(|it| (!it.members.is_empty(), !it.may_be_old, it.members.len()))
 }

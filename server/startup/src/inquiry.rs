@@ -182,8 +182,8 @@ impl Inquiry {
     /// Returns the position that a member which starts with a copy of its files must reach.
     ///
     /// The copy may lack entries and votes that the member had acknowledged. Until it has caught
-    /// up, it therefore follows no leader of an earlier term, and votes for no shorter log, not even
-    /// for its own.
+    /// up, it therefore follows no leader of an earlier term, and votes for no shorter log, not
+    /// even for its own.
     pub fn floor(&self) -> Option<Position> {
         let is_copy = matches!(self.evidence.disk, Disk::Copied | Disk::Relocated);
         let applies = is_copy && self.action == Action::Serve && !self.evidence.ignores_peers;

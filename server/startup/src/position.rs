@@ -2,7 +2,8 @@
 
 use baton_proto::log::LogId;
 
-/// The ID of a log's last entry, in the order of Raft's election rule. An empty log has the default.
+/// The ID of a log's last entry, in the order of Raft's election rule. An empty log has the
+/// default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     /// 0 if no leader wrote the entry, because it derives from the flags or from a backup.

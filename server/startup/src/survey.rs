@@ -94,9 +94,10 @@ impl Survey {
         has_quorum(cluster) || 2 * running.count() > voters().count()
     }
 
-    /// Whether a running cluster has gone on without a member whose log ends at `last_log`: a forced
-    /// member has declared it lost, or outdated copies have rolled its admission back. A sole member
-    /// that does not know it is more likely to be wrong, and stops when this one dials it.
+    /// Whether a running cluster has gone on without a member whose log ends at `last_log`: a
+    /// forced member has declared it lost, or outdated copies have rolled its admission back. A
+    /// sole member that does not know it is more likely to be wrong, and stops when this one dials
+    /// it.
     pub fn has_dropped(&self, cluster_id: u64, member_id: u64, last_log: Option<Position>) -> bool {
         let is_unlisted = |it: &MembersResponse| {
             has_quorum(it) && it.members.len() > 1 && it.members.iter().all(|it| it.id != member_id)

@@ -574,8 +574,9 @@ async fn the_state_store_is_rewritten_after_a_failed_fsync() -> Result {
     Ok(())
 }
 
-/// Mounts a file system at `$1` that another file nearly fills, and runs a command twice, deleting that file in between. The first
-/// exit status goes to the file `$2`. The mount is private to the process. Exits with 77 if mounting is not permitted.
+/// Mounts a file system at `$1` that another file nearly fills, and runs a command twice, deleting
+/// that file in between. The first exit status goes to the file `$2`. The mount is private to the
+/// process. Exits with 77 if mounting is not permitted.
 const RUN_TWICE_ON_SMALL_DISK: &str = r#"
     mount -t tmpfs -o size=128m none "$1" || exit 77
     head -c 112m /dev/zero >"$1/other"

@@ -183,7 +183,8 @@ fn the_lease_clock_stops_while_the_leader_has_no_quorum() {
     });
 }
 
-/// Grants a lease, causes `change` every `period`, and asserts that the lease ends within its bound.
+/// Grants a lease, causes `change` every `period`, and asserts that the lease ends within its
+/// bound.
 async fn expires_despite(cluster: &Cluster, period: Duration, change: impl AsyncFn(u64)) {
     let (start, ttl) = (Instant::now(), 3 * TTL);
     let id = Lease::with_ttl(cluster, ttl).await.id;

@@ -1,4 +1,5 @@
-//! A careless operator, who runs a cluster whose members start through the server's own start-up code.
+//! A careless operator, who runs a cluster whose members start through the server's own start-up
+//! code.
 //!
 //! The operator causes the plan's incidents one after another, and one of them is an
 //! [overlap](overlap) of two. After each, it heals the network and starts all members, and the

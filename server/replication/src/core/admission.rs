@@ -1,5 +1,5 @@
-//! Admission control: rejects writes before they are proposed if they would exceed the storage quota, the memory limit or the
-//! free disk space.
+//! Admission control: rejects writes before they are proposed if they would exceed the storage
+//! quota, the memory limit or the free disk space.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The bytes of bulk writes for which the volumes have room.
 //!
-//! Every write reaches all volumes, so a member also respects the budgets of a quorum of the voters.
-//! As with overload, a minority cannot stop the cluster.
+//! Every write reaches all volumes, so a member also respects the budgets of a quorum of the
+//! voters. As with overload, a minority cannot stop the cluster.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

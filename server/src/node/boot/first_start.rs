@@ -1,4 +1,5 @@
-//! Gathers the evidence for the [decision](Round::decide) of a member that has neither data nor autopilot.
+//! Gathers the evidence for the [decision](Round::decide) of a member that has neither data nor
+//! autopilot.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Member startup: [decides](batond_startup) under which identity to start, opens the WAL and the state store, and binds the peer port.
+//! Member startup: [decides](batond_startup) under which identity to start, opens the WAL and the
+//! state store, and binds the peer port.
 
 mod advice;
 mod autopilot;

@@ -245,7 +245,8 @@ impl World {
         Ok(None)
     }
 
-    /// Dials a member. Without a leader, also asks a host in the flags whether it has gone on alone.
+    /// Dials a member. Without a leader, also asks a host in the flags whether it has gone on
+    /// alone.
     pub fn patrol(&mut self, from: Host, to: Host) {
         self.dial(from, to);
         let (Some(own), Some(other)) = (self.machines[from].running(), self.machines[to].running())

@@ -1,4 +1,5 @@
-//! Refuses to start when a security or recovery setting would be ignored because it is misspelled or misplaced.
+//! Refuses to start when a security or recovery setting would be ignored because it is misspelled
+//! or misplaced.
 //!
 //! Other unknown keys and variables only cause a warning, as in etcd. So does an ignored security setting that would change
 //! nothing, such as the obsolete `ca-file` next to `trusted-ca-file`.

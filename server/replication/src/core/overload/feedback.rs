@@ -2,8 +2,8 @@
 //!
 //! All members write to one Raft log, so work through one member delays locks through another. The
 //! members therefore exchange their loads in health probes. Each applies its own window, or the one
-//! that a quorum of the voters calls for if that is narrower. A minority cannot throttle the cluster,
-//! because its delay may come from its own link or disk.
+//! that a quorum of the voters calls for if that is narrower. A minority cannot throttle the
+//! cluster, because its delay may come from its own link or disk.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

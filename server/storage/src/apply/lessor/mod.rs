@@ -7,8 +7,8 @@
 //!
 //! *Quiet* leases are the exception. The leader announces their remaining time in the log, and the
 //! next leader continues from there. If a quiet lease is renewed after all, the leader commits a
-//! retraction before it acknowledges the renewal. So a lease that is renewed in time costs no entry.
-//! A retraction waits behind bulk writes, and load is also what makes renewals late. A lease
+//! retraction before it acknowledges the renewal. So a lease that is renewed in time costs no
+//! entry. A retraction waits behind bulk writes, and load is also what makes renewals late. A lease
 //! therefore becomes quiet only if
 //!
 //! - it has gone unrenewed for 40% of its TTL, and is long or has not been renewed in this term; or
