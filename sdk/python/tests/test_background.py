@@ -7,7 +7,7 @@ import pytest
 from support import PATIENCE, await_line, background, dead_endpoint, eventually
 
 import baton
-from baton._core.session import Entry
+from baton._core.hold import Entry
 from baton._core.transport import Transport
 
 

@@ -10,8 +10,8 @@ from ..errors import Busy, Closed, Invalid, Lost
 from ..hooks import Operation, Outcome
 from . import wire
 from .engine import Engine, EngineRef
-from .session import ALLOWANCE, Entry
-from .timing import Interrupted
+from .hold import Entry
+from .timing import ALLOWANCE, Interrupted
 from .wire import Json
 from .work import Work
 
@@ -110,7 +110,7 @@ class Claimant:
         began = self._began or ticket.requested
         entry = await engine.acquire(self.body, timeout, stop, parent, ticket.enclosure(), began)
         if self._max_hold:
-            entry.session.limit_hold(entry, str(self), self._max_hold)
+            entry.limit_hold(str(self), self._max_hold)
         return entry
 
     async def _observe(self, engine: Engine, ticket: Ticket, timeout: float | None) -> Entry:
@@ -135,7 +135,7 @@ class Claimant:
         if entry.is_suspended():
             engine = self.engine()
             try:
-                await entry.session.confirm(entry, math.inf, engine.stopping)
+                await entry.confirm(math.inf, engine.stopping)
             except Interrupted:
                 entry.lose(Lost("the client is closing, so the hold is not resumed", "SUSPENDED"))
             else:
@@ -167,7 +167,7 @@ class Claimant:
         cause = sys.exc_info()[1] if raised is None else raised
         try:
             if last:
-                await entry.session.release(entry, None if cause is None or isinstance(cause, Exception) else ALLOWANCE)
+                await entry.release(None if cause is None or isinstance(cause, Exception) else ALLOWANCE)
         finally:
             if last:
                 _end_hold(engine, entry, raised)

@@ -14,11 +14,12 @@ from ..records import Health, SessionState
 from . import wire
 from .call_order import CallOrder
 from .config import Config, default_label
+from .hold import UNENCLOSED, Enclosure, Entry, Tenure
 from .log import log
 from .observers import Observers
 from .pacing import Pacer
-from .session import ALLOWANCE, CLEANUP_TIMEOUT, UNENCLOSED, Enclosure, Entry, Session, Tenure
-from .timing import Interrupted, Signal, backoff, now, wait_any, wait_for_io
+from .session import CLEANUP_TIMEOUT, Session
+from .timing import ALLOWANCE, Interrupted, Signal, backoff, now, wait_any, wait_for_io
 from .transport import Request, Transport, request_id
 from .wire import Json
 from .work import Work, open_blocks
@@ -263,7 +264,7 @@ class Engine:
                 request = {**body, "no_wait": timeout == 0}
                 if parent and parent.session is session:
                     request["parent"] = str(parent.id)
-                if not await session.join(entry, request, deadline, latest, stop):
+                if not await entry.join(request, deadline, latest, stop):
                     # The cluster has responded, so the call timeout starts again.
                     deadline = call_deadline()
                     continue
@@ -272,7 +273,7 @@ class Engine:
                 entry.check()
                 if entry.granted.is_set() and not stop.is_set():
                     if kind in _QUEUED and period.loss:
-                        await session.confirm(entry, latest if queued else deadline, stop)
+                        await entry.confirm(latest if queued else deadline, stop)
                     elif kind in _QUEUED:
                         entry.bind(period)
                     keep = True
@@ -299,7 +300,7 @@ class Engine:
             finally:
                 if entry and not keep:
                     previous = entry
-                    await entry.session.release(entry, min(patience, latest - now()))
+                    await entry.release(min(patience, latest - now()))
             enclosure.check()
             if timed_out and not stop.is_set():
                 # The resource may have become free without the client hearing of it.

@@ -1,4 +1,4 @@
-"""A client-renewed session, and the holds and job claims that depend on it."""
+"""The state machine of a client-renewed session."""
 
 from __future__ import annotations
 
@@ -8,290 +8,29 @@ import functools
 import itertools
 import math
 import os
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
 from typing import Any
 
-from ..errors import BatonError, Busy, Closed, Conflict, Invalid, Lost, Unavailable, Unsupported
-from ..hooks import Completion
+from ..errors import BatonError, Closed, Lost, Unavailable
 from ..records import SessionState
 from . import wire
 from .config import Config
+from .hold import Entry, Period, Tenure
 from .log import log
 from .supervisor import supervise
-from .timing import Interrupted, Signal, backoff, now, wait_any
+from .timing import CLOCK_INTERVAL, Interrupted, Signal, backoff, now, wait_any
 from .transport import ATTEMPT_TIMEOUT, KEEPALIVE, Request, Transport, request_id
 from .wire import Json
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
 
-# The time beyond its timeout that an acquisition has for the cluster's responses.
-ALLOWANCE = 1.0
 # The timeout of the last calls of a closing client or a stopping worker.
 CLEANUP_TIMEOUT = 4.0
-# The loop's timers stop while the system is suspended, so the deadline is compared with the clock at least this often.
-_CLOCK_INTERVAL = 1.0
 # How long the watch waits for a renewal after a failover. If all clients of a failed member reopened their streams at
 # once, the TLS handshakes would make their renewals time out.
 _WATCH_DEFERRAL = 3.0
 # Consecutive restarts of one task, which take 3 to 6 s, after which the session ends.
 _MAX_RESTARTS = 9
-
-
-class Period:
-    """A time in which a session is live without interruption. It ends with a suspension or a loss."""
-
-    def __init__(self) -> None:
-        # Set by the first thread that sees the deadline pass. `ended` follows on the event loop.
-        self.loss: Lost | None = None
-        self.ended = Signal()
-
-
-class Tenure:
-    """Something that lasts at most as long as its session. `error` and `check` may be called from any thread."""
-
-    def __init__(self, session: Session) -> None:
-        self.session = session
-        self.token = 0
-        self.lost = Signal()
-        self.ended = False
-        # Unlike `lost`, does not fire for a dismissal.
-        self.forfeited = Signal()
-        # Unlike `lost`, does not fire for a suspension that can be undone.
-        self.stopped = Signal()
-        # None for a waiter or a registration, which a suspension does not affect.
-        self.period: Period | None = None
-        self._enclosure = UNENCLOSED
-        self._error: Lost | None = None
-        self._loss: Lost | None = None
-        # The end of the maximum hold time or of the job's time limit, and the loss that follows.
-        self.expiry = math.inf
-        self._overdue: Lost | None = None
-        self._slack = 0.0
-
-    def limit(self, seconds: float, overdue: Lost, *, slack: float = 0) -> None:
-        """Sets the expiry. For `slack` seconds after it, the owner can still postpone it or call `lose`."""
-        self._overdue, self.expiry, self._slack = overdue, now() + seconds, slack
-
-    def depend_on(self, tenures: Collection[Tenure]) -> None:
-        # Watching makes a reference cycle, which would leave every hold to the garbage collector.
-        if tenures:
-            self._enclosure = Enclosure(tenures)
-            self._enclosure.watch(self.lose)
-
-    def bind(self, period: Period) -> None:
-        """Makes the tenure valid only until the period ends."""
-        self.period = period
-        period.ended._subscribe(self.signal_loss)
-
-    def signal_loss(self) -> None:
-        if not self.ended and (error := self.loss()):
-            self.lose(error)
-
-    def lose(self, error: Lost) -> None:
-        self._loss = self._loss or error
-        self.dismiss(error)
-        if not self.session.inherited:
-            self.forfeited._set()
-
-    def dismiss(self, error: Lost) -> None:
-        """Tells the work to stop. The tenure is still held, so nested holds are unaffected."""
-        if self._error is None:
-            self._error = error
-            if self.session.inherited:
-                # The subscribers belong to the parent's event loop.
-                self.lost._callbacks.clear()
-                self.stopped._callbacks.clear()
-            self.lost._set()
-            self.stopped._set()
-
-    def loss(self) -> Lost | None:
-        return self._final_loss() or (self.period.loss if self.period and not self.ended else None)
-
-    def _final_loss(self) -> Lost | None:
-        if self._loss or self.ended:
-            return self._loss
-        overdue = self._overdue if self._overdue and now() >= self.expiry + self._slack else None
-        return self.session.error() or self._enclosure.loss() or overdue
-
-    def deadline(self) -> float:
-        """Returns when the loss signal fires unless a renewal succeeds."""
-        outer = (tenure.deadline() for tenure in self._enclosure.tenures if not tenure.ended)
-        return min(self.session._deadline, self.expiry, *outer)
-
-    def time_left(self) -> float:
-        try:
-            self.check()
-        except Lost:
-            return 0.0
-        return max(self.deadline() - now(), 0.0)
-
-    def error(self) -> Lost | None:
-        """Returns a new exception for a loss or dismissal that came while the application relied on the tenure."""
-        error = self._error or self.loss()
-        return error and Lost(error.reason, error.code)
-
-    def check(self) -> None:
-        if error := self.error():
-            raise error
-        if self.ended:
-            raise Lost("the hold has been released", "RELEASED")
-
-    def end(self) -> None:
-        """Records that the application's work is over, so that a later loss does not count."""
-        if error := self.loss():
-            self.lose(error)
-        self.ended = True
-        self._enclosure.unwatch()
-        if self.period:
-            self.period.ended._unsubscribe(self.signal_loss)
-
-
-class Enclosure:
-    """The tenures that a hold, candidate or worker depends on. They may belong to other clients."""
-
-    def __init__(self, tenures: Iterable[Tenure]) -> None:
-        # A forked child does not depend on its parent's holds.
-        self.tenures = [tenure for tenure in tenures if not tenure.session.inherited]
-        self._periods = {tenure: tenure.period for tenure in self.tenures}
-        self._notify: Callable[[], None] = lambda: None
-
-    def loss(self) -> Lost | None:
-        for tenure in self.tenures:
-            period = self._periods[tenure]
-            # Nested work stays lost when a hold is resumed.
-            if loss := tenure.loss() or (period.loss if period and period is not tenure.period else None):
-                return Lost(loss.reason, loss.code)
-        return None
-
-    def check(self) -> None:
-        if loss := self.loss():
-            raise loss
-
-    def watch(self, on_loss: Callable[[Lost], object]) -> None:
-        """Calls `on_loss` on the caller's event loop after a loss, until `unwatch`."""
-        loop = asyncio.get_running_loop()
-
-        def notify() -> None:
-            if asyncio.get_running_loop() is not loop:
-                with contextlib.suppress(RuntimeError):  # The loop has been closed.
-                    loop.call_soon_threadsafe(notify)
-            elif loss := self.loss():
-                on_loss(loss)
-
-        self._notify = notify
-        for tenure in self.tenures:
-            tenure.forfeited._subscribe(notify)
-
-    def unwatch(self) -> None:
-        tenures, self.tenures = self.tenures, []
-        for tenure in tenures:
-            tenure.forfeited._unsubscribe(self._notify)
-
-
-UNENCLOSED = Enclosure(())
-
-
-class Entry(Tenure):
-    """A hold or a waiter."""
-
-    def __init__(self, session: Session, hold_id: int) -> None:
-        super().__init__(session)
-        self.id = hold_id
-        self.key = ""
-        self.granted = Signal()
-        self.exceeds_limit = Signal()
-        self.release_requested = Signal()
-        self.draining = False
-        self.updated = Signal()
-        # The body of Acquire.
-        self.body: Json = {}
-        self.needs_release = True
-        self.release_request: Request | None = None
-        self._streamed = False
-        self._warning = ""
-        # Fires when the release begins.
-        self.released = Signal()
-        # Whether a call of this client is ending the hold, or has ended it. The server reports that as a loss.
-        self.surrendered = False
-        self._withheld: Lost | None = None
-        # Whether the client has released the hold under its work, after the maximum hold time or grace period.
-        self.evicted = False
-        # Reports the end of the hold to the hooks.
-        self.completion: Completion | None = None
-        # The asyncio blocks that the loss signal cancels, outermost first.
-        self.blocks: list[Any] = []
-
-    def can_continue(self) -> bool:
-        """Returns whether nothing but a suspension stands in the entry's way."""
-        return not (self.ended or self._error or self._final_loss())
-
-    def is_suspended(self) -> bool:
-        """Returns whether the entry is a hold that is waiting to be resumed."""
-        return bool(self.body and self.can_continue() and self.period and self.period.loss)
-
-    def signal_loss(self) -> None:
-        if self.is_suspended():
-            self.lost._set()
-            self.forfeited._set()
-        else:
-            super().signal_loss()
-
-    def check(self) -> None:
-        super().check()
-        if self.surrendered:
-            raise Lost("the hold is being released", "RELEASED")
-
-    @contextlib.contextmanager
-    def surrender(self, request: Request) -> Iterator[None]:
-        """Encloses a call that ends the hold. The hold stays valid only if the call certainly had no effect."""
-        self.check()
-        self.surrendered = True
-        try:
-            yield
-        except BaseException as error:
-            self.surrendered = False
-            if isinstance(error, Lost):
-                self.lose(error)
-            elif request.in_doubt:
-                self.lose(Lost(f"{request.path} may have ended the hold", "RELEASED"))
-            elif self._withheld:
-                self.lose(self._withheld)
-            raise
-
-    def fences(self) -> list[Entry]:
-        """Returns the holds that a fenced write compares: this one, and its session's unreleased enclosing ones."""
-        outer = (tenure for tenure in self._enclosure.tenures if tenure.session is self.session and not tenure.ended)
-        # A job claim has no key.
-        return [self, *(tenure for tenure in outer if isinstance(tenure, Entry))]
-
-    def merge(self, status: Json, *, streamed: bool) -> None:
-        """Applies a status. Responses and stream events arrive in any order, so the state only moves forward."""
-        # A candidate with a priority gets a new token and key when it is elected.
-        if not self.granted.is_set():
-            self.token = int(status.get("fencing_token", self.token))
-            self.key = status.get("key", self.key)
-        if status.get("state") == "LOST":
-            loss = wire.loss(status.get("lost", {}))
-            self.session.note(loss)
-            if self.surrendered:
-                self._withheld = loss
-            else:
-                self.lose(loss)
-            return
-        if "release_requested" in status:
-            self.release_requested._set()
-        if streamed or not self._streamed:
-            self.draining = bool(status.get("draining"))
-            self.updated._pulse()
-        self._streamed |= streamed
-        if streamed and (warning := status.get("warning", "")) != self._warning:
-            self._warning = warning
-            if warning:
-                log.warning("%s", warning)
-        if status.get("state") == "HELD":
-            self.granted._set()
-        elif status.get("exceeds_limit"):
-            self.exceeds_limit._set()
 
 
 class Session:
@@ -447,7 +186,7 @@ class Session:
             if entry.period is period and not self.error():
                 entry.lose(Lost("the hold was not resumed within the grace period", "RENEWAL_FAILED"))
                 entry.evicted = True
-                await self.release(entry, 0)
+                await entry.release(0)
 
     async def await_verdict(self, deadline: float, *until: Signal) -> None:
         """Waits while the session is suspended."""
@@ -456,45 +195,6 @@ class Session:
                 raise Unavailable(f"the session is suspended: {self._transport.describe_failures()}")
             if any(signal.is_set() for signal in until):
                 raise Interrupted
-
-    async def confirm(self, entry: Entry, deadline: float, stop: Signal) -> None:
-        """Asks the cluster whether a grant has outlasted a suspension, and then binds the entry or raises `Lost`."""
-        failures = 0
-        while entry.can_continue():
-            if stop.is_set():
-                raise Interrupted
-            try:
-                await self.await_verdict(deadline, entry.stopped, stop)
-                period = self.period
-                if not entry.can_continue():
-                    break
-                # The retry of Acquire commits through Raft, so it cannot miss a forced release.
-                request = self._acquire_request(entry, deadline, period.ended, entry.stopped, stop)
-                request.steady = True
-                status = await self._transport.send(request)
-            except Interrupted:
-                continue
-            except BatonError as error:
-                self.note(error)
-                if isinstance(error, Closed) or wire.is_refusal(error):
-                    if entry.can_continue():
-                        entry.lose(Lost(f"cannot confirm the hold: {error}", "RENEWAL_FAILED"))
-                elif now() >= deadline:
-                    raise
-                await wait_any(min(deadline, now() + backoff(failures)), entry.stopped, entry.released, stop)
-                failures += 1
-                continue
-            if not entry.can_continue():
-                break
-            entry.merge(status, streamed=False)
-            if status.get("state") != "HELD" or int(status.get("fencing_token", 0)) != entry.token:
-                entry.lose(Lost("the hold has ended during the suspension", "RELEASED"))
-            elif not period.loss:
-                if entry.period not in (None, period):
-                    entry.lost, entry.forfeited = Signal(), Signal()
-                entry.bind(period)
-                return
-        entry.check()
 
     def note(self, error: BatonError) -> None:
         """Ends the session if a response says that it has expired."""
@@ -514,7 +214,7 @@ class Session:
         for entry in self._entries.values():
             if entry not in kept:
                 entry.needs_release = False
-                self.clean_up(self._release_request(entry))
+                self.clean_up(entry.release_call())
         deadline = now() + timeout
         while self._unreleased and await wait_any(deadline, self._vacated):
             pass
@@ -560,78 +260,6 @@ class Session:
             if any(signal.is_set() for signal in until):
                 raise Interrupted
 
-    def _acquire_request(self, entry: Entry, deadline: float, *until: Signal) -> Request:
-        may_block = "priority" in entry.body
-        return Request("/v1/session/acquire", entry.body, deadline=deadline, until=until, may_block=may_block)
-
-    async def join(self, entry: Entry, body: Json, deadline: float, latest: float, *until: Signal) -> bool:
-        """Sends Acquire. Returns False if the entry's ID is stale."""
-        entry.body = {**body, "session": self.id, "id": str(entry.id)}
-        request = self._acquire_request(entry, deadline, self.ended, *until)
-        request.latest = latest
-        try:
-            entry.merge(await self._transport.send(request), streamed=False)
-        except (Busy, Conflict) as error:
-            # The server has ended the ID, so an earlier attempt that arrives late has no effect either.
-            entry.needs_release = error.reason not in ("BUSY", "STALE_HOLD_ID")
-            if error.reason == "STALE_HOLD_ID":
-                return False
-            raise
-        except Invalid as error:
-            if 'unknown field "priority"' in str(error):
-                raise Unsupported("the server does not support priorities; upgrade batond", "UNSUPPORTED") from None
-            raise
-        except Lost as error:
-            self.note(error)
-            raise
-        return True
-
-    async def release(self, entry: Entry, timeout: float | None = None) -> None:
-        """Ends an entry. Idempotent.
-
-        Waits for the cluster up to `timeout`, by default the command timeout, and only while the session is live.
-        """
-        if entry.ended:
-            return
-        entry.end()
-        if self.inherited:
-            return
-        del self._entries[entry.id]
-        entry.released._set()
-        self._vacated._pulse()
-        if not entry.needs_release or self._transport.closed:
-            return
-        request = entry.release_request = self._release_request(entry)
-        if timeout is not None:
-            request.deadline = now() + timeout
-        self._unreleased[request] = entry.body.get("election", "")
-        loss = None
-        try:
-            if not self.is_live():
-                raise Interrupted
-            response = await self._transport.send(request)
-            loss = wire.loss(response["lost"]) if "lost" in response else None
-        except Lost as error:
-            loss = error
-            self.note(error)
-        except asyncio.CancelledError:
-            delivery = self.clean_up(request)
-            if timeout is None:
-                # The process may be about to exit.
-                await wait_any(now() + ALLOWANCE, delivery, self.period.ended)
-            raise
-        except Exception as error:
-            if not isinstance(error, (BatonError, Interrupted)):
-                log.exception("a release of session %s failed; retrying", self.id)
-            self.clean_up(request)
-            return
-        self._forget_release(request)
-        if loss and not entry.surrendered:
-            entry.lose(loss)
-
-    def _release_request(self, entry: Entry) -> Request:
-        return Request("/v1/session/release", {"session": self.id, "id": str(entry.id)}, until=(self.period.ended,))
-
     def _forget_release(self, request: Request) -> None:
         del self._unreleased[request]
         self._vacated._pulse()
@@ -667,24 +295,6 @@ class Session:
                     log.warning("%s failed for session %s; retrying: %s", request.path, self.id, error)
             await self._expired.wait(backoff(failures))
 
-    def limit_hold(self, entry: Entry, name: str, max_hold: float) -> None:
-        """Signals the loss after the maximum hold time, and releases one stop margin later, even under hung work."""
-        overdue = Lost(f"{name} exceeded its maximum hold time of {max_hold:g} s", "TIME_LIMIT")
-
-        async def enforce() -> None:
-            while now() < entry.expiry:
-                if await wait_any(min(entry.expiry, now() + _CLOCK_INTERVAL), entry.released):
-                    return
-            if not entry.ended:
-                entry.lose(overdue)
-                log.warning("%s, and is released within %g s", overdue, self.stop_margin)
-            if not await entry.released.wait(self.stop_margin):
-                entry.evicted = True
-                await self.release(entry)
-
-        entry.limit(max_hold, overdue)
-        self._run("hold timer", enforce)
-
     async def _keep_deadline(self) -> None:
         """Signals the loss at the deadline, and closes the session once no work relies on it."""
         # The longest delay of this timer since the session was last healthy.
@@ -695,7 +305,7 @@ class Session:
             else:
                 due = self._at_risk if now() < self._at_risk else self._deadline
             self._report_state()
-            due = min(due, now() + _CLOCK_INTERVAL)
+            due = min(due, now() + CLOCK_INTERVAL)
             await wait_any(due, self.ended, self._extended)
             stall = max(stall, now() - due) if now() >= self._at_risk else 0.0
         self.end(error)

@@ -8,10 +8,11 @@ from collections.abc import Callable
 from ..errors import BatonError, Lost, OutcomeUnknown, Unavailable
 from . import wire
 from .engine import Engine
+from .hold import Entry
 from .log import log
-from .session import _CLOCK_INTERVAL, _MAX_RESTARTS, Entry, Session
+from .session import _MAX_RESTARTS, Session
 from .supervisor import supervise
-from .timing import Interrupted, Signal, Slots, backoff, now, wait_any
+from .timing import CLOCK_INTERVAL, Interrupted, Signal, Slots, backoff, now, wait_any
 from .transport import ATTEMPT_TIMEOUT, LONG_POLL, Request
 from .wire import Json
 
@@ -125,7 +126,7 @@ class ShardSync:
             if now() >= self._deadline:
                 for ownership in self._listed.values():
                     ownership.signal_loss()
-            await wait_any(min(self._deadline if now() < self._deadline else math.inf, now() + _CLOCK_INTERVAL))
+            await wait_any(min(self._deadline if now() < self._deadline else math.inf, now() + CLOCK_INTERVAL))
 
     async def _sync(self) -> None:
         session, version, failures, sent = self._session, "0", 0, 0.0

@@ -18,6 +18,10 @@ from .log import log
 
 T = TypeVar("T")
 
+# The time beyond its timeout that an acquisition has for the cluster's responses.
+ALLOWANCE = 1.0
+# The loop's timers stop while the system is suspended, so the deadline is compared with the clock at least this often.
+CLOCK_INTERVAL = 1.0
 # A timer that fires this late means that the event loop was blocked, or waited for the GIL.
 _STALL = 0.05
 # Most waits end long before their deadline, so they share one timer for up to this time.

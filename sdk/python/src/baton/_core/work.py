@@ -8,7 +8,7 @@ import threading
 from collections.abc import Callable
 from contextvars import Context, ContextVar
 
-from .session import UNENCLOSED, Enclosure, Tenure
+from .hold import UNENCLOSED, Enclosure, Tenure
 from .timing import now
 
 # The context, and not the thread, determines nesting: a web framework enters a block on a pooled thread, and then uses

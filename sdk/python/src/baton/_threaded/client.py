@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core.config import Options
-from .._core.session import ALLOWANCE
-from .._core.timing import now
+from .._core.timing import ALLOWANCE, now
 from ..aio._middleware import route
 from ..aio._shards import ShardConfig
 from ..aio._worker import WorkerOptions

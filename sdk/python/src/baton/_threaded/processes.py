@@ -15,7 +15,7 @@ import sys
 
 from .. import aio
 from .._core.dial import keep_from_forks
-from .._core.session import Tenure
+from .._core.hold import Tenure
 from .._core.timing import Signal, backoff, now, uncancellable, wait_any
 from .._core.wire import Json
 from ..aio._outcome import ChildFailed

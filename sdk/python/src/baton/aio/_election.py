@@ -14,10 +14,10 @@ from typing import Any, TypeVar
 from .._core import wire
 from .._core.claimant import Claimant, Ticket
 from .._core.engine import Engine, EngineRef
+from .._core.hold import Enclosure, Entry
 from .._core.log import log
-from .._core.session import ALLOWANCE, Enclosure, Entry
 from .._core.supervisor import supervise
-from .._core.timing import Interrupted, Signal, backoff, now, race, wait_any
+from .._core.timing import ALLOWANCE, Interrupted, Signal, backoff, now, race, wait_any
 from .._core.wire import Json
 from .._core.work import current_enclosure
 from ..errors import BatonError, Busy, Closed, Invalid, Lost, OutcomeUnknown, Unavailable

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from .._core import wire
 from .._core.effect import Effect
 from .._core.engine import Engine
-from .._core.session import Tenure
+from .._core.hold import Tenure
 from .._core.timing import Signal
 from .._core.wire import Json
 from ..errors import Invalid, Lost

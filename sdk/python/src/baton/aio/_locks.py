@@ -11,7 +11,7 @@ from .._core import wire
 from .._core.claimant import Claimant, Ticket
 from .._core.effect import Effect
 from .._core.engine import EngineRef
-from .._core.session import Entry
+from .._core.hold import Entry
 from .._core.timing import Signal
 from .._core.transport import Request, request_id
 from .._core.wire import Json

@@ -10,8 +10,7 @@ from collections.abc import Awaitable, Callable
 from .._core import wire
 from .._core.claimant import Claimant
 from .._core.engine import EngineRef
-from .._core.session import ALLOWANCE
-from .._core.timing import Interrupted, now, race
+from .._core.timing import ALLOWANCE, Interrupted, now, race
 from ..errors import Compacted, Invalid
 from ..records import Content
 from . import _push

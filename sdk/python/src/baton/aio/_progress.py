@@ -6,8 +6,8 @@ import contextlib
 
 from .._core import wire
 from .._core.engine import Engine
+from .._core.hold import Tenure
 from .._core.log import log
-from .._core.session import Tenure
 from .._core.transport import Request
 from .._core.wire import Json
 from ..errors import BatonError

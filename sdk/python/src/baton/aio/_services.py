@@ -8,10 +8,10 @@ from collections.abc import Generator, Mapping
 from typing import Any, TypeVar
 
 from .._core.engine import EngineRef
+from .._core.hold import Entry
 from .._core.log import log
-from .._core.session import ALLOWANCE, Entry
 from .._core.supervisor import supervise
-from .._core.timing import Signal, Slots, backoff, now, wait_any
+from .._core.timing import ALLOWANCE, Signal, Slots, backoff, now, wait_any
 from .._core.wire import Json
 from ..errors import BatonError, Closed, Denied, Invalid, Lost, QuotaExceeded
 from ..records import Instance, Status
@@ -51,7 +51,7 @@ class Membership:
         """Leaves the group or service. Idempotent."""
         self._closed._set()
         if self._entry:
-            await self._entry.session.release(self._entry)
+            await self._entry.release()
 
     def _request(self, changes: Json | None) -> Json:
         """Returns the Acquire request for an update, or for restoring the presence if `changes` is None."""
@@ -83,7 +83,7 @@ class Membership:
         finally:
             self._mutex.release()
         if old:
-            await old.session.release(old, ALLOWANCE)
+            await old.release(ALLOWANCE)
 
     async def _maintain(self) -> None:
         failures = 0

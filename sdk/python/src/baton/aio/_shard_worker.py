@@ -14,10 +14,10 @@ from .._core import wire
 from .._core.claimant import Claimant, Ticket
 from .._core.effect import Effect
 from .._core.engine import EngineRef
+from .._core.hold import Entry
 from .._core.log import log
-from .._core.session import ALLOWANCE, Entry
 from .._core.shard_sync import Ownership, ShardSync, is_transient
-from .._core.timing import Signal, backoff, now, uncancellable, wait_any
+from .._core.timing import ALLOWANCE, Signal, backoff, now, uncancellable, wait_any
 from .._core.work import current_enclosure
 from ..errors import BatonError, Closed, Conflict, Handoff, Lost
 from ..records import Data
@@ -223,7 +223,7 @@ class ShardWorker:
                 if (loss := membership.error()) and loss.code == "REPLACED":
                     self._fail(loss)
                 # Leaving first keeps the released shards from being granted to this worker again.
-                await session.release(membership, ALLOWANCE)
+                await membership.release(ALLOWANCE)
                 sync.leave()
                 await following
             finally:
