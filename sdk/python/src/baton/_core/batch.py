@@ -87,15 +87,16 @@ class Batcher:
             batch.calls[call] = None
         else:
             batch = self._newest = Batch(route, call)
-            batch.task = asyncio.ensure_future(self._run(batch, send))
+            batch.task = asyncio.ensure_future(self._run(batch, call, send))
             # The callers may be cancelled just as the task fails.
             batch.task.add_done_callback(lambda task: task.cancelled() or task.exception())
             batch.task.add_done_callback(lambda _: batch.ended._set())
         return batch
 
-    async def _run(self, batch: Batch, send: Callable[[Batch], Awaitable[Json]]) -> Json:
+    async def _run(self, batch: Batch, first: Request, send: Callable[[Batch], Awaitable[Json]]) -> Json:
         await self._slots.acquire(math.inf)
+        release = self._slots.release_within(first.attempt_timeout) if first.steady else self._slots.release
         try:
             return await send(batch)
         finally:
-            self._slots.release()
+            release()

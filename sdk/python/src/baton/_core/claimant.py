@@ -130,11 +130,13 @@ class Claimant:
         # A lost hold may never be released.
         entry.forfeited._subscribe(lambda: _end_hold(engine, entry, None))
 
-    async def resume(self, entry: Entry) -> None:
-        """Waits for the verdict on a suspended hold. Raises `Lost` unless the hold is valid."""
-        if entry.is_suspended():
+    async def resume(self, entry: Entry, delay: float = 0) -> None:
+        """Confirms a suspended hold, or after a `delay` any hold. Raises `Lost` unless it is valid."""
+        if delay or entry.phase() == "suspended":
             engine = self.engine()
             try:
+                if delay:
+                    await entry.stopped.wait(delay)
                 await entry.confirm(math.inf, engine.stopping)
             except Interrupted:
                 entry.lose(Lost("the client is closing, so the hold is not resumed", "SUSPENDED"))

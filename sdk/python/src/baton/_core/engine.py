@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 import os
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from typing import Any, TypeVar
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
@@ -55,6 +55,8 @@ class Engine:
         self._abandoned = Signal()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._session: Session | None = None
+        # The pending releases of all sessions by name, each as a signal for its end.
+        self._releasing: dict[str, set[Signal]] = {}
         self._opening: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shutdown: asyncio.Task[None] | None = None
@@ -211,14 +213,15 @@ class Engine:
     async def _open(self, deadline: float) -> None:
         # The previous session's timer may not have reported the loss yet.
         self._report_state()
-        sent: list[float] = []
         body = {"ttl_ms": wire.millis("ttl", self.config.ttl), "label": self.config.label or default_label()}
-        request = Request("/v1/session/open", body, deadline=deadline, on_send=lambda: sent.append(now()))
+        request = Request("/v1/session/open", body, deadline=deadline)
         opened = await self.send(request)
         self.ensure_open()
         if not opened.get("session") or not opened.get("safe_ms"):
             raise BatonError(f"the response to {request.path} describes no session: is the endpoint a Baton server?")
-        self._session = Session(self.transport, self.spawn, opened, sent[-1], self.config, self._report_state)
+        self._session = Session(
+            self.transport, self.spawn, opened, request.sent, self.config, self._report_state, self._releasing
+        )
         self._report_state()
 
     async def acquire(
@@ -238,7 +241,7 @@ class Engine:
         expiry = math.inf if timeout is None else (began or now()) + timeout
         latest = expiry + ALLOWANCE if timeout else math.inf
         queued, failures = False, 0
-        previous: Entry | None = None
+        names = set(map(str, (name, *body.get("also", ())))) if kind in _QUEUED else ()
 
         def call_deadline() -> float:
             return min(now() + self.config.command_timeout, latest)
@@ -252,14 +255,13 @@ class Engine:
             if queued:
                 deadline = call_deadline()
             try:
-                if previous and timeout is not None:
-                    # Otherwise the request could be busy because of its own previous attempt.
-                    await previous.session.await_release(previous, deadline, stop)
                 session = await self.session(deadline, stop)
-                if "priority" in body:
-                    await session.await_resignation(name, deadline, stop)
+                # Any other request just queues behind a hold that is being released.
+                if (timeout is not None or "priority" in body) and await self._await_releases(names, deadline, stop):
+                    session = await self.session(deadline, stop)
                 enclosure.check()
                 entry, period = session.add_entry(), session.period
+                entry.names = names
                 entry.depend_on(enclosure.tenures)
                 request = {**body, "no_wait": timeout == 0}
                 if parent and parent.session is session:
@@ -299,7 +301,6 @@ class Engine:
                 raise
             finally:
                 if entry and not keep:
-                    previous = entry
                     await entry.release(min(patience, latest - now()))
             enclosure.check()
             if timed_out and not stop.is_set():
@@ -308,6 +309,16 @@ class Engine:
                     raise self._outage(f"{kind} {name!r} was not acquired in time, and the cluster does not respond")
                 raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")
+
+    async def _await_releases(self, names: Iterable[str], deadline: float, stop: Signal) -> bool:
+        """Waits for the releases of `names` that are pending now. Returns whether there were any."""
+        pending = [settled for name in names for settled in self._releasing.get(name, ())]
+        for settled in pending:
+            if not await wait_for_io(deadline, settled, stop):
+                raise self._outage("cannot release the previous acquisition")
+            if stop.is_set():
+                raise Interrupted
+        return bool(pending)
 
     async def close(self, caller: object, pool: object = None) -> None:
         """Shuts down. If the shutdown has to wait for a block or `pool` that the caller is in, only begins it."""

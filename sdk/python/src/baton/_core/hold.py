@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 import math
 from collections.abc import Callable, Collection, Iterable, Iterator
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Literal
 
 from ..errors import BatonError, Busy, Closed, Conflict, Invalid, Lost, Unsupported
 from ..hooks import Completion
@@ -189,7 +189,9 @@ class Entry(Tenure):
         # The body of Acquire.
         self.body: Json = {}
         self.needs_release = True
-        self.release_request: Request | None = None
+        # The names in whose wait queues the entry is, and a signal for the end of its release.
+        self.names: Collection[str] = ()
+        self._settled: Signal | None = None
         self._streamed = False
         self._warning = ""
         # Fires when the release begins.
@@ -208,12 +210,19 @@ class Entry(Tenure):
         """Returns whether nothing but a suspension stands in the entry's way."""
         return not (self.ended or self._error or self._final_loss())
 
-    def is_suspended(self) -> bool:
-        """Returns whether the entry is a hold that is waiting to be resumed."""
-        return bool(self.body and self.can_continue() and self.period and self.period.loss)
+    def phase(self) -> Literal["waiting", "held", "suspended", "lost", "releasing", "released"]:
+        """Returns the state, as named in the session protocol. A registration counts as waiting."""
+        if self.ended:
+            return "releasing" if self._settled and not self._settled.is_set() else "released"
+        if not self.can_continue():
+            return "lost"
+        if self.period and self.period.loss:
+            # A shard has no Acquire that could confirm it.
+            return "suspended" if self.body else "lost"
+        return "held" if self.period else "waiting"
 
     def signal_loss(self) -> None:
-        if self.is_suspended():
+        if self.phase() == "suspended":
             self.lost._set()
             self.forfeited._set()
         else:
@@ -317,10 +326,12 @@ class Entry(Tenure):
         self.session._vacated._pulse()
         if not self.needs_release or self.session._transport.closed:
             return
-        request = self.release_request = self.release_call()
+        request = self.release_call()
         if timeout is not None:
             request.deadline = now() + timeout
-        self.session._unreleased[request] = self.body.get("election", "")
+        self.session._unreleased[request], self._settled = self, Signal()
+        for name in self.names:
+            self.session.releasing.setdefault(name, set()).add(self._settled)
         loss = None
         try:
             if not self.session.is_live():
@@ -345,13 +356,21 @@ class Entry(Tenure):
         if loss and not self.surrendered:
             self.lose(loss)
 
+    def settle(self) -> None:
+        """Ends the release, and wakes the acquisitions that wait for it."""
+        assert self._settled is not None
+        for name in self.names:
+            self.session.releasing[name].remove(self._settled)
+            if not self.session.releasing[name]:
+                del self.session.releasing[name]
+        self._settled._set()
+
     def release_call(self) -> Request:
-        return Request(
-            "/v1/session/release", {"session": self.session.id, "id": str(self.id)}, until=(self.session.period.ended,)
-        )
+        body = {"session": self.session.id, "id": str(self.id)}
+        return Request("/v1/session/release", body, until=(self.session.period.ended,))
 
     async def confirm(self, deadline: float, stop: Signal) -> None:
-        """Asks the cluster whether a grant has outlasted a suspension, and then binds the entry or raises `Lost`."""
+        """Asks the cluster whether a grant has outlasted an outage, and then binds the entry or raises `Lost`."""
         failures = 0
         while self.can_continue():
             if stop.is_set():
@@ -381,7 +400,7 @@ class Entry(Tenure):
                 break
             self.merge(status, streamed=False)
             if status.get("state") != "HELD" or int(status.get("fencing_token", 0)) != self.token:
-                self.lose(Lost("the hold has ended during the suspension", "RELEASED"))
+                self.lose(Lost("the hold has ended during the outage", "RELEASED"))
             elif not period.loss:
                 if self.period not in (None, period):
                     self.lost, self.forfeited = Signal(), Signal()

@@ -9,7 +9,7 @@ import itertools
 import math
 import os
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterator
-from typing import Any
+from typing import Any, Literal
 
 from ..errors import BatonError, Closed, Lost, Unavailable
 from ..records import SessionState
@@ -44,17 +44,19 @@ class Session:
         sent: float,
         config: Config,
         report_state: Callable[[], None],
+        releasing: dict[str, set[Signal]],
     ) -> None:
         self.id = str(opened.get("session", 0))
         self.ended = Signal()
         # One signal for each job poll in progress. Its waiters resume after that poll has added its claims.
         self.polls: set[Signal] = set()
+        self.releasing = releasing
         self._transport = transport
         self._spawn = spawn
         self._report_state = report_state
         self._ttl = int(opened.get("ttl_ms", 0)) / 1000
         self._max_safe = self._ttl - min(config.stop_margin, self._ttl / 2) if config.stop_margin else math.inf
-        self._incarnation = opened.get("cluster_incarnation")
+        self._incarnation = int(opened.get("cluster_incarnation") or 0)
         self.grace = config.session_grace if self._incarnation else 0
         if config.session_grace and not self.grace:
             log.warning("ignoring session_grace, because the server does not support it; upgrade the cluster")
@@ -71,8 +73,8 @@ class Session:
         self._entries: dict[int, Entry] = {}
         self._claims: dict[tuple[str, str, int], Tenure] = {}
         self._strays: set[tuple[str, str, int]] = set()
-        # The releases that are not confirmed, each with the name of its election, if any.
-        self._unreleased: dict[Request, str] = {}
+        # The releases that are not confirmed, each with its entry, if any.
+        self._unreleased: dict[Request, Entry | None] = {}
         self._pins = 0
         # Fires once the server is known not to have the session.
         self._expired = Signal()
@@ -119,14 +121,19 @@ class Session:
                 period.loss = Lost(f"{message}, and is suspended", "SUSPENDED")
         return self._error
 
+    def phase(self) -> Literal["live", "suspended", "lost", "expired"]:
+        """Returns the state, as named in the session protocol. May be called from any thread."""
+        if self.error():
+            return "expired" if self._expired.is_set() else "lost"
+        return "suspended" if self.period.loss else "live"
+
     def is_live(self) -> bool:
-        """Returns whether the session is neither suspended nor lost. May be called from any thread."""
-        return not (self.error() or self.period.loss)
+        return self.phase() == "live"
 
     def state(self) -> SessionState:
-        if not self.is_live():
-            return "lost" if self.error() else "suspended"
-        return "at_risk" if now() >= self._at_risk else "connected"
+        if (phase := self.phase()) == "live":
+            return "at_risk" if now() >= self._at_risk else "connected"
+        return "suspended" if phase == "suspended" else "lost"
 
     def time_left(self) -> float:
         return max(self._deadline - now(), 0.0) if self.is_live() else 0.0
@@ -134,18 +141,22 @@ class Session:
     def _extend(self, sent: float, response: Json) -> None:
         """Applies the response to a renewal."""
         is_suspended = self._signal_suspension()
-        if self.error():
-            return
-        # A backup can contain a session that has since expired.
-        if is_suspended and response.get("cluster_incarnation") != self._incarnation:
-            self._restored = True
-            self.end(Lost("the cluster was reset or restored", "SESSION_EXPIRED"))
+        self.check_incarnation(response)
+        if error := self.error():
+            self.end(error)
             return
         self.move_deadline(sent, response)
         if is_suspended and now() < self._deadline:
             self.period = Period()
             log.info("the cluster has confirmed the suspended session %s", self.id)
         self._extended._pulse()
+
+    def check_incarnation(self, renewed: Json) -> None:
+        """Loses the session if a renewal comes from a restored cluster. May be called from any thread."""
+        # A backup can contain the session without its later holds. An older member reports nothing.
+        if self._incarnation and int(renewed.get("cluster_incarnation") or 0) not in (0, self._incarnation):
+            self._restored = True
+            self._error = self._error or Lost("the cluster was reset or restored", "SESSION_EXPIRED")
 
     def move_deadline(self, sent: float, response: Json) -> float:
         """Returns the safe time. May be called from any thread: a race can only leave the earlier deadline."""
@@ -190,7 +201,7 @@ class Session:
 
     async def await_verdict(self, deadline: float, *until: Signal) -> None:
         """Waits while the session is suspended."""
-        while self.state() == "suspended":
+        while self.phase() == "suspended":
             if not await wait_any(deadline, self._extended, self.ended, *until):
                 raise Unavailable(f"the session is suspended: {self._transport.describe_failures()}")
             if any(signal.is_set() for signal in until):
@@ -245,41 +256,21 @@ class Session:
         self._claims.pop((queue, job_id, token), None)
         self._vacated._pulse()
 
-    async def await_resignation(self, election: str, deadline: float, stop: Signal) -> None:
-        """Waits until the previous candidacy is released. Until then, the server refuses one with a priority."""
-        await self._await_releases(lambda: election in self._unreleased.values(), deadline, self.ended, stop)
-
-    async def await_release(self, entry: Entry, deadline: float, stop: Signal) -> None:
-        """Waits until the cluster has confirmed the release of an entry that has ended."""
-        await self._await_releases(lambda: entry.release_request in self._unreleased, deadline, stop)
-
-    async def _await_releases(self, is_pending: Callable[[], bool], deadline: float, *until: Signal) -> None:
-        while is_pending():
-            if not await wait_any(deadline, self._vacated, *until):
-                raise Unavailable(f"cannot release the previous acquisition: {self._transport.describe_failures()}")
-            if any(signal.is_set() for signal in until):
-                raise Interrupted
-
     def _forget_release(self, request: Request) -> None:
-        del self._unreleased[request]
+        if entry := self._unreleased.pop(request):
+            entry.settle()
         self._vacated._pulse()
 
     def clean_up(self, request: Request) -> asyncio.Task[None]:
         """Delivers a release in the background, even after the session is lost."""
-        self._unreleased.setdefault(request, "")
+        self._unreleased.setdefault(request, None)
         task = self._run("release", lambda: self._deliver(request))
         task.add_done_callback(lambda _: self._forget_release(request))
         return task
 
     async def _deliver(self, request: Request) -> None:
         """Retries until the cluster responds, because a new Raft leader extends the lease of a lost session too."""
-
-        def on_retry() -> None:
-            # Longer attempts help with a slow cluster, but would delay the recovery from an outage.
-            request.steady = not self.is_live()
-
-        request.deadline, request.until, request.on_retry, request.timeouts = math.inf, (self._expired,), on_retry, 0
-        on_retry()
+        request.deadline, request.until, request.steady = math.inf, (self._expired,), True
         for failures in itertools.count():
             try:
                 await self._transport.send(request)
@@ -318,18 +309,14 @@ class Session:
         while self._entries or self._claims or self._pins:
             await self._vacated.wait()
         await self._deliver(Request("/v1/session/close", {"session": self.id}, urgent=True))
+        self._expired._set()
 
     async def _renew(self, renewed: float) -> None:
-        sent, due = renewed, renewed + self._interval
-
-        def on_send() -> None:
-            nonlocal sent
-            sent = now()
-
+        due = renewed + self._interval
         while not await wait_any(due, self.ended) and not self.error():
             is_live = self.is_live()
             request = self._renewal_request(self._deadline if is_live else math.inf, self.ended)
-            request.on_send, request.steady = on_send, not is_live
+            request.steady = not is_live
             try:
                 response = await self._transport.send(request)
             except Interrupted:
@@ -339,18 +326,20 @@ class Session:
                 self.note(error)
                 due = now() + min(self._ttl / 20, 1)
                 continue
-            self._extend(sent, response)
-            due = sent + self._interval
+            self._extend(request.sent, response)
+            due = request.sent + self._interval
         await self.ended.wait()
         if self._ended_with_only_claims:
             await self._renew_for_handlers()
 
     async def _renew_for_handlers(self) -> None:
         """Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count."""
-        while not self._transport.closed and not all(claim.ended for claim in self._claims.values()):
+        while not (self._transport.closed or self._restored) and not all(
+            claim.ended for claim in self._claims.values()
+        ):
             due = now() + self._ttl / 3
             try:
-                await self._transport.send(self._renewal_request(due))
+                self.check_incarnation(await self._transport.send(self._renewal_request(due)))
             except Lost:
                 return
             except BatonError:

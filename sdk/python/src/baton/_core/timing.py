@@ -226,3 +226,10 @@ class Slots:
             self._waiters.popleft()._set()
         else:
             self._free += 1
+
+    def release_within(self, seconds: float) -> Callable[[], None]:
+        """Releases a slot after `seconds`, or earlier when the returned function is called."""
+        done = Signal()
+        done._subscribe(self.release)
+        asyncio.get_running_loop().call_later(seconds, done._set)
+        return done._set

@@ -11,7 +11,7 @@ import os
 import ssl
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from ..errors import BatonError, Closed, Denied, Invalid, OutcomeUnknown, QuotaExceeded, Unavailable, Unsupported
 from . import batch, wire
@@ -28,6 +28,10 @@ KEEPALIVE = 10.0
 # The longest wait of one request. By default, Envoy ends a response after 15 s.
 LONG_POLL = 10
 _POOL_SIZE = 8
+# The timeout of an attempt doubles at most this often.
+_DOUBLINGS_MAX = 4
+# Maximum number of attempts that a steady call has in flight.
+_OVERLAP_MAX = 8
 # A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait this many times
 # as long.
 _CONGESTION_FACTOR = 20
@@ -143,7 +147,7 @@ class Request:
     # Whether retries send a `wait_ms` of 0, because the response extends a deadline that is approaching.
     waits_once: bool = False
     attempt_timeout: float = ATTEMPT_TIMEOUT
-    # Keeps the attempts from growing, so that the call notices the end of a long outage soon.
+    # Starts an attempt after each `attempt_timeout`, and keeps the earlier ones open.
     steady: bool = False
     # How long each attempt waits for the current endpoint to serve another call first.
     deferral: float = 0
@@ -161,8 +165,12 @@ class Request:
     # Number of attempts that were sent and may have taken effect.
     in_doubt: int = 0
     timeouts: int = 0
+    # When the attempt that got the response was sent.
+    sent: float = -math.inf
     # The address that the latest attempt used or was connecting to.
     address: Address | None = None
+    # The batch that carries a steady attempt.
+    carrier: Request | None = None
     # How long the latest new connection took to open.
     connecting: float = 0
     # The HTTP status of the latest response.
@@ -178,6 +186,11 @@ class Request:
         if self.on_send:
             self.on_send()
         self.in_doubt += 1
+        self.sent = now()
+
+
+# The open attempts of a steady call, oldest first. Each has its own copy of the request.
+_Attempts = dict["asyncio.Future[Json]", Request]
 
 
 class _Refused(Exception):
@@ -199,7 +212,7 @@ class Transport:
         self._config = config
         self._dialer = Dialer(config)
         self._short, self._long, self._urgent = Pool(_POOL_SIZE), Pool(math.inf), Pool(math.inf)
-        self._batchers = {path: Batcher() for path in batch.PATHS}
+        self._batchers = {(path, steady): Batcher() for path in batch.PATHS for steady in (False, True)}
         self._unbatched_until = -math.inf
         self._endpoints = sorted(config.endpoints, key=lambda _: draw_rank(config))
         self._index = 0
@@ -258,8 +271,9 @@ class Transport:
             raise Invalid(f"invalid argument for {request.path}: {error}") from None
         pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
         pool.calls += 1
+        attempts: _Attempts = {}
         try:
-            return await self._retry(request, pool)
+            return await self._retry(request, pool, attempts)
         except Interrupted:
             if not self._closed.is_set():
                 raise
@@ -273,8 +287,10 @@ class Transport:
             raise
         finally:
             pool.calls -= 1
+            if cancelled := [task for task in attempts if task.cancel()]:
+                await asyncio.wait(cancelled)
 
-    async def _retry(self, request: Request, pool: Pool) -> Json:
+    async def _retry(self, request: Request, pool: Pool, attempts: _Attempts) -> Json:
         """Runs in the caller's task, so each wait must end at the signals in `stops`."""
         stops = (self._closed, *request.until)
         request.due = now() + self._config.command_timeout if request.deadline is None else request.deadline
@@ -294,7 +310,8 @@ class Transport:
                 break
             endpoint, left = endpoints[self._index], self._left
             try:
-                response = await self._attempt_in_turn(request, token, pool, endpoint, left)
+                send = functools.partial(self._overlap, attempts) if request.steady else self._attempt_in_turn
+                response = await send(request, token, pool, endpoint, left)
             except _Reopen as broken:
                 if request.on_break:
                     request.on_break(str(broken))
@@ -304,7 +321,7 @@ class Transport:
             except Interrupted:
                 continue
             except Expired:
-                request.timeouts = 0 if request.steady else request.timeouts + 1
+                request.timeouts += 1
                 # An attempt that had only the last moments of its call says nothing about the endpoint.
                 conclusive = min(request.attempt_timeout, self._config.command_timeout / 2)
                 if now() < request.due or now() - request.began >= conclusive:
@@ -346,7 +363,8 @@ class Transport:
                 request.on_retry()
             if endpoints[self._index] in tried:
                 tried.clear()
-                await wait_any(min(request.due, now() + backoff(rounds, min(request.attempt_timeout / 2, 1))), *stops)
+                delay = backoff(rounds, min(request.attempt_timeout / 2, 1))
+                await wait_any(min(request.due, now() + delay), *stops, *attempts)
                 rounds += 1
             else:
                 tried.add(endpoint)
@@ -361,12 +379,40 @@ class Transport:
             return not self._urgent.calls
         return not await wait_any(self._settled, self._left)
 
+    async def _overlap(
+        self, attempts: _Attempts, request: Request, token: str, pool: Pool, endpoint: Endpoint, left: Signal
+    ) -> Json:
+        """Makes an attempt that stays open after its timeout. A response to any open attempt counts."""
+        newest = None
+        while True:
+            for task in [task for task in attempts if task.done()]:
+                attempt, error = attempts.pop(task), task.exception()
+                # An earlier attempt has already counted as a failure of its endpoint.
+                if attempt is newest or not error or (isinstance(error, _Refused) and wire.error_for(error.reason, "")):
+                    request.sent, request.connecting = attempt.sent, attempt.connecting
+                    return task.result()
+            if not newest:
+                if len(attempts) == _OVERLAP_MAX:
+                    del attempts[oldest := next(iter(attempts))]
+                    oldest.cancel()
+                request.in_doubt += 1
+                newest = replace(request, timeouts=_DOUBLINGS_MAX + 1, began=math.inf, carrier=None)
+                task = asyncio.ensure_future(self._attempt_in_turn(newest, token, pool, endpoint, left))
+                task.add_done_callback(lambda task: task.cancelled() or task.exception())
+                attempts[task] = newest
+            elif now() >= newest.began + request.attempt_timeout:
+                raise Expired
+            # Each attempt ends by itself at the call's deadline and signals.
+            await wait_for_io(min(newest.began, now()) + request.attempt_timeout, *attempts)
+            request.due, request.began = newest.due, newest.began
+            request.address = (newest.carrier or newest).address
+
     async def _attempt_in_turn(
         self, request: Request, token: str, pool: Pool, endpoint: Endpoint, left: Signal
     ) -> Json:
         """Makes one attempt, in a batch if the path has other calls. After `Interrupted`, the call may try again."""
         request.queued, request.began = now(), math.inf
-        batcher = self._batchers.get(request.path)
+        batcher = self._batchers.get((request.path, request.steady))
         if not batcher or request.queued < self._unbatched_until or not batch.fits(request):
             return await self._attempt_alone(request, token, pool, endpoint, left)
         batcher.calls += 1
@@ -381,13 +427,14 @@ class Transport:
     async def _attempt_alone(self, request: Request, token: str, pool: Pool, endpoint: Endpoint, left: Signal) -> Json:
         if not await pool.slots.acquire(lambda: pool.postpone(request), self._closed, *request.until):
             raise Interrupted
+        release = pool.slots.release_within(request.attempt_timeout) if request.steady else pool.slots.release
         try:
             pool.dequeue(request)
             if left is not self._left:
                 raise Interrupted
             return await self._attempt(request, token, pool, endpoint, left)
         finally:
-            pool.slots.release()
+            release()
 
     async def _await_batch(self, request: Request, joined: Batch) -> Json:
         """Returns one call's result. If the call ends first, the batch goes on for its other calls."""
@@ -416,6 +463,7 @@ class Transport:
         request.on_send = lambda: full.encode(request)
         for call in full.calls:
             self._short.dequeue(call)
+            call.carrier = request if call.steady else None
         if left is not self._left or now() < self._unbatched_until:
             raise Interrupted
         try:
@@ -436,7 +484,7 @@ class Transport:
         if request.deferral:
             stops += (moved,)
         # Timeouts start short to get past a silent member, and grow so that a slow cluster still succeeds.
-        growth = 2 ** min(max(request.timeouts - 1, 0), 4)
+        growth = 2 ** min(max(request.timeouts - 1, 0), _DOUBLINGS_MAX)
         breakers = (*stops, left) if pool is self._long else stops
         # The calls that wait for a login then find its connection open.
         if request.path == _LOGIN:

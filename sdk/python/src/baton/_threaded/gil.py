@@ -100,5 +100,6 @@ async def _renew(transport: Transport, session: Session) -> None:
     except BatonError as error:
         log.info("cannot renew session %s: %s", session.id, error)
         return
+    session.check_incarnation(response)
     if session.is_live():
         session.move_deadline(sent, response)

@@ -13,9 +13,9 @@ from .. import aio
 from .._core import wire
 from .._core.claimant import Ticket
 from .._core.effect import Effect
-from ..aio._election import OUTAGE_ERRORS, next_term, recover, win
+from ..aio._election import next_term, recover, win
 from ..aio._locks import hold_of
-from ..errors import BatonError, Busy, Invalid, Lost
+from ..errors import Busy, Invalid, Lost
 from ..records import Content, Data, Leader, LockStatus, Participant
 from .recipes import View
 from .runner import Runner, Signal
@@ -257,7 +257,8 @@ class Election:
         """Calls `lead` as the leader, in this thread. After a loss, the next campaign starts once `lead` has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
-        If `lead` ends during a suspension, resumes the hold and calls `lead` again with the same token.
+        With `session_grace`, if `lead` ends during a suspension or raises an outage error, confirms the hold and calls
+        `lead` again with the same token. An exception after the loss signal is logged, and does not propagate.
         """
         if inspect.iscoroutinefunction(lead):
             raise Invalid(f"lead {lead!r} is a coroutine function: use baton.aio")
@@ -269,22 +270,22 @@ class Election:
                 if hold is None:
                     self._run(functools.partial(self._inner._engine().finish_close, ticket.owner))
                     return None
-                result = self._lead_through_suspensions(lead, hold)
+                result = self._lead_through_outages(lead, hold)
                 if not lock._undo(ticket):
                     return result
-            except BatonError as error:
+            except Exception as error:
                 if not self._run(functools.partial(recover, lock._claimant, ticket, error)):
                     raise
             except BaseException as raised:
                 lock._undo(ticket, raised)
                 raise
 
-    def _lead_through_suspensions(self, lead: Callable[[Hold], T], term: aio.Hold) -> T:
+    def _lead_through_outages(self, lead: Callable[[Hold], T], term: aio.Hold) -> T:
         while True:
             try:
                 result = lead(Hold(self._run, term))
-            except OUTAGE_ERRORS:
-                if not (resumed := self._run(functools.partial(next_term, term))):
+            except Exception as raised:
+                if not (resumed := self._run(functools.partial(next_term, term, raised))):
                     raise
             else:
                 if not (resumed := self._run(functools.partial(next_term, term))):

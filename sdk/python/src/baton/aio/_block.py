@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
 from .._core.claimant import Claimant, Ticket
@@ -75,6 +75,14 @@ class Block:
     def forget_loss(self) -> None:
         """Records that the task has dealt with its cancellation."""
         self._loss = None
+
+    def discount_task_group(self, errors: Iterable[BaseException]) -> None:
+        """Withdraws the cancellation that a `TaskGroup` leaves behind if a child fails after its body."""
+        if sys.version_info >= (3, 11) and sys.version_info < (3, 13):
+            groups = (error for error in errors if hasattr(error, "exceptions"))
+            has_leaked = any(not isinstance(group.__context__, asyncio.CancelledError) for group in groups)
+            if has_leaked and self.task.cancelling() > self._requests_at_entry + self._own_requests:
+                self.task.uncancel()
 
     def _on_loss(self) -> None:
         # Deferred, so that the task is suspended and receives the cancellation inside the block.

@@ -28,8 +28,8 @@ from ._view import View
 
 T = TypeVar("T")
 
-# The errors with which a leader's callback gives up in an outage.
-OUTAGE_ERRORS = (Lost, Unavailable, OutcomeUnknown)
+# Gives 200 to 400 ms. A callback may fail again at once, such as on a call to another cluster.
+_RERUN_BACKOFF = 3
 
 
 class Election:
@@ -70,21 +70,24 @@ class Election:
         """Calls `lead` as the leader. A loss cancels `lead`, and the next campaign starts once it has ended.
 
         Resigns and returns the result when `lead` returns without a loss. Returns None when the client is closed.
-        If `lead` ends during a suspension, resumes the hold and calls `lead` again with the same token.
+        With `session_grace`, if `lead` ends during a suspension or raises an outage error, confirms the hold and calls
+        `lead` again with the same token. An exception after the loss signal is logged, and does not propagate.
         """
         claimant = self.campaign(value, priority=priority, max_hold=max_hold)._claimant
         while hold := await win(claimant, Ticket.for_candidate(asyncio.current_task())):
             block = Block(claimant, hold._ticket)
             try:
                 try:
-                    result = await _lead_through_suspensions(lead, hold)
+                    result = await _lead_through_outages(lead, hold, block)
                 except BaseException as raised:
                     await block.leave(raised)
                     raise
                 await block.leave(None)
                 return result
-            except BatonError as error:
-                if not await recover(claimant, hold._ticket, error):
+            except Exception as error:
+                # The callback may have turned another task's cancellation into its own exception.
+                is_cancelled = not isinstance(error, BatonError) and block.has_other_cancellation(error)
+                if is_cancelled or not await recover(claimant, hold._ticket, error):
                     raise
         await self._engine().finish_close(asyncio.current_task())
         return None
@@ -187,7 +190,9 @@ class Candidate:
         await self._close(wait=True)
 
     async def _resign(self, *, wait: bool) -> None:
-        if (self._term or (self._latest and self._latest.is_suspended())) and self._engine is self._claimant.engine():
+        if (
+            self._term or (self._latest and self._latest.phase() == "suspended")
+        ) and self._engine is self._claimant.engine():
             self._resigning._set()
             if wait:
                 await wait_any(math.inf, self._term_released, self._finished)
@@ -261,7 +266,7 @@ class Candidate:
                 # The server may still count the term as held, and the leader's work needs time to stop.
                 await term._entry.released.wait(term._entry.session.stop_margin)
             await self._notified.wait()
-            if not term._entry.is_suspended():
+            if term._entry.phase() != "suspended":
                 return
             with contextlib.suppress(Interrupted):
                 term = await race(next_term(term), math.inf, self._resigning)
@@ -307,24 +312,31 @@ async def win(claimant: Claimant, ticket: Ticket) -> Hold | None:
     return None
 
 
-async def next_term(term: Hold) -> Hold | None:
-    """Resumes a suspended term, or returns None. The result is a new object, so that `term.lost` stays fired."""
-    if not term._entry.is_suspended():
+async def next_term(term: Hold, raised: BaseException | None = None) -> Hold | None:
+    """Confirms a term that an outage has interrupted, or returns None. `raised` has ended its callback.
+
+    The result is a new object, so that `term.lost` stays fired.
+    """
+    phase = term._entry.phase()
+    is_in_doubt = phase == "held" and term._entry.session.grace and _is_outage(raised)
+    if not (is_in_doubt or phase == "suspended"):
         return None
+    _log_failure(term._claimant, "confirming the term", raised)
     resumed = Hold(term._claimant, term._ticket, term._entry)
     try:
-        await resumed.resume()
+        await resumed._resume_in(asyncio.current_task(), backoff(_RERUN_BACKOFF) if is_in_doubt else 0)
     except Lost:
         return None
     return resumed
 
 
-async def _lead_through_suspensions(lead: Callable[[Hold], Awaitable[T]], term: Hold) -> T:
+async def _lead_through_outages(lead: Callable[[Hold], Awaitable[T]], term: Hold, block: Block) -> T:
     while True:
         try:
             result = await lead(term)
-        except (asyncio.CancelledError, *OUTAGE_ERRORS):
-            if not (resumed := await next_term(term)):
+        except (asyncio.CancelledError, Exception) as raised:
+            block.discount_task_group(_unwrap(raised))
+            if not (resumed := await next_term(term, raised)):
                 raise
         else:
             if not (resumed := await next_term(term)):
@@ -332,15 +344,40 @@ async def _lead_through_suspensions(lead: Callable[[Hold], Awaitable[T]], term: 
         term = resumed
 
 
-async def recover(claimant: Claimant, ticket: Ticket, error: BatonError) -> bool:
+async def recover(claimant: Claimant, ticket: Ticket, error: Exception) -> bool:
     """Ends a term whose callback has failed. Returns whether the candidate campaigns again."""
-    lost = await claimant.give_back(ticket, error) or (ticket.entry and ticket.entry.error())
-    if not isinstance(error, (Unavailable, OutcomeUnknown)):
-        return bool(lost) and isinstance(error, Lost)
-    log.warning("campaigning again in %s: %s", claimant, error)
-    # The callback may fail again at once, for example on a call to another cluster.
-    await claimant.engine().stopping.wait(backoff(3))
+    await claimant.give_back(ticket, error)
+    if not ticket.entry or not ((lost := ticket.entry.error()) or _is_outage(error)):
+        return False
+    _log_failure(claimant, "campaigning again", error)
+    if not lost:
+        await claimant.engine().stopping.wait(backoff(_RERUN_BACKOFF))
     return True
+
+
+def _unwrap(raised: BaseException | None) -> list[BaseException]:
+    """Returns an exception with its explicit causes and the members of its groups."""
+    found = [] if raised is None else [raised]
+    for error in found:
+        members = getattr(error, "exceptions", None)
+        for inner in (error.__cause__, *(members if isinstance(members, tuple) else ())):
+            if isinstance(inner, BaseException) and not any(inner is each for each in found):
+                found.append(inner)
+    return found
+
+
+def _is_outage(raised: BaseException | None) -> bool:
+    return any(
+        isinstance(error, (Unavailable, OutcomeUnknown))
+        or (isinstance(error, Lost) and error.code in ("SUSPENDED", "RENEWAL_FAILED"))
+        for error in _unwrap(raised)
+    )
+
+
+def _log_failure(claimant: Claimant, reaction: str, raised: BaseException | None) -> None:
+    if isinstance(raised, Exception) and not isinstance(raised, Lost):
+        trace = None if isinstance(raised, BatonError) else raised
+        log.warning("%s in %s: %s", reaction, claimant, raised, exc_info=trace)
 
 
 def _leader(place: Json | None) -> Leader | None:

@@ -58,15 +58,17 @@ class Hold:
         In a block, call it in the `except` clause for `CancelledError`. It withdraws the block's own cancellation, and
         raises `CancelledError` again if anything else has cancelled the task.
         """
-        task = calling_task()
+        await self._resume_in(calling_task())
+
+    async def _resume_in(self, task: object, delay: float = 0) -> None:
         blocks = [block for block in self._entry.blocks if block.task is task]
         withdraw_cancellation(blocks)
-        await self._resume()
+        await self._resume(delay)
         for block in blocks:
             block.forget_loss()
 
-    async def _resume(self) -> None:
-        await self._claimant.resume(self._entry)
+    async def _resume(self, delay: float = 0) -> None:
+        await self._claimant.resume(self._entry, delay)
         self.lost = self._entry.lost
         for block in self._entry.blocks:
             block.arm()

@@ -1,0 +1,300 @@
+"""How leaders, renewals and releases get through an outage and a slow recovery."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import itertools
+import sys
+import threading
+from collections.abc import Callable, Iterator
+from typing import Any
+
+import pytest
+from support import PATIENCE, Proxy, Seen, await_line, background, eventually, refusal, reply, shorten_ttl
+
+import baton
+from baton._core import timing, transport
+from baton.testing import Server
+
+ACQUIRE, RELEASE, RENEW = (f"/v1/session/{call}" for call in ("acquire", "release", "renew"))
+BAD_GATEWAY = reply(b"", 502)
+needs_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs TaskGroup")
+
+
+@pytest.fixture
+def suspend(proxy: Proxy) -> Callable[[Any], None]:
+    return shorten_ttl(proxy)
+
+
+@pytest.fixture
+def client(proxy: Proxy, suspend: object) -> Iterator[baton.Client]:
+    with baton.Client(proxy.endpoint, ttl=600, session_grace=3600, close_timeout=0) as client:
+        yield client
+
+
+def acquired(client: baton.Client, name: str) -> baton.Hold:
+    lock = client.lock(name)
+    assert lock.acquire()
+    return lock.held
+
+
+def caused_by(cause: Exception) -> Exception:
+    error = RuntimeError("the work failed")
+    error.__cause__ = cause
+    return error
+
+
+def tokens_after(client: baton.Client, name: str, error: Exception, before: Callable[..., object] = id) -> list[int]:
+    """Runs a leader whose first call runs `before` and raises `error`. Returns each call's token."""
+    tokens: list[int] = []
+
+    def lead(term: baton.Hold) -> None:
+        tokens.append(term.token)
+        if len(tokens) == 1:
+            before(term)
+            raise error
+
+    client.election(name).run(lead)
+    return tokens
+
+
+def end_renewal(proxy: Proxy) -> None:
+    """Fails the renewal that began before `suspend`, which does not shorten that call's deadline."""
+    failed = threading.Event()
+    proxy.rules[RENEW] = lambda request: failed.set() or refusal("INTERNAL")
+    assert failed.wait(PATIENCE)
+
+
+def respond_late(proxy: Proxy, path: str, respond: Callable[[Seen], bytes] | None = None) -> None:
+    """Holds back each response until the client has started another attempt."""
+    arrivals = itertools.count(1)
+    latest, arrived = 0, threading.Condition()
+
+    def rule(request: Seen) -> bytes | None:
+        nonlocal latest
+        response = (respond or proxy.forward)(request)
+        with arrived:
+            latest = own = next(arrivals)
+            arrived.notify_all()
+            return response if arrived.wait_for(lambda: latest > own, PATIENCE) else None
+
+    proxy.rules[path] = rule
+
+
+@pytest.mark.parametrize(
+    "error",
+    [
+        baton.Unavailable("down"),
+        baton.OutcomeUnknown("down"),
+        baton.Lost("another client's hold", "RENEWAL_FAILED"),
+        caused_by(baton.Unavailable("down")),
+    ],
+    ids=repr,
+)
+def test_leader_keeps_its_token_after_an_outage_error(client: baton.Client, name: str, error: Exception) -> None:
+    first, second = tokens_after(client, name, error)
+    assert first == second
+
+
+def test_leader_is_confirmed_before_it_runs_again(
+    baton_server: Server, proxy: Proxy, client: baton.Client, name: str
+) -> None:
+    proxy.rules["/v1/session/watch"] = lambda request: None
+    first, second = tokens_after(client, name, baton.Unavailable("down"), baton_server.revoke)
+    assert first < second
+
+
+def test_leader_without_a_grace_period_campaigns_again_after_a_wrapped_outage_error(
+    other: baton.Client, name: str
+) -> None:
+    first, second = tokens_after(other, name, caused_by(baton.Unavailable("down")))
+    assert first < second
+
+
+def test_other_error_of_a_valid_term_propagates(client: baton.Client, name: str) -> None:
+    with pytest.raises(KeyError):
+        tokens_after(client, name, KeyError())
+
+
+def test_any_error_after_a_suspension_keeps_the_term(
+    proxy: Proxy, suspend: Callable[[Any], None], client: baton.Client, name: str
+) -> None:
+    first, second = tokens_after(client, name, KeyError(), lambda term: (suspend(client), proxy.rules.pop(RENEW)))
+    assert first == second
+
+
+def test_any_error_after_a_loss_is_logged_and_the_campaign_continues(
+    baton_server: Server, client: baton.Client, name: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    def depose(term: baton.Hold) -> None:
+        baton_server.revoke(term)
+        assert term.lost.wait(PATIENCE)
+
+    assert len(tokens_after(client, name, KeyError("aborted"), depose)) == 2
+    assert "KeyError: 'aborted'" in caplog.text
+
+
+@needs_groups
+@pytest.mark.parametrize(("grace", "terms"), [(0, 2), (3600, 1)])
+def test_leader_outlives_an_outage_error_in_a_task_group(
+    baton_server: Server, name: str, grace: int, terms: int
+) -> None:
+    tokens: list[int] = []
+
+    async def child() -> None:
+        if len(tokens) == 1:
+            raise baton.Unavailable("down")
+
+    async def lead(term: baton.aio.Hold) -> None:
+        tokens.append(term.token)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(child())
+
+    async def main() -> None:
+        async with baton_server.aio_client(session_grace=grace) as client:
+            await client.election(name).run(lead)
+
+    asyncio.run(main())
+    assert (len(tokens), len(set(tokens))) == (2, terms)
+
+
+@needs_groups
+def test_cancelled_leader_stops_although_it_raises_a_wrapped_outage_error(baton_server: Server, name: str) -> None:
+    calls = itertools.count()
+
+    async def lead(term: baton.aio.Hold) -> None:
+        if next(calls) == 0:
+            asyncio.current_task().cancel()
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.sleep(PATIENCE)
+            raise caused_by(baton.Unavailable("down"))
+
+    async def main() -> None:
+        async with baton_server.aio_client() as client:
+            with pytest.raises(RuntimeError):
+                await asyncio.create_task(client.election(name).run(lead))
+
+    asyncio.run(main())
+
+
+def test_late_renewal_ends_a_suspension(
+    proxy: Proxy, suspend: Callable[[Any], None], client: baton.Client, name: str
+) -> None:
+    acquired(client, name)
+    suspend(client)
+    end_renewal(proxy)
+    respond_late(proxy, RENEW)
+    eventually(lambda: client.state == "connected")
+
+
+def test_late_refusal_ends_a_suspension(
+    proxy: Proxy, suspend: Callable[[Any], None], client: baton.Client, name: str
+) -> None:
+    acquired(client, name)
+    suspend(client)
+    end_renewal(proxy)
+    respond_late(proxy, RENEW, lambda request: refusal("SESSION_EXPIRED"))
+    eventually(lambda: client.state == "lost")
+
+
+def test_late_confirmation_resumes_a_hold(
+    proxy: Proxy, suspend: Callable[[Any], None], client: baton.Client, name: str
+) -> None:
+    held = acquired(client, name)
+    suspend(client)
+    respond_late(proxy, ACQUIRE)
+    del proxy.rules[RENEW]
+    background(held.resume).result(PATIENCE)
+
+
+def send_steadily(proxy: Proxy, path: str) -> transport.Request:
+    request = transport.Request(path, {}, deadline=timing.now() + PATIENCE, attempt_timeout=0.05, steady=True)
+
+    async def main() -> None:
+        async with baton.aio.Client(proxy.endpoint) as client:
+            await client._engine().send(request)
+
+    asyncio.run(main())
+    return request
+
+
+def test_late_response_counts_from_when_its_own_attempt_was_sent(proxy: Proxy) -> None:
+    arrivals: list[float] = []
+    respond_late(proxy, RENEW, lambda request: arrivals.append(timing.now()) or reply({}))
+    assert send_steadily(proxy, RENEW).sent < arrivals[-2]
+
+
+@pytest.mark.parametrize("path", [RENEW, RELEASE])
+def test_unanswered_attempts_are_bounded_and_do_not_delay_the_next(
+    proxy: Proxy, path: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # Only the bound can close an attempt, or free its slot in the pool or the batcher.
+    monkeypatch.setattr(transport, "_DOUBLINGS_MAX", 20, raising=False)
+    open_attempts: list[int] = []
+
+    def black_hole(request: Seen) -> bytes | None:
+        open_attempts.append(len(proxy.connections))
+        if len(open_attempts) > 20:
+            return reply({})
+        request.connection.recv(1)
+        return None
+
+    proxy.rules[path] = black_hole
+    send_steadily(proxy, path)
+    assert 8 <= max(open_attempts) <= 12
+
+
+def release_in_the_background(proxy: Proxy, lock: Any) -> None:
+    proxy.rules[RELEASE] = lambda request: refusal("INTERNAL")
+    with lock:
+        pass
+
+
+@pytest.mark.parametrize("also", [False, True])
+def test_try_lock_waits_for_its_clients_release(proxy: Proxy, client: baton.Client, name: str, also: bool) -> None:
+    release_in_the_background(proxy, client.lock(name + "2", also=[name]) if also else client.lock(name))
+    attempt = background(client.lock(name).acquire, False)
+    seen = len(proxy.seen(RELEASE))
+    eventually(lambda: len(proxy.seen(RELEASE)) > seen + 2)
+    del proxy.rules[RELEASE]
+    assert attempt.result(PATIENCE)
+
+
+def test_wait_for_a_release_that_runs_out_is_unavailable(proxy: Proxy, name: str) -> None:
+    with baton.Client(proxy.endpoint, command_timeout=2) as client:
+        release_in_the_background(proxy, client.lock(name))
+        with pytest.raises(baton.Unavailable):
+            client.lock(name).acquire(blocking=False)
+
+
+def test_new_session_waits_for_the_release_of_a_lost_one(
+    baton_server: Server, proxy: Proxy, suspend: Callable[[Any], None], name: str
+) -> None:
+    proxy.rules[RELEASE] = proxy.rules["/v1/session/close"] = lambda request: BAD_GATEWAY
+    with baton.Client(proxy.endpoint, ttl=600, command_timeout=2) as client:
+        with pytest.raises(baton.Lost), client.lock(name):
+            suspend(client)
+        with pytest.raises(baton.Unavailable):
+            client.lock(name).acquire(blocking=False)
+        proxy.rules.clear()
+        await_line(baton_server, name, 0)
+
+
+@pytest.mark.parametrize("grace", [0, 3600])
+def test_another_incarnation_ends_a_live_session(proxy: Proxy, suspend: object, name: str, grace: int) -> None:
+    with baton.Client(proxy.endpoint, ttl=600, session_grace=grace) as client:
+        held = acquired(client, name)
+        proxy.rules[RENEW] = lambda request: reply({"safe_ms": 600_000, "cluster_incarnation": "1"})
+        assert held.lost.wait(PATIENCE)
+        with pytest.raises(baton.Lost, match="restored"):
+            held.check()
+
+
+def test_renewal_without_an_incarnation_is_no_difference(
+    proxy: Proxy, suspend: Callable[[Any], None], client: baton.Client, name: str
+) -> None:
+    held = acquired(client, name)
+    suspend(client)
+    proxy.rules[RENEW] = lambda request: reply({"safe_ms": 600_000})
+    held.resume()
