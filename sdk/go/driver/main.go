@@ -54,8 +54,8 @@ type work struct {
 	resumed chan context.Context
 	// nested has the commands to execute in the work's goroutine.
 	nested chan func()
-	// putErr is the error of the last failed put.
-	putErr atomic.Pointer[error]
+	// lastErr is the error of the last failed put or nest.
+	lastErr atomic.Pointer[error]
 }
 
 type driver struct {
@@ -278,8 +278,12 @@ func (w *work) put(ctx context.Context, c command) (err error) {
 	} else {
 		err = w.hold.Put(ctx, c.Key, []byte(c.Value))
 	}
+	return w.remember(err)
+}
+
+func (w *work) remember(err error) error {
 	if err != nil {
-		w.putErr.Store(&err)
+		w.lastErr.Store(&err)
 	}
 	return err
 }
@@ -298,7 +302,7 @@ func (d *driver) nest(w *work, c command, done event) error {
 			result <- d.client.WithLock(ctx, c.Name, func(context.Context, *baton.Hold) error { return nil })
 		}
 	}
-	return <-result
+	return w.remember(<-result)
 }
 
 func (d *driver) observe(ctx context.Context, c command) error {
@@ -360,7 +364,9 @@ func (d *driver) run(c command, w *work, token int64, started event) error {
 func (w *work) conclude(finish command) error {
 	switch {
 	case finish.Outcome == "rethrow":
-		return *w.putErr.Load()
+		return *w.lastErr.Load()
+	case finish.Outcome == "wrap":
+		return errors.Join(fmt.Errorf("a child task has failed: %w", *w.lastErr.Load()))
 	case finish.Outcome == "stop":
 		return w.ctx.Err()
 	case w.job != nil:

@@ -46,7 +46,7 @@ class Driver:
         os._exit(0)
 
     async def execute(self, command: Command) -> None:
-        with reporting(command) as fields:
+        with reporting(command) as fields, protocol.remembering_error(command, self.holds):
             fields.update(await getattr(self, "op_" + command["op"])(command) or {})
         self.tasks.pop(command["id"], None)
 
@@ -139,8 +139,7 @@ class Driver:
         self.holds[command["work"]].check()
 
     async def op_put(self, command: Command) -> None:
-        with protocol.remembering_error(held := self.holds[command["work"]]):
-            await held.put(command["key"], command["value"])
+        await self.holds[command["work"]].put(command["key"], command["value"])
 
     async def op_lead(self, command: Command) -> None:
         await self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])

@@ -18,8 +18,8 @@ import baton
 Command = dict[str, Any]
 
 work_numbers = itertools.count(1)
-# The error of each hold's last failed `put`.
-_put_errors: dict[object, baton.BatonError] = {}
+# The error of each work's last failed `put` or `nest`.
+_last_errors: dict[object, baton.BatonError] = {}
 _output = threading.Lock()
 logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)s %(message)s")
 
@@ -112,11 +112,12 @@ def lock_of(client: Any, command: Command) -> Any:
 
 
 @contextlib.contextmanager
-def remembering_error(held: Any) -> Iterator[None]:
+def remembering_error(command: Command, holds: dict[int, Any]) -> Iterator[None]:
     try:
         yield
     except baton.BatonError as error:
-        _put_errors[held] = error
+        if command["op"] in ("put", "nest") or "run" in command:
+            _last_errors[holds[command["work"]]] = error
         raise
 
 
@@ -138,7 +139,11 @@ def conclude(finish: Command, held: Any) -> None:
     if outcome == "unprintable":
         raise Unprintable
     if outcome == "rethrow":
-        raise _put_errors[held]
+        raise _last_errors[held]
+    if outcome == "wrap":
+        if sys.version_info >= (3, 11):
+            raise ExceptionGroup("a child task has failed", [_last_errors[held]])  # noqa: F821
+        raise _last_errors[held]
     if outcome == "stop":
         held.check()
 

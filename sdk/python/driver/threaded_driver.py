@@ -58,7 +58,7 @@ class Driver:
         os._exit(0)
 
     def execute(self, command: Command) -> None:
-        with reporting(command) as fields:
+        with reporting(command) as fields, protocol.remembering_error(command, self.holds):
             fields.update(getattr(self, "op_" + command["op"])(command) or {})
 
     def begin(self, command: Command, held: Any) -> int:
@@ -146,8 +146,7 @@ class Driver:
         self.holds[command["work"]].check()
 
     def op_put(self, command: Command) -> None:
-        with protocol.remembering_error(held := self.holds[command["work"]]):
-            held.put(command["key"], command["value"])
+        self.holds[command["work"]].put(command["key"], command["value"])
 
     def op_lead(self, command: Command) -> None:
         self.client.election(command["name"]).run(lambda held: self.work(command, held), command["value"])

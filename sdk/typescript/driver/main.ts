@@ -33,7 +33,7 @@ interface Command {
   prefix: string;
   revision: number;
   parts: string[];
-  outcome: "ok" | "fail" | "permanent" | "postpone" | "unprintable" | "stop" | "rethrow";
+  outcome: "ok" | "fail" | "permanent" | "postpone" | "unprintable" | "stop" | "rethrow" | "wrap";
   message?: string;
   echo?: boolean;
   replace?: boolean;
@@ -64,7 +64,8 @@ interface Work {
   report: (event: string) => void;
   actions: Action[];
   wake?: () => void;
-  putError?: unknown;
+  /** The error of the last failed `put` or `nest`. */
+  lastError?: unknown;
 }
 
 class Failed extends Error {
@@ -150,7 +151,8 @@ function finish(client: Client, work: Work, command: Command): boolean {
   if (outcome === "permanent") throw new JobFailed(message, { permanent: true });
   if (outcome === "postpone") throw new Postpone(50);
   if (outcome === "unprintable") throw new Unprintable();
-  if (outcome === "rethrow") throw work.putError;
+  if (outcome === "rethrow") throw work.lastError;
+  if (outcome === "wrap") throw new AggregateError([work.lastError], "a child task has failed");
   if (outcome === "stop") work.subject.signal.throwIfAborted();
   return true;
 }
@@ -158,6 +160,10 @@ function finish(client: Client, work: Work, command: Command): boolean {
 async function execute(client: Client, command: Command, signal: AbortSignal): Promise<object | undefined> {
   const { id, name } = command;
   const hold = (): Hold => workOf(command).subject as Hold;
+  const remember = (error: unknown): never => {
+    workOf(command).lastError = error;
+    throw error;
+  };
   switch (command.op) {
     case "lock": {
       const mode = command.shared ? "shared" : "exclusive";
@@ -191,12 +197,7 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
       workOf(command).subject.check();
       break;
     case "put":
-      try {
-        await hold().put(command.key, command.value);
-      } catch (error) {
-        workOf(command).putError = error;
-        throw error;
-      }
+      await hold().put(command.key, command.value).catch(remember);
       break;
     case "nest":
       await new Promise((resolve, reject) => {
@@ -207,7 +208,7 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
           await nested.then(resolve, reject);
           return false;
         });
-      });
+      }).catch(remember);
       break;
     case "lead":
       await client.election(name).run(command.value, (leadership) => runWork(command, leadership), { signal });

@@ -29,6 +29,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.LinkedBlockingQueue;
@@ -44,7 +45,9 @@ public final class Driver {
     /** The {@code acquire} command of each bare hold. */
     private final Map<Integer, Command> acquires = new ConcurrentHashMap<>();
 
-    private final Map<Integer, BatonException> failedPuts = new ConcurrentHashMap<>();
+    /** The error of each work's last failed {@code put} or {@code nest}. */
+    private final Map<Integer, BatonException> lastErrors = new ConcurrentHashMap<>();
+
     private final Map<Integer, CompletableFuture<Void>> cancellations = new ConcurrentHashMap<>();
 
     /** A hold, a job or a shard, and the commands that must run in its thread. */
@@ -143,6 +146,7 @@ public final class Driver {
                 }
             }
             case "put" -> put(command);
+            case "push" -> Jobs.push(client, command);
             case "lead" ->
                 client.election(name)
                         .run(command.text("value"), term -> perform(command, term))
@@ -232,16 +236,21 @@ public final class Driver {
                 hold(command).put(command.text("key"), command.text("value"));
             }
         } catch (BatonException e) {
-            failedPuts.put(command.number("work"), e);
+            lastErrors.put(command.number("work"), e);
             throw e;
         }
     }
 
     private void nest(Command command) throws Exception {
-        if (command.text("run") == null) {
-            client.lock(command.text("name")).run(hold -> {});
-        } else {
-            execute(command.text("run"), command);
+        try {
+            if (command.text("run") == null) {
+                client.lock(command.text("name")).run(hold -> {});
+            } else {
+                execute(command.text("run"), command);
+            }
+        } catch (BatonException e) {
+            lastErrors.put(command.number("work"), e);
+            throw e;
         }
     }
 
@@ -379,7 +388,8 @@ public final class Driver {
         }
         switch (next.text("outcome")) {
             case "fail" -> throw new FailedException(Jobs.message(next));
-            case "rethrow" -> throw failedPuts.get(work.number());
+            case "rethrow" -> throw lastErrors.get(work.number());
+            case "wrap" -> throw new CompletionException(lastErrors.get(work.number()));
             case "stop" -> throw new InterruptedException();
             default -> {}
         }
