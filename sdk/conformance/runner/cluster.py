@@ -163,10 +163,10 @@ class Cluster:
         await execute([self.binaries.batonctl, "snapshot", "save", backup], directory / "restore.log", settings)
         return backup
 
-    async def restore(self, backup: Path, cleanup: contextlib.ExitStack) -> tuple[int, Api]:
-        """Starts a separate member from a backup, without any safeguard. Returns its port and a client for it."""
+    async def restore(self, backup: Path, cleanup: contextlib.ExitStack, *safeguards: str) -> tuple[int, Api]:
+        """Starts a separate member from a backup. Returns its port and a client for it."""
         data, log, port = backup.with_name("restored"), backup.with_name("restore.log"), free_port()
-        await execute([self.binaries.batonctl, "snapshot", "restore", backup, f"--data-dir={data}"], log, {})
+        await execute([self.binaries.batonctl, "snapshot", "restore", backup, f"--data-dir={data}", *safeguards], log, {})
         url = self.urls([port])
         flags = {"data-dir": data, "listen-client-urls": url, "advertise-client-urls": url, **self._tls_flags()}
         flags["listen-peer-urls"] = f"http://{HOST}:{free_port()}"

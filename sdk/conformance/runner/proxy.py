@@ -5,14 +5,17 @@ import contextlib
 import math
 import re
 import socket
+from collections import deque
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from .system import HOST, free_port
 from .tls import Certificates
 from .waiting import now
 
 _ATTEMPT_TIMEOUT = re.compile(rb"\r\ngrpc-metadata-baton-attempt-timeout: (\w+)\r\n", re.IGNORECASE)
+#: The HTTP/1.1 calls of a session that do not wait for a Raft commit.
+_WITHOUT_COMMIT = (b"POST /v1/session/renew", b"POST /v1/session/watch")
 _OVERLOADED_BODY = b'{"code":14,"message":"baton: the cluster is waiting for a leader","reason":"OVERLOADED"}'
 _OVERLOADED = (
     b"HTTP/1.1 429 Too Many Requests\r\nContent-Type: application/json\r\nRetry-After: 1\r\n"
@@ -27,6 +30,15 @@ class _Link:
     is_dead: bool = False
     is_streaming: bool = False
     renewals: int = 0
+    #: Whether the last request over HTTP/1.1 waits for a Raft commit.
+    commits: bool = False
+    #: The responses that are being delayed, oldest first.
+    late: deque[bytes] = field(default_factory=deque)
+
+    def deliver_oldest(self) -> None:
+        data = self.late.popleft()
+        if not self.client.is_closing():
+            self.client.write(data)
 
 
 class Proxy:
@@ -51,6 +63,9 @@ class Proxy:
         #: Seconds by which the bytes of a read are delayed, if they contain the pattern `delayed`.
         self.latency = 0.0
         self.delayed = b""
+        #: Seconds by which every response is late, and those by which the response to a commit is.
+        #: Unlike `latency`, these delays do not add up on a busy connection.
+        self.response_delay = self.commit_delay = 0.0
         self.target = target
         self._certificates = certificates
         self._socket = self._bind()
@@ -163,9 +178,18 @@ class Proxy:
                     self.has_swallowed = True
                     self.reset()
                     return
+                if data.startswith(b"POST "):
+                    link.commits = not data.startswith(_WITHOUT_COMMIT)
+                delay = self.response_delay + link.commits * self.commit_delay
+                if sink is link.client and (delay or link.late):
+                    link.late.append(data)
+                    asyncio.get_running_loop().call_later(delay, link.deliver_oldest)
+                    continue
                 sink.write(self._refuse_first_renewal(link, data) if self.refuses_first_renewals else data)
                 await sink.drain()
                 await asyncio.sleep(len(data) / self.bytes_per_second)
+        while sink is link.client and link.late:
+            await asyncio.sleep(0.05)
         await self._flowing.wait()
         if not link.is_dead:
             sink.close()

@@ -17,6 +17,7 @@ from ..tls import Certificates
 from ..trial import Cpus, Group, Rendezvous, Trial
 from ..waiting import Failure, expect, now
 from .claims import Claim, Violation
+from .recoveries.run import RecoveryRun
 from .run import Run
 from .settings import Avoid, Faults, Settings
 
@@ -78,7 +79,8 @@ async def _run(options: argparse.Namespace, binaries: Binaries, settings: Settin
         group = Group("workload", cluster, Cpus(1), False, Rendezvous(1))
         with contextlib.closing(Trial(group, options.drivers[0], directory / "clients")) as trial:
             try:
-                summary = await Run(trial, settings, options.drivers).perform()
+                run = RecoveryRun if settings.faults == Faults.RECOVERIES else Run
+                summary = await run(trial, settings, options.drivers).perform()
                 expect(all(map(new.samefile, await cluster.programs())), f"a member does not run {new}")
             except Exception as failure:
                 print(f"FAILED seed {settings.seed} ({now() - began:.0f} s)\n{_report(failure, trial)}")

@@ -76,16 +76,10 @@ class Probes:
 
     def start(self, client: Client) -> None:
         app = self._app
-        app.spawn(self._measure(client), client)
+        app.spawn(app.measure(client), client)
         for is_try in (False, True):
             rng = app.settings.random(f"probes {len(app.clients)} {is_try}")
             self._loops.append(app.spawn(self._probe(client, rng, is_try=is_try), client))
-
-    async def _measure(self, client: Client) -> None:
-        # Until its first grant, a driver is loading code.
-        await self._app.until(f"the first work of {client.driver.name}", lambda: client.driver.works or client.is_closing)
-        while not client.is_closing:
-            await client.delays.sample(lambda: client.driver.send("shard_of", key="", count=1).done())
 
     def _unused(self, kind: str) -> str:
         """Returns a new name, because the release of an earlier attempt may still be under way."""

@@ -72,9 +72,35 @@ class App:
         if not task.cancelled() and (error := task.exception()) and not self.failure.done():
             self.failure.set_exception(error)
 
-    def cancel_tasks(self) -> None:
-        for task in self._tasks:
-            task.cancel()
+    async def run(self, coroutine: Coroutine[None, None, None]) -> None:
+        """Runs the main task, and then cancels all others. Raises the first exception of any task."""
+        try:
+            await asyncio.wait([self.spawn(coroutine), self.failure], return_when=asyncio.FIRST_COMPLETED)
+            if self.failure.done():
+                self.failure.result()
+        finally:
+            for task in self._tasks:
+                task.cancel()
+
+    async def supervise(self) -> None:
+        while True:
+            for client in self.open_clients:
+                process = client.driver.process
+                require(not process.has_exited(), Claim.PROGRESS, f"{client.driver.name} has exited; see {process.log}")
+                for loop in client.loops:
+                    claim = Claim.CAMPAIGN if loop.fields["op"] == "lead" else Claim.PROGRESS
+                    require(not loop.result, claim, f"{loop} ended with {loop.result}")
+            await asyncio.sleep(TICK)
+
+    async def measure_writes(self) -> None:
+        while True:
+            await self.write_delays.sample(self.write)
+
+    async def measure(self, client: Client) -> None:
+        # Until its first grant, a driver is loading code.
+        await self.until(f"the first work of {client.driver.name}", lambda: client.driver.works or client.is_closing)
+        while not client.is_closing:
+            await client.delays.sample(lambda: client.driver.send("shard_of", key="", count=1).done())
 
     async def until(self, what: str, condition: Callable[[], object], claim: Claim = Claim.PROGRESS) -> None:
         deadline = now() + PATIENCE

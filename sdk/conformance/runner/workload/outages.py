@@ -24,7 +24,7 @@ class Outages:
 
     async def inflict(self) -> None:
         app, rng = self._app, self._app.settings.random("outages")
-        app.spawn(self._measure())
+        app.spawn(app.measure_writes())
         await asyncio.gather(*map(self._start_worker, app.clients))
         faults = [self._stop_cluster, self._partition_clients] * app.settings.scale
         for number, fault in enumerate(rng.sample(faults, len(faults))):
@@ -35,10 +35,6 @@ class Outages:
             await self._await_recovery()
             is_over.set()
             await asyncio.wait(tenures)
-
-    async def _measure(self) -> None:
-        while True:
-            await self._app.write_delays.sample(self._app.write)
 
     async def _start_worker(self, client: Client) -> None:
         queue = f"queue.{client.driver.name}"

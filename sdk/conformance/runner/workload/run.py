@@ -10,7 +10,7 @@ from ..languages import Language
 from ..trial import Trial
 from . import faults
 from .acquisitions import Probes
-from .app import TICK, App, Client
+from .app import App, Client
 from .claims import Claim, require
 from .holds import Holds
 from .jobs import Jobs, result_key
@@ -35,12 +35,7 @@ class Run:
     async def perform(self) -> str:
         """Raises the first violation, or returns a summary."""
         app = self._app
-        try:
-            await asyncio.wait([app.spawn(self._phases()), app.failure], return_when=asyncio.FIRST_COMPLETED)
-            if app.failure.done():
-                app.failure.result()
-        finally:
-            app.cancel_tasks()
+        await app.run(self._phases())
         jobs, spans = self._jobs.all.values(), app.trial.spans
         holds = sum(not span.resource.startswith("job ") for span in spans)
         verdicts = (each.result for client in app.clients for each in client.driver.commands if each.fields["op"] == "resume")
@@ -54,7 +49,7 @@ class Run:
         # All start at once, and join in a fixed order.
         for client in await asyncio.gather(*map(self._start_client, self._languages)):
             self._join(client)
-        app.spawn(self._supervise())
+        app.spawn(app.supervise())
         await jobs.push_backlog()
         await jobs.begin()
         if app.settings.faults == Faults.NONE:
@@ -103,15 +98,6 @@ class Run:
         self._watches.start(client)
         if self._app.settings.faults != Faults.NONE:
             self._probes.start(client)
-
-    async def _supervise(self) -> None:
-        while True:
-            for client in self._app.open_clients:
-                process = client.driver.process
-                require(not process.has_exited(), Claim.PROGRESS, f"{client.driver.name} has exited; see {process.log}")
-                for loop in client.loops:
-                    require(not loop.result, Claim.PROGRESS, f"{loop} ended with {loop.result}")
-            await asyncio.sleep(TICK)
 
     async def _close_one(self, index: int) -> None:
         app, rng = self._app, self._app.settings.random(f"close {index}")

@@ -14,11 +14,15 @@ class Faults(enum.StrEnum):
     #: Outages of the cluster and partitions of clients that outlast the TTL. They come one at a
     #: time, so the recovery from each can be judged.
     OUTAGES = "outages"
+    #: Outages that end badly, for leaders, holders and handlers that use the cluster in their work.
+    RECOVERIES = "recoveries"
 
 
 class Avoid(enum.StrEnum):
     """The inputs that a released SDK or server lacks or is known to mishandle."""
 
+    #: Errors that leave a leader's callback during an outage.
+    ESCAPING_ERRORS = "escaping-errors"
     JAVA_CONCURRENCY = "java-concurrency"
     #: Tenants and sets, and the deletion of superseded jobs.
     JOB_RELATIONS = "job-relations"
@@ -26,9 +30,13 @@ class Avoid(enum.StrEnum):
     NULL_MEMBERS = "null-members"
     OVERLAPPING_PUSHES = "overlapping-pushes"
     PUSHES_DURING_CLOSE = "pushes-during-close"
+    RESTORES = "restores"
+    #: A lock that its client acquires again while the release may be pending.
+    REUSED_LOCKS = "reused-locks"
     #: The released server takes a Rust session for one thread. It reports a false deadlock if an SDK
     #: nests two locks while one Rust task holds the inner lock and another waits for the outer one.
     SHARED_INNER_LOCKS = "shared-inner-locks"
+    SLOW_RECOVERIES = "slow-recoveries"
     UNPRINTABLE_ERRORS = "unprintable-errors"
 
 
