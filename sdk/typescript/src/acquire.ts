@@ -119,7 +119,7 @@ class Acquisition {
         throw new Unsupported("the server does not support priorities; upgrade batond", { reason: "UNSUPPORTED" });
       }
       if (error instanceof Deadlock && request.timeout === 0) throw this.#busy();
-      if (!(error instanceof Lost) || (error.code !== "SUSPENDED" && session.isAlive())) throw error;
+      if (!(error instanceof Lost) || (error.code !== "SUSPENDED" && !session.isLost())) throw error;
       this.#withdrawn = session.released(grant.id);
       return undefined;
     }

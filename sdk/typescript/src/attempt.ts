@@ -313,7 +313,7 @@ export class Attempt {
     for (let round = 0; ; round++) {
       await sleep(backoff(round), [graceOver]);
       // A lost session is about to expire, which would count the attempt.
-      if (graceOver.aborted || !session.isAlive() || enclosingLoss()) {
+      if (graceOver.aborted || session.isLost() || enclosingLoss()) {
         await this.#send("return");
         return loss ? ["lost", loss] : ["cancelled", full];
       }

@@ -129,9 +129,9 @@ export class Election {
       for (; ; await term.resume()) {
         try {
           const result = await lead(term, grant);
-          if (!grant.isSuspended()) return result;
+          if (grant.phase() !== "suspended") return result;
         } catch (error) {
-          if (!grant.isSuspended()) throw error;
+          if (grant.phase() !== "suspended") throw error;
           warn("the term is suspended", error);
         }
       }

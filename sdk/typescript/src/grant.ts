@@ -1,4 +1,4 @@
-// One hold: its state on the server, its suspension, and its release.
+// The state machine of a hold: its state on the server, its suspension, and its release.
 
 import { after, Deferred, foreground, keepAlive, type Cleanup } from "./async.js";
 import type { Core } from "./core.js";
@@ -142,14 +142,17 @@ export class Grant extends Tenure<Session> implements TrackedHold {
 
   /** Waits for the verdict on a suspended hold. Rejects with `Lost` unless the hold is then valid. */
   async resume(core: Core): Promise<void> {
-    while (this.isSuspended()) await foreground(this.#confirm(core));
+    while (this.phase() === "suspended") await foreground(this.#confirm(core));
     this.check();
   }
 
-  /** Reads the clock, and returns whether the hold is suspended and may still resume. */
-  isSuspended(): boolean {
+  /** Reads the clock, and returns the protocol's state. */
+  phase(): "waiting" | "held" | "suspended" | "lost" | "releasing" | "released" {
     this.refresh();
-    return this.suspension !== undefined && !this.#lost;
+    if (this.#delivery) return this.session.isReleasing(this.id) ? "releasing" : "released";
+    if (this.#lost) return "lost";
+    if (this.suspension) return "suspended";
+    return this.isGranted ? "held" : "waiting";
   }
 
   /** Makes the current or a later suspension a loss. */
@@ -225,13 +228,13 @@ export class Grant extends Tenure<Session> implements TrackedHold {
       const period = await session.awaitVerdict(signals);
       const status = await this.send(core.transport, { timeout: Infinity, signals: [...signals, period] });
       // A concurrent call may have resumed the hold.
-      if (!this.isSuspended() || period.aborted || gracePeriod !== this.#gracePeriod) return;
+      if (this.phase() !== "suspended" || period.aborted || gracePeriod !== this.#gracePeriod) return;
       if (status.state !== "HELD" || int64(status.fencing_token) !== this.token) {
         return this.lose(toLost(status.lost ?? { code: "RELEASED" }));
       }
     } catch (cause) {
       session.endIfExpired(cause);
-      if ((cause instanceof Lost && cause.code === "SUSPENDED") || !this.isSuspended()) return;
+      if ((cause instanceof Lost && cause.code === "SUSPENDED") || this.phase() !== "suspended") return;
       return this.lose(new Lost("RENEWAL_FAILED", `cannot confirm ${this.description}: ${messageOf(cause)}`, { cause }));
     }
     gracePeriod?.cancel();

@@ -39,7 +39,7 @@ export class ProgressReporter {
   async #send(): Promise<void> {
     const signals = [this.claim.session.ended];
     this.#isSending = true;
-    for (let progress; (progress = this.#pending) && !this.claim.isEnded && this.claim.session.isAlive();) {
+    for (let progress; (progress = this.#pending) && !this.claim.isEnded && !this.claim.session.isLost();) {
       this.#pending = undefined;
       const body = { ...this.claim.address, progress: { ...progress, message: displayText(progress.message) } };
       try {

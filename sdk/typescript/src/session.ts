@@ -1,4 +1,4 @@
-// The client's session: renewal, the deadline, and the news of its holds and claims.
+// The state machine of a session: renewal, the deadline, and the news of its holds and claims.
 
 import { AsyncResource } from "node:async_hooks";
 
@@ -82,7 +82,7 @@ export class Session {
   /** The holds whose release is not confirmed, by ID. A candidacy names its election. */
   readonly #unreleased = new Map<bigint, { election: string | undefined; confirmed: Deferred }>();
   /** Options of a call that must succeed soon after an outage, but also on a slow cluster. */
-  readonly #cleanup = { timeout: Infinity, isSteady: (): boolean => !this.isActive(), isBackground: true };
+  readonly #cleanup = { timeout: Infinity, isSteady: (): boolean => !this.isLive(), isBackground: true };
   #lastHoldId = 0n;
   #lastLocalId = 0n;
   #period = new AbortController();
@@ -94,6 +94,7 @@ export class Session {
   #handlers = 0;
   #standby: Standby | undefined;
   #closing: Promise<void> | undefined;
+  #isExpired = false;
   #isReturningStrays = false;
 
   constructor(
@@ -136,7 +137,7 @@ export class Session {
 
   /** Reads the clock. */
   get state(): SessionState {
-    if (!this.isAlive()) return "lost";
+    if (this.isLost()) return "lost";
     if (this.period.aborted) return "suspended";
     return this.#untilAtRisk() > 0 ? "connected" : "at_risk";
   }
@@ -147,14 +148,14 @@ export class Session {
     return this.#lease.safeMs - this.#lease.sent.elapsed();
   }
 
-  /** Resolves once no renewal is due, or the session is not active. */
+  /** Resolves once no renewal is due, or the session is not live. */
   async renewed(): Promise<void> {
-    while (this.isActive() && this.#isRenewalDue()) await this.#renewed.promise;
+    while (this.isLive() && this.#isRenewalDue()) await this.#renewed.promise;
   }
 
   /** Runs a job handler. Concurrent handlers can starve the renewals together, so they start the standby thread. */
   async runHandler(handler: () => Promise<unknown>): Promise<void> {
-    if (++this.#handlers > 1 && !this.#standby && this.isActive()) this.#startStandby();
+    if (++this.#handlers > 1 && !this.#standby && this.isLive()) this.#startStandby();
     this.#allowStandby();
     try {
       await handler();
@@ -164,26 +165,31 @@ export class Session {
     }
   }
 
-  /** Reads the clock, and ends or suspends the session if its deadline has passed. */
-  isAlive(): boolean {
+  /** Reads the clock, applies a deadline that has passed, and returns the protocol's state. */
+  phase(): "live" | "suspended" | "lost" | "expired" {
     const remaining = this.ended.aborted ? Infinity : this.remaining();
     if (remaining <= 0) {
       const message = `session ${this.id} was not renewed in time: the process was paused or blocked, or the cluster was unreachable`;
       if (remaining + this.#grace <= 0) this.end(new Lost("RENEWAL_FAILED", message));
       else if (!this.period.aborted) this.#suspend(new Lost("SUSPENDED", message));
     }
-    return !this.ended.aborted;
+    if (this.ended.aborted) return this.#isExpired ? "expired" : "lost";
+    return this.period.aborted ? "suspended" : "live";
   }
 
-  /** Like `isAlive`, but also false while the session is suspended. */
-  isActive(): boolean {
-    return this.isAlive() && !this.period.aborted;
+  isLive(): boolean {
+    return this.phase() === "live";
+  }
+
+  /** Whether the session is lost or expired. */
+  isLost(): boolean {
+    return !this.isLive() && this.ended.aborted;
   }
 
   /** Waits while the session is suspended, and returns its period. Rejects if the session ends. */
   async awaitVerdict(signals: Signals, timeout = Infinity): Promise<AbortSignal> {
     const waited = new Stopwatch();
-    while (!this.isActive()) {
+    while (!this.isLive()) {
       this.ended.throwIfAborted();
       const outcome = await race(this.verdict, signals, timeout - waited.elapsed());
       if (outcome === TIMED_OUT) throw this.#transport.unavailable(RENEW_PATH);
@@ -209,7 +215,7 @@ export class Session {
   endIfExpired(error: unknown): void {
     if (!(error instanceof Lost && hasReason(error, "SESSION_EXPIRED"))) return;
     this.end(error);
-    this.#forgetReleases();
+    this.#expire();
   }
 
   /** Registers a hold under a new ID, which is negative if it is never sent: the server allows no gaps. */
@@ -235,7 +241,7 @@ export class Session {
     this.#unreleased.set(id, { election, confirmed: new Deferred() });
     this.removeHold(id);
     try {
-      if (timeout > 0 && this.isActive()) {
+      if (timeout > 0 && this.isLive()) {
         const { lost } = await this.#sendRelease(id, { timeout, latest, signals: [this.period] });
         return lost && toLost(lost);
       }
@@ -260,13 +266,17 @@ export class Session {
         } catch (error) {
           // A live session keeps what it has not released, so it also retries after a refusal.
           this.endIfExpired(error);
-          if (!this.isAlive()) return;
+          if (this.isLost()) return;
           if (failures === 0) this.warn(`cannot release a hold of session ${this.id}, retrying: ${messageOf(error)}`);
           await sleep(backoff(failures), [this.ended]);
         }
       }
     };
     this.#supervise(retry());
+  }
+
+  isReleasing(id: bigint): boolean {
+    return this.#unreleased.has(id);
   }
 
   /** Resolves when the release of a hold, or the close of the session, has been confirmed. */
@@ -289,7 +299,7 @@ export class Session {
 
   addClaim(claim: TrackedClaim): void {
     this.#claims.set(claimKey(claim.queue, claim.id, claim.token), claim);
-    if (!this.isActive()) claim.lose(this.period.reason as Lost);
+    if (!this.isLive()) claim.lose(this.period.reason as Lost);
   }
 
   removeClaim(claim: TrackedClaim): void {
@@ -317,13 +327,14 @@ export class Session {
       .call("/v1/session/close", { session: this.id }, { ...this.#cleanup, isUrgent: true })
       .catch(() => undefined)
       .then(() => {
-        this.#forgetReleases();
+        this.#expire();
         this.#owner.onClosed();
       }));
   }
 
   /** Records that the server no longer has the session, and therefore none of its holds. */
-  #forgetReleases(): void {
+  #expire(): void {
+    this.#isExpired = true;
     for (const { confirmed } of this.#unreleased.values()) confirmed.resolve();
     this.#unreleased.clear();
   }
@@ -429,10 +440,10 @@ export class Session {
     };
     await this.#repeat("renew", async () => {
       await sleep(this.#renewalInterval - sent.elapsed(), [this.period]);
-      if (!this.isAlive()) return;
+      if (this.isLost()) return;
       const until = this.period.aborted ? { ...this.#cleanup, signals: [this.ended] } : { signals: [this.period] };
       const response = await this.#transport.call<RenewResponse>(RENEW_PATH, { session: this.id }, { ...options, ...until });
-      if (!this.isAlive()) return;
+      if (this.isLost()) return;
       this.#extend(sent, response.safe_ms ?? 0);
       if (this.period.aborted) this.#confirm(response.cluster_incarnation);
       this.#informStandby();
@@ -505,12 +516,12 @@ export class Session {
   }
 
   async #repeat(action: string, step: () => Promise<void>): Promise<void> {
-    while (this.isAlive()) {
+    while (!this.isLost()) {
       try {
         await step();
       } catch (error) {
         this.endIfExpired(error);
-        if (!this.isAlive() || error === this.period.reason) continue;
+        if (this.isLost() || error === this.period.reason) continue;
         this.warn(`cannot ${action} session ${this.id}, retrying: ${messageOf(error)}`);
         await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [this.ended]);
       }
@@ -544,11 +555,11 @@ export class Sessions {
 
   /** Time until the current session is lost unless a renewal succeeds. */
   get timeLeft(): number {
-    return this.#current?.isAlive() ? Math.max(this.#current.remaining(), 0) : 0;
+    return this.#current?.isLost() === false ? Math.max(this.#current.remaining(), 0) : 0;
   }
 
   get id(): bigint | undefined {
-    return this.#current?.isAlive() ? this.#current.id : undefined;
+    return this.#current?.isLost() === false ? this.#current.id : undefined;
   }
 
   subscribe(listener: (state: SessionState) => unknown): Cleanup {
@@ -581,8 +592,8 @@ export class Sessions {
     const waited = new Stopwatch();
     for (;;) {
       this.#closed.signal.throwIfAborted();
-      if (this.#current?.isActive()) return this.#current;
-      const verdict = this.#current?.isAlive() ? this.#current.verdict : undefined;
+      if (this.#current?.isLive()) return this.#current;
+      const verdict = this.#current?.phase() === "suspended" ? this.#current.verdict : undefined;
       const pending =
         verdict ?? (this.#opening ??= this.inBackground(() => this.#open()).finally(() => (this.#opening = undefined)));
       const opened = race(pending, [...signals, this.#closed.signal], timeout - waited.elapsed());

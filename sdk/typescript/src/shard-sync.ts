@@ -95,7 +95,7 @@ export class ShardSync {
     let [sent, version] = [new Stopwatch(), "0"];
     const onSend = (): void => void (sent = new Stopwatch());
     const options = { timeout: Infinity, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), onSend };
-    while (session.isAlive() && !isAborted(signals)) {
+    while (!session.isLost() && !isAborted(signals)) {
       try {
         // A suspended worker owns nothing, so a closing client need not wait for the verdict.
         const period = await session.awaitVerdict([...signals, this.core.closing]);
@@ -104,7 +104,7 @@ export class ShardSync {
         const body = { ...retryBody, wait_ms: wait };
         const call = { ...options, retryBody, signals: [...signals, period] };
         const response = await this.core.transport.call<SyncResponse>("/v1/shards/sync", body, call);
-        if (!session.isActive()) continue;
+        if (!session.isLive()) continue;
         version = response.version ?? "0";
         this.#apply(response, { sent, safeMs: response.safe_ms ?? 0 });
       } catch (error) {
@@ -174,7 +174,7 @@ export class ShardSync {
 
   async #pauseAfter(error: unknown): Promise<void> {
     this.session.endIfExpired(error);
-    if (!this.session.isActive()) return;
+    if (!this.session.isLive()) return;
     this.core.settings.warn(`cannot sync the shards of group ${show(this.scope.group)}, retrying: ${messageOf(error)}`);
     await sleep(Math.min(RETRY_PAUSE, this.core.settings.ttl / 10), [this.session.ended]);
   }

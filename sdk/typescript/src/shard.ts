@@ -103,7 +103,7 @@ export class Ownership extends Grant {
   }
 
   protected override checkDeadline(): void {
-    if (!this.session.isAlive() || this.wasLost) return;
+    if (this.session.isLost() || this.wasLost) return;
     if (remaining(this.#extension) <= 0) {
       this.fault = new Lost("RENEWAL_FAILED", `shard ${show(this.shard)} was not extended before its deadline`);
     } else if (this.untilStall <= 0) {

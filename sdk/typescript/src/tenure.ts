@@ -11,7 +11,7 @@ const scope = new AsyncLocalStorage<{ tenures: readonly Tenure[]; isDetached: bo
 /** @internal The part of a session that a tenure depends on. */
 export interface Lifetime {
   remaining(): number;
-  isAlive(): boolean;
+  phase(): string;
 }
 
 /** @internal A hold, a claim or a shard ownership. It is lost when a tenure that encloses it is lost. */
@@ -125,7 +125,7 @@ export abstract class Tenure<S extends Lifetime = Lifetime> {
 
   /** Loses the tenure if its own deadline has passed. */
   protected checkDeadline(): void {
-    this.session.isAlive();
+    this.session.phase();
     const limit = this.#limit;
     if (!limit || this.#untilLimit() > 0) return;
     this.#limit = undefined;

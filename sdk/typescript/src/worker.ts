@@ -268,7 +268,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   /** Waits for a free slot, or claims jobs for the free slots. */
   async #step(): Promise<void> {
     const [only, session, terms] = [this.#only, this.#session, this.#terms];
-    const mayExchange = terms && session?.isActive();
+    const mayExchange = terms && session?.isLive();
     if (!mayExchange) this.#outbox.release();
     if (this.#free <= 0) await race((this.#slotFreed = new Deferred()).promise, [this.#stopping.signal]);
     else if (!only) await this.#selectAndClaim();
@@ -359,7 +359,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const free = this.#free - reserved;
     if (Math.min(free, reserved) < OVERLAP_MIN || !this.#hasBacklog || !this.#startsPromptly) return undefined;
     const [only, terms] = [this.#only, this.#terms];
-    if (!only || !terms || this.#stopping.signal.aborted || !session.isActive()) return undefined;
+    if (!only || !terms || this.#stopping.signal.aborted || !session.isLive()) return undefined;
     const ahead = session.trackPoll(this.#exchange(session, only, terms, free));
     // The caller handles a rejection only after it has started the batch.
     ahead.catch(() => undefined);
@@ -435,7 +435,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
         if (now() - received > OUTBOX_DELAY_MAX) this.#outbox.release();
         // The first job may start late, so that a busy process makes progress.
         const isLate = attempt.isStale || (started > 0 && now() - received > START_WITHIN);
-        if (isLate || this.#stopping.signal.aborted || !session.isActive()) return false;
+        if (isLate || this.#stopping.signal.aborted || !session.isLive()) return false;
         this.#start(attempt);
         return true;
       };
