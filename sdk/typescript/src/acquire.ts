@@ -5,9 +5,9 @@ import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { ALLOWANCE, Deadline } from "./deadline.js";
 import { Busy, Closed, Deadlock, hasReason, Invalid, Lost, Unavailable, Unsupported } from "./errors.js";
-import { ACQUIRE_PATH, describe, Grant, observeResource, type Resource } from "./grant.js";
+import { ACQUIRE_PATH, describe, Grant, observeResource, queuesOf, type Resource } from "./grant.js";
 import type { Outcome } from "./hooks.js";
-import type { Session } from "./session.js";
+import { RELEASE_PATH, STEADY, type Session } from "./session.js";
 import type { Tenure } from "./tenure.js";
 
 export interface Request {
@@ -47,8 +47,6 @@ class Acquisition {
   readonly #deadline: Deadline;
   /** Resolves when the request no longer holds up the client's later requests. */
   #joined: Deferred | undefined;
-  /** Resolves when the server no longer has the attempt that a loss or a suspension has ended. */
-  #withdrawn: Promise<void> | undefined;
   /** Whether the request does not join the wait queue, and so needs no withdrawal. */
   #isTry: boolean;
 
@@ -68,10 +66,7 @@ class Acquisition {
       for (;;) {
         throwIfAborted(signals);
         if (!this.#joined) await this.#awaitTurn();
-        const session = await this.core.sessions.current(signals, this.#deadline.remaining());
-        // A request that can be busy must not compete with its own earlier attempt.
-        if (this.#withdrawn && this.request.timeout < Infinity) await this.#awaitResponse(this.#withdrawn, signals);
-        const grant = await this.#attempt(session);
+        const grant = await this.#attempt(await this.#awaitSession());
         if (grant) return grant;
       }
     } finally {
@@ -91,6 +86,20 @@ class Acquisition {
       if (!earlier || wait <= 0) return;
       if ((await race(earlier, this.request.signals, wait)) !== TIMED_OUT) earlier = undefined;
     }
+  }
+
+  /** Returns a live session, once none of the client's releases can make the request fail. */
+  async #awaitSession(): Promise<Session> {
+    const [{ sessions, transport }, { signals, timeout }, deadline] = [this.core, this.request, this.#deadline];
+    const session = await sessions.current(signals, deadline.remaining());
+    // Any other request just queues behind a hold that is releasing.
+    const isRefusable = timeout < Infinity || this.resource.fields.priority !== undefined;
+    const pending = isRefusable ? queuesOf(this.resource).flatMap((name) => sessions.releases.pending(name) ?? []) : [];
+    if (pending.length === 0) return session;
+    const outcome = await race(Promise.all(pending), [...signals, transport.closed], deadline.remaining());
+    if (outcome === TIMED_OUT) throw transport.unavailable(RELEASE_PATH);
+    deadline.postpone();
+    return sessions.current(signals, deadline.remaining());
   }
 
   #endTurn(): void {
@@ -120,7 +129,6 @@ class Acquisition {
       }
       if (error instanceof Deadlock && request.timeout === 0) throw this.#busy();
       if (!(error instanceof Lost) || (error.code !== "SUSPENDED" && !session.isLost())) throw error;
-      this.#withdrawn = session.released(grant.id);
       return undefined;
     }
     await race(grant.release(this.#withdrawalTime()), request.signals);
@@ -132,10 +140,6 @@ class Acquisition {
   async #awaitGrant(grant: Grant): Promise<boolean> {
     const [{ session }, { signals }, { transport }, deadline] = [grant, this.request, this.core, this.#deadline];
     let { period } = session;
-    if (this.resource.fields.priority !== undefined) {
-      // The server refuses a candidate with a priority until the session's previous candidacy has been released.
-      await this.#awaitResponse(session.resignations(this.resource.name), [...signals, period]);
-    }
     const status = await grant.send(transport, { ...deadline.limits(), signals: [...signals, period] });
     grant.update(status, false);
     this.#endTurn();
@@ -148,15 +152,10 @@ class Acquisition {
     for (grant.check(); period.aborted; grant.check()) {
       // The stream may have missed a forced release during the suspension.
       period = await session.awaitVerdict(signals, deadline.remaining());
-      grant.update(await grant.send(transport, { ...deadline.limits(), signals: [...signals, session.ended] }), false);
+      grant.update(await grant.send(transport, { ...STEADY, ...deadline.limits(), signals: [...signals, session.ended] }), false);
     }
     grant.isGranted = true;
     return true;
-  }
-
-  async #awaitResponse(response: Promise<unknown>, signals: Signals): Promise<void> {
-    if ((await race(response, signals, this.#deadline.remaining())) === TIMED_OUT)
-      throw this.core.transport.unavailable(ACQUIRE_PATH);
   }
 
   /** Returns the ID of the innermost enclosing hold, for deadlock detection. */

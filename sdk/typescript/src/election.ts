@@ -1,8 +1,8 @@
 import { acquire } from "./acquire.js";
-import { isAborted, onAbort, sleep } from "./async.js";
+import { isAborted, onAbort, sleep, type Signals } from "./async.js";
 import { Candidate, type Campaign, type CandidateOptions } from "./candidate.js";
 import type { Core, SignalOptions } from "./core.js";
-import { isPermanent, Lost, messageOf, OutcomeUnknown, Unavailable } from "./errors.js";
+import { isOutage, isPermanent, Lost, messageOf } from "./errors.js";
 import type { Grant, Resource } from "./grant.js";
 import { acquireHold, HOLD_RULES, runUnder } from "./hold.js";
 import { askToRelease, status, type LockStatus } from "./inspection.js";
@@ -13,10 +13,10 @@ import * as validate from "./validate.js";
 import { Feed, type View } from "./view.js";
 import { int64, type Place } from "./wire.js";
 
-/** Minimum pause after an outage has ended a term. The callback may fail again at once, for example on a call to another cluster. */
-const OUTAGE_PAUSE = 200;
-
 const RUN_RULES = { signal: HOLD_RULES.signal, maxHold: HOLD_RULES.maxHold, priority: validate.priority };
+
+/** Waits after an outage error. A callback may fail again at once, such as on another cluster. */
+const pause = (signals: Signals): Promise<void> => sleep(200 * (1 + Math.random()), signals);
 
 /** The leader of an election. */
 export interface Leader {
@@ -59,10 +59,13 @@ export class Election {
   }
 
   /**
-   * Runs `callback` whenever this client leads. Campaigns again once the callback has settled after a loss, or has thrown `Unavailable`
-   * or `OutcomeUnknown`. Otherwise settles like the callback. Aborting `signal` or closing the client aborts the leadership's signal,
-   * waits for the callback, resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
-   * If the callback settles during a suspension, resumes the term and runs it again with the same token.
+   * Runs `callback` whenever this client leads, and normally settles like the callback.
+   * If the callback settles after a loss or a suspension, or throws an outage error such as
+   * `Unavailable`, even a wrapped one, it runs again: in the same term if `sessionGrace` is set and
+   * the cluster confirms the term, and otherwise after a new campaign.
+   *
+   * Aborting `signal` or closing the client aborts the leadership's signal, waits for the callback,
+   * resigns and resolves with undefined. Rejects with `Lost` if an enclosing hold is lost.
    */
   async run<T>(value: string, callback: Callback<T>, options: RunOptions = {}): Promise<T | undefined> {
     validate.text(value, "value");
@@ -131,8 +134,11 @@ export class Election {
           const result = await lead(term, grant);
           if (grant.phase() !== "suspended") return result;
         } catch (error) {
-          if (grant.phase() !== "suspended") throw error;
-          warn("the term is suspended", error);
+          const isInDoubt = grant.phase() === "held" && grant.session.grace > 0 && isOutage(error);
+          if (!isInDoubt && grant.phase() !== "suspended") throw error;
+          warn("confirming the term", error);
+          if (isInDoubt) await pause([term.signal]).then(() => grant.confirm(this.#core));
+          if (grant.isEnded) throw error;
         }
       }
     };
@@ -158,11 +164,10 @@ export class Election {
         const result = await runUnder(this.#core, grant, new Leadership(this.#core, grant), (term) => serve(term, grant));
         if (!until) return result;
       } catch (error) {
-        const isOutage = error instanceof Unavailable || error instanceof OutcomeUnknown;
         // Work that is told to stop fails in many ways, so any error after a loss is only logged.
-        if (!grant.wasLost && !isOutage) throw error;
+        if (!grant.wasLost && !isOutage(error)) throw error;
         if (error !== stopping && !(error instanceof Error && error.cause === stopping)) warn("the term has ended", error);
-        if (isOutage) await sleep(OUTAGE_PAUSE * (1 + Math.random()), signals);
+        if (!grant.wasLost) await pause(signals);
       } finally {
         unsubscribe();
       }

@@ -132,6 +132,8 @@ const CLASSES = new Map<string, typeof BatonError>([
   ["UNSUPPORTED", Unsupported],
 ]);
 
+/** A getter can produce causes without end. */
+const WRAPPED_MAX = 10_000;
 const APPLIED_REASONS = ["ALREADY_APPLIED", "PARTLY_APPLIED"];
 
 /** Converts a server error that is not retried. */
@@ -161,6 +163,24 @@ export function precedesDeduplication(error: unknown): error is BatonError {
 /** Whether repeating the call cannot succeed until the program or the cluster is reconfigured. */
 export function isPermanent(error: unknown): error is BatonError {
   return [Invalid, Denied, Unsupported, Closed].some((Class) => error instanceof Class);
+}
+
+/** Whether an error, its cause or a member of its group reports an outage. Never throws. */
+export function isOutage(thrown: unknown): boolean {
+  const found = new Set([thrown]);
+  try {
+    for (const each of found) {
+      if (each instanceof Unavailable || each instanceof OutcomeUnknown) return true;
+      if (each instanceof Lost && (each.code === "SUSPENDED" || each.code === "RENEWAL_FAILED")) return true;
+      // `SuppressedError` has `error` and `suppressed`, and is a plain error before Node.js 24.
+      const { name, cause, errors, error, suppressed } = Object(each) as Record<string, unknown>;
+      const members: unknown[] = name === "SuppressedError" ? [error, suppressed] : Array.isArray(errors) ? errors : [];
+      if (found.size < WRAPPED_MAX) for (const inner of [cause, ...members]) found.add(inner);
+    }
+  } catch {
+    // A getter of the application's error has thrown.
+  }
+  return false;
 }
 
 /** Returns the text that `read` takes from a thrown value, whose getters may throw. */

@@ -4,7 +4,7 @@ import { after, Deferred, foreground, keepAlive, type Cleanup } from "./async.js
 import type { Core } from "./core.js";
 import { Conflict, Lost, mayHaveApplied, messageOf } from "./errors.js";
 import { observe, type Completion, type Operation } from "./hooks.js";
-import type { Session, TrackedHold } from "./session.js";
+import { STEADY, type Session, type TrackedHold } from "./session.js";
 import type { Settings } from "./settings.js";
 import { Tenure } from "./tenure.js";
 import type { CallOptions, Transport } from "./transport.js";
@@ -142,8 +142,38 @@ export class Grant extends Tenure<Session> implements TrackedHold {
 
   /** Waits for the verdict on a suspended hold. Rejects with `Lost` unless the hold is then valid. */
   async resume(core: Core): Promise<void> {
-    while (this.phase() === "suspended") await foreground(this.#confirm(core));
+    while (this.phase() === "suspended") await foreground(this.confirm(core));
     this.check();
+  }
+
+  /**
+   * Asks the cluster whether a held or suspended hold still exists, and resumes or loses the hold.
+   * Does neither if the session is suspended again meanwhile. Never rejects.
+   */
+  async confirm(core: Core): Promise<void> {
+    const [{ session }, gracePeriod] = [this, this.#gracePeriod];
+    const signals = [(gracePeriod?.over ?? this.lost).signal, core.closing];
+    // A concurrent call may have resumed or released the hold.
+    const isMoot = (): boolean => this.phase() !== (gracePeriod ? "suspended" : "held") || gracePeriod !== this.#gracePeriod;
+    try {
+      const period = await session.awaitVerdict(signals);
+      const status = await this.send(core.transport, { ...STEADY, signals: [...signals, period] });
+      if (isMoot() || period.aborted) return;
+      if (status.state !== "HELD" || int64(status.fencing_token) !== this.token) {
+        return this.lose(toLost(status.lost ?? { code: "RELEASED" }));
+      }
+    } catch (cause) {
+      session.endIfExpired(cause);
+      if ((cause instanceof Lost && cause.code === "SUSPENDED") || isMoot()) return;
+      return this.lose(new Lost("RENEWAL_FAILED", `cannot confirm ${this.description}: ${messageOf(cause)}`, { cause }));
+    }
+    if (!gracePeriod) return;
+    gracePeriod.cancel();
+    this.#gracePeriod = undefined;
+    this.endSuspension();
+    this.lost = new AbortController();
+    this.#letExit = keepAlive();
+    this.begin(core, undefined);
   }
 
   /** Reads the clock, and returns the protocol's state. */
@@ -216,33 +246,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   }
 
   #deliver(timeout: number, latest: number): Promise<Lost | undefined> {
-    const { kind, name } = this.resource;
-    return (this.#delivery ??= this.session.releaseHold(this.id, timeout, latest, kind === "election" ? name : undefined));
-  }
-
-  /** Resumes or loses the hold, unless the session is suspended again meanwhile. Never rejects. */
-  async #confirm(core: Core): Promise<void> {
-    const [{ session }, gracePeriod] = [this, this.#gracePeriod];
-    const signals = [gracePeriod?.over.signal, core.closing];
-    try {
-      const period = await session.awaitVerdict(signals);
-      const status = await this.send(core.transport, { timeout: Infinity, signals: [...signals, period] });
-      // A concurrent call may have resumed the hold.
-      if (this.phase() !== "suspended" || period.aborted || gracePeriod !== this.#gracePeriod) return;
-      if (status.state !== "HELD" || int64(status.fencing_token) !== this.token) {
-        return this.lose(toLost(status.lost ?? { code: "RELEASED" }));
-      }
-    } catch (cause) {
-      session.endIfExpired(cause);
-      if ((cause instanceof Lost && cause.code === "SUSPENDED") || this.phase() !== "suspended") return;
-      return this.lose(new Lost("RENEWAL_FAILED", `cannot confirm ${this.description}: ${messageOf(cause)}`, { cause }));
-    }
-    gracePeriod?.cancel();
-    this.#gracePeriod = undefined;
-    this.endSuspension();
-    this.lost = new AbortController();
-    this.#letExit = keepAlive();
-    this.begin(core, undefined);
+    return (this.#delivery ??= this.session.releaseHold(this.id, queuesOf(this.resource), timeout, latest));
   }
 
   /** Releases a hold that has stayed suspended, which a confirmed session would keep forever. */
@@ -262,6 +266,11 @@ export class Grant extends Tenure<Session> implements TrackedHold {
 
 function hasWaitQueue(resource: Resource): resource is Resource & { kind: "lock" | "semaphore" | "election" } {
   return resource.kind === "lock" || resource.kind === "semaphore" || resource.kind === "election";
+}
+
+/** Returns the names of the wait queues that a request joins. */
+export function queuesOf(resource: Resource): string[] {
+  return hasWaitQueue(resource) ? [resource.name, ...(resource.fields.also ?? [])] : [];
 }
 
 /** Memberships are not reported, because they replace and dismiss their holds routinely. */

@@ -6,8 +6,9 @@ import { Deferred, foreground, race, sleep, TIMED_OUT, type Cleanup, type Signal
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import { shielded, type SessionState } from "./hooks.js";
+import { JoinOrder } from "./join-order.js";
 import type { Settings } from "./settings.js";
-import { Standby } from "./standby.js";
+import { Standby, type Renewal } from "./standby.js";
 import type { Tenure } from "./tenure.js";
 import { ATTEMPT_TIMEOUT, backoff, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
 import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
@@ -23,7 +24,10 @@ export const RETRY_PAUSE = 500;
 const WATCH_DEFERRAL = 3000;
 /** Maximum time for which the standby thread renews after the event loop's last sign of life, in TTLs. */
 const STANDBY_TTLS_MAX = 6;
+/** Options of a call that must succeed soon after an outage, but also on a slow cluster. */
+export const STEADY = { timeout: Infinity, isSteady: (): boolean => true, isBackground: true };
 export const OPEN_PATH = "/v1/session/open";
+export const RELEASE_PATH = "/v1/session/release";
 export const RENEW_PATH = "/v1/session/renew";
 
 export interface TrackedHold extends Tenure {
@@ -35,11 +39,6 @@ export interface TrackedClaim extends Tenure {
   readonly queue: string;
   readonly id: string;
   readonly token: bigint;
-}
-
-interface RenewResponse {
-  safe_ms?: number;
-  cluster_incarnation?: string;
 }
 
 interface WatchResponse {
@@ -55,12 +54,16 @@ interface Owner {
   /** Runs whenever the state may have changed. */
   onChange: () => void;
   onClosed: () => void;
+  /** The releases in progress in all of the client's sessions. */
+  releases: JoinOrder;
 }
 
 export class Session {
   readonly warn: Settings["warn"];
   /** Time between the deadline and the earliest expiry on the server. */
   readonly stopMargin: number;
+  /** The grace period, or 0 if the session is never suspended. */
+  readonly grace: number;
   /** Time that suspended work has to resume or stop, before the client releases what it holds. */
   readonly resumeTimeout: number;
   /** Set by a shard worker. The server can have shards for the session that no hold accounts for. */
@@ -68,7 +71,6 @@ export class Session {
   readonly #transport: Transport;
   readonly #info: Settings["info"];
   readonly #ttl: number;
-  readonly #grace: number;
   readonly #incarnation: string | undefined;
   readonly #renewalInterval: number;
   readonly #renewalTimeout: number;
@@ -79,10 +81,8 @@ export class Session {
   readonly #holds = new Map<bigint, TrackedHold>();
   readonly #claims = new Map<string, TrackedClaim>();
   readonly #polls = new Set<Promise<unknown>>();
-  /** The holds whose release is not confirmed, by ID. A candidacy names its election. */
-  readonly #unreleased = new Map<bigint, { election: string | undefined; confirmed: Deferred }>();
-  /** Options of a call that must succeed soon after an outage, but also on a slow cluster. */
-  readonly #cleanup = { timeout: Infinity, isSteady: (): boolean => !this.isLive(), isBackground: true };
+  /** The holds that are releasing, by ID. Each resolves when its hold is released. */
+  readonly #releasing = new Map<bigint, Deferred>();
   #lastHoldId = 0n;
   #lastLocalId = 0n;
   #period = new AbortController();
@@ -109,10 +109,10 @@ export class Session {
     this.#info = settings.info;
     this.#ttl = lease.ttl;
     this.#incarnation = lease.incarnation;
-    this.#grace = lease.incarnation ? settings.sessionGrace : 0;
-    if (this.#grace < settings.sessionGrace) this.warn("ignoring sessionGrace, which the server does not support; upgrade batond");
+    this.grace = lease.incarnation ? settings.sessionGrace : 0;
+    if (this.grace < settings.sessionGrace) this.warn("ignoring sessionGrace, which the server does not support; upgrade batond");
     this.stopMargin = Math.max(settings.stopMargin, lease.ttl - lease.safeMs);
-    this.resumeTimeout = Math.max(this.#grace, this.stopMargin);
+    this.resumeTimeout = Math.max(this.grace, this.stopMargin);
     this.#lease = { sent: lease.sent, safeMs: lease.ttl - this.stopMargin };
     this.#renewalInterval = (lease.ttl / 3) * (this.#lease.safeMs / lease.safeMs);
     this.#renewalTimeout = Math.min(lease.ttl / 5, ATTEMPT_TIMEOUT);
@@ -170,7 +170,7 @@ export class Session {
     const remaining = this.ended.aborted ? Infinity : this.remaining();
     if (remaining <= 0) {
       const message = `session ${this.id} was not renewed in time: the process was paused or blocked, or the cluster was unreachable`;
-      if (remaining + this.#grace <= 0) this.end(new Lost("RENEWAL_FAILED", message));
+      if (remaining + this.grace <= 0) this.end(new Lost("RENEWAL_FAILED", message));
       else if (!this.period.aborted) this.#suspend(new Lost("SUSPENDED", message));
     }
     if (this.ended.aborted) return this.#isExpired ? "expired" : "lost";
@@ -201,7 +201,7 @@ export class Session {
   end(error: Lost): void {
     if (this.ended.aborted) return;
     // Anything but a claim has to expire once its loss is signalled.
-    const hasOnlyClaims = this.#holds.size + this.#unreleased.size === 0 && !this.mayOwnShards;
+    const hasOnlyClaims = this.#holds.size + this.#releasing.size === 0 && !this.mayOwnShards;
     this.#ended.abort(error);
     this.#endPeriod(error);
     this.#verdict.resolve();
@@ -237,8 +237,10 @@ export class Session {
    * Ends a hold, and returns its loss if the server reports one. Never rejects: a release that is not delivered within `timeout` is
    * retried in the background. Does not wait while the session is suspended or lost.
    */
-  async releaseHold(id: bigint, timeout: number, latest: number, election: string | undefined): Promise<Lost | undefined> {
-    this.#unreleased.set(id, { election, confirmed: new Deferred() });
+  async releaseHold(id: bigint, names: readonly string[], timeout: number, latest: number): Promise<Lost | undefined> {
+    const released = new Deferred();
+    this.#releasing.set(id, released);
+    for (const name of names) this.#owner.releases.add(name, true, released.promise);
     this.removeHold(id);
     try {
       if (timeout > 0 && this.isLive()) {
@@ -247,10 +249,15 @@ export class Session {
       }
     } catch (error) {
       this.endIfExpired(error);
-      if (error instanceof Lost && error.code === "SESSION_EXPIRED" && error.reason !== undefined) return error;
+      if (error instanceof Lost && hasReason(error, "SESSION_EXPIRED")) return error;
     }
-    this.cleanUp((options) => this.#sendRelease(id, options));
+    if (this.phase() === "expired") this.#expire();
+    else this.cleanUp((options) => this.#sendRelease(id, options));
     return undefined;
+  }
+
+  isReleasing(id: bigint): boolean {
+    return this.#releasing.has(id);
   }
 
   /**
@@ -261,7 +268,7 @@ export class Session {
     const retry = async (): Promise<void> => {
       for (let failures = 0; ; failures++) {
         try {
-          await release({ ...this.#cleanup, signals: [this.#superseded.signal] });
+          await release({ ...STEADY, signals: [this.#superseded.signal] });
           return;
         } catch (error) {
           // A live session keeps what it has not released, so it also retries after a refusal.
@@ -273,22 +280,6 @@ export class Session {
       }
     };
     this.#supervise(retry());
-  }
-
-  isReleasing(id: bigint): boolean {
-    return this.#unreleased.has(id);
-  }
-
-  /** Resolves when the release of a hold, or the close of the session, has been confirmed. */
-  async released(id: bigint): Promise<void> {
-    await this.#unreleased.get(id)?.confirmed.promise;
-  }
-
-  /** Resolves when the releases that are in progress in an election have been confirmed. */
-  resignations(election: string): Promise<unknown> {
-    return Promise.all(
-      [...this.#unreleased.values()].filter((each) => each.election === election).map((each) => each.confirmed.promise),
-    );
   }
 
   /** Notes that claims may be unknown until `poll` has settled. */
@@ -315,16 +306,14 @@ export class Session {
       return;
     }
     const unused = [...this.#holds].filter(([id, hold]) => id > 0 && !isInUse(hold)).map(([id]) => id);
-    await Promise.allSettled(
-      [...unused, ...this.#unreleased.keys()].map((id) => this.#sendRelease(id, { ...this.#cleanup, timeout })),
-    );
+    await Promise.allSettled([...unused, ...this.#releasing.keys()].map((id) => this.#sendRelease(id, { ...STEADY, timeout })));
   }
 
   /** Releases everything. Retries until the cluster responds or the client is closed. Never rejects. */
   #close(): Promise<void> {
     this.#superseded.abort();
     return (this.#closing ??= this.#transport
-      .call("/v1/session/close", { session: this.id }, { ...this.#cleanup, isUrgent: true })
+      .call("/v1/session/close", { session: this.id }, { ...STEADY, isUrgent: true })
       .catch(() => undefined)
       .then(() => {
         this.#expire();
@@ -335,8 +324,8 @@ export class Session {
   /** Records that the server no longer has the session, and therefore none of its holds. */
   #expire(): void {
     this.#isExpired = true;
-    for (const { confirmed } of this.#unreleased.values()) confirmed.resolve();
-    this.#unreleased.clear();
+    for (const released of this.#releasing.values()) released.resolve();
+    this.#releasing.clear();
   }
 
   #closeIfUnused(): void {
@@ -344,7 +333,6 @@ export class Session {
   }
 
   #endPeriod(error: Lost): void {
-    // The thread's renewals must not confirm a session, because it ignores the incarnation.
     this.#standby?.close();
     this.#standby = undefined;
     this.#renewed.resolve();
@@ -360,16 +348,6 @@ export class Session {
     this.warn(`${error.message}; its holds are suspended`);
   }
 
-  /** Ends a suspension after a successful renewal. The holds stay suspended until they are resumed. */
-  #confirm(incarnation: string | undefined): void {
-    // A backup can contain a session that has since expired.
-    if (incarnation !== this.#incarnation) return this.end(new Lost("SESSION_EXPIRED", "the cluster was reset or restored"));
-    if (this.remaining() <= 0) return;
-    this.#period = new AbortController();
-    this.#verdict.resolve();
-    this.#info(`the cluster has confirmed the suspended session ${this.id}`);
-  }
-
   #untilAtRisk(): number {
     return this.#lease.safeMs / 2 - this.#lease.sent.elapsed();
   }
@@ -379,9 +357,15 @@ export class Session {
   }
 
   /** Applies a successful renewal, unless a later one is already known. */
-  #extend(sent: Stopwatch, promisedMs: number): void {
+  #extend({ sent, safe_ms: promisedMs = 0, cluster_incarnation: incarnation }: Renewal): void {
+    if (this.#isRestored(incarnation)) return this.end(new Lost("SESSION_EXPIRED", "the cluster was reset or restored"));
     const safeMs = Math.min(promisedMs, this.#ttl - this.stopMargin);
     if (safeMs - sent.elapsed() > this.#lease.safeMs - this.#lease.sent.elapsed()) this.#lease = { sent, safeMs };
+  }
+
+  /** A backup can contain the session without its later holds. An older member reports nothing. */
+  #isRestored(incarnation: string | undefined): boolean {
+    return Boolean(incarnation && this.#incarnation) && incarnation !== this.#incarnation;
   }
 
   #startStandby(): void {
@@ -408,7 +392,8 @@ export class Session {
 
   #takeStandbyRenewals(): void {
     if (!this.#standby || !this.#isRenewalDue()) return;
-    for (let renewal; (renewal = this.#standby.takeRenewal());) this.#extend(renewal.sent, renewal.safeMs);
+    const standby = this.#standby;
+    for (let renewal; !this.ended.aborted && (renewal = standby.takeRenewal());) this.#extend(renewal);
   }
 
   /** Ends the session if a background task fails beyond its own retries, so that renewals never continue without it. */
@@ -425,27 +410,28 @@ export class Session {
       const untilAtRisk = this.#untilAtRisk();
       this.#allowStandby();
       this.#owner.onChange();
-      if (this.period.aborted) await race(this.verdict, [], Math.min(this.remaining() + this.#grace, DEADLINE_CHECK_INTERVAL));
+      if (this.period.aborted) await race(this.verdict, [], Math.min(this.remaining() + this.grace, DEADLINE_CHECK_INTERVAL));
       else await sleep(Math.min(untilAtRisk > 0 ? untilAtRisk : this.remaining(), DEADLINE_CHECK_INTERVAL), [this.period]);
     });
   }
 
   async #renew(): Promise<void> {
-    let sent = this.#lease.sent;
-    const options = {
-      timeout: Infinity,
-      renewalTimeout: this.#renewalTimeout,
-      isBackground: true,
-      onSend: () => (sent = new Stopwatch()),
-    };
+    let { sent } = this.#lease;
     await this.#repeat("renew", async () => {
       await sleep(this.#renewalInterval - sent.elapsed(), [this.period]);
       if (this.isLost()) return;
-      const until = this.period.aborted ? { ...this.#cleanup, signals: [this.ended] } : { signals: [this.period] };
-      const response = await this.#transport.call<RenewResponse>(RENEW_PATH, { session: this.id }, { ...options, ...until });
+      const renewal = await this.#sendRenewal(
+        this.period.aborted ? { ...STEADY, signals: [this.ended] } : { signals: [this.period] },
+      );
+      sent = renewal.sent;
       if (this.isLost()) return;
-      this.#extend(sent, response.safe_ms ?? 0);
-      if (this.period.aborted) this.#confirm(response.cluster_incarnation);
+      this.#extend(renewal);
+      if (this.phase() === "suspended" && this.remaining() > 0) {
+        // The holds stay suspended until they are confirmed.
+        this.#period = new AbortController();
+        this.#verdict.resolve();
+        this.#info(`the cluster has confirmed the suspended session ${this.id}`);
+      }
       this.#informStandby();
       this.#renewed.resolve();
       this.#renewed = new Deferred();
@@ -456,11 +442,10 @@ export class Session {
   /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. Never rejects. */
   async #renewForHandlers(): Promise<void> {
     const { closed } = this.#transport;
-    const options = { timeout: this.#ttl / 3, renewalTimeout: this.#renewalTimeout, isBackground: true };
     while (!closed.aborted && [...this.#claims.values()].some((claim) => !claim.isEnded)) {
-      const sent = new Stopwatch();
       try {
-        await this.#transport.call(RENEW_PATH, { session: this.id }, options);
+        const { sent, cluster_incarnation: incarnation } = await this.#sendRenewal({ timeout: this.#ttl / 3 });
+        if (this.#isRestored(incarnation)) return;
         await sleep(this.#ttl / 3 - sent.elapsed(), [closed]);
       } catch (error) {
         if (error instanceof Lost) return;
@@ -508,10 +493,15 @@ export class Session {
     this.#isReturningStrays = false;
   }
 
+  #sendRenewal(limits: CallOptions): Promise<Renewal> {
+    const options = { timeout: Infinity, renewalTimeout: this.#renewalTimeout, isBackground: true, isTimed: true, ...limits };
+    return this.#transport.call(RENEW_PATH, { session: this.id }, options);
+  }
+
   async #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {
-    const response = await this.#transport.call("/v1/session/release", { session: this.id, id }, options);
-    this.#unreleased.get(id)?.confirmed.resolve();
-    this.#unreleased.delete(id);
+    const response = await this.#transport.call(RELEASE_PATH, { session: this.id, id }, options);
+    this.#releasing.get(id)?.resolve();
+    this.#releasing.delete(id);
     return response;
   }
 
@@ -531,6 +521,8 @@ export class Session {
 
 /** Opens a session on first use, and a new one after it has ended. Reports the state of the current one. */
 export class Sessions {
+  /** The holds that are releasing in any session, by name. */
+  readonly releases = new JoinOrder();
   readonly #transport: Transport;
   readonly #settings: Settings;
   readonly #closed = new AbortController();
@@ -614,16 +606,19 @@ export class Sessions {
   }
 
   async #open(): Promise<void> {
-    let sent = new Stopwatch();
-    const response = await this.#transport.call<RenewResponse & { session?: string; ttl_ms?: number }>(
+    const response = await this.#transport.call<Renewal & { session?: string; ttl_ms?: number }>(
       OPEN_PATH,
       { ttl_ms: this.#settings.ttl, label: this.#settings.label },
-      { signals: [this.#closed.signal], isBackground: true, isUrgent: true, onSend: () => (sent = new Stopwatch()) },
+      { signals: [this.#closed.signal], isBackground: true, isUrgent: true, isTimed: true },
     );
     this.#closed.signal.throwIfAborted();
-    const { session: id, ttl_ms: ttl, safe_ms: safeMs, cluster_incarnation: incarnation } = response;
+    const { session: id, sent, ttl_ms: ttl, safe_ms: safeMs, cluster_incarnation: incarnation } = response;
     if (!id || !ttl || !safeMs) throw new BatonError(`the response to ${OPEN_PATH} lacks session, ttl_ms or safe_ms`);
-    const owner: Owner = { onChange: () => this.updateState(), onClosed: () => this.#unclosed.delete(session) };
+    const owner: Owner = {
+      onChange: () => this.updateState(),
+      onClosed: () => this.#unclosed.delete(session),
+      releases: this.releases,
+    };
     const session = new Session(int64(id), { sent, safeMs, ttl, incarnation }, this.#transport, this.#settings, owner);
     this.#unclosed.add(session);
     this.#current = session;

@@ -1,18 +1,17 @@
 // The ownerships of one shard worker in one session, and the calls that extend and end them.
 
 import { after, isAborted, sleep, type Cleanup } from "./async.js";
-import { Stopwatch } from "./clock.js";
 import type { Core } from "./core.js";
 import { Conflict, isPermanent, Lost, messageOf, NotFound, QuotaExceeded } from "./errors.js";
 import { DEADLINE_CHECK_INTERVAL, RETRY_PAUSE, type Session } from "./session.js";
 import { Ownership, remaining, type Extension, type ListedShard } from "./shard.js";
-import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions } from "./transport.js";
+import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions, type Timed } from "./transport.js";
 import { show } from "./validate.js";
 import { displayText } from "./wire.js";
 
 const RELEASE_BATCH = 1000;
 
-interface SyncResponse {
+interface SyncResponse extends Timed {
   shards?: ListedShard[];
   version?: string;
   unchanged?: boolean;
@@ -92,9 +91,8 @@ export class ShardSync {
     const { session } = this;
     const { ttl } = this.core.settings;
     const [signals, wait] = [[session.ended, this.#done.signal], Math.min(Math.ceil(ttl / 3), POLL_WAIT)];
-    let [sent, version] = [new Stopwatch(), "0"];
-    const onSend = (): void => void (sent = new Stopwatch());
-    const options = { timeout: Infinity, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), onSend };
+    let version = "0";
+    const options = { timeout: Infinity, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), isTimed: true };
     while (!session.isLost() && !isAborted(signals)) {
       try {
         // A suspended worker owns nothing, so a closing client need not wait for the verdict.
@@ -106,7 +104,7 @@ export class ShardSync {
         const response = await this.core.transport.call<SyncResponse>("/v1/shards/sync", body, call);
         if (!session.isLive()) continue;
         version = response.version ?? "0";
-        this.#apply(response, { sent, safeMs: response.safe_ms ?? 0 });
+        this.#apply(response);
       } catch (error) {
         if (isAborted(signals) || error === this.core.closing.reason) return;
         if (isFinal(error)) throw error;
@@ -115,7 +113,8 @@ export class ShardSync {
     }
   }
 
-  #apply(response: SyncResponse, extension: Extension): void {
+  #apply(response: SyncResponse): void {
+    const extension = { sent: response.sent, safeMs: response.safe_ms ?? 0 };
     this.tracksFailures = response.has_job_options ?? false;
     if (!response.unchanged) {
       const gone = this.#listed;

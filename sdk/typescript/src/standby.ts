@@ -17,6 +17,13 @@ export interface StandbyRequest {
   tls: TlsSettings;
 }
 
+/** The response to a renewal, with a stopwatch that started when its request was sent. */
+export interface Renewal {
+  sent: Stopwatch;
+  safe_ms?: number;
+  cluster_incarnation?: string;
+}
+
 /** Timing of the thread, in milliseconds. */
 interface Timing {
   /** Age of the latest renewal at which the thread sends another. */
@@ -57,9 +64,9 @@ async function check() {
     try {
       const sentUptime = uptime();
       const response = await send(request);
-      const { safe_ms: safeMs } = await json(response);
-      if (response.statusCode !== 200 || !(safeMs > 0)) throw new Error("the session was not renewed");
-      port.postMessage({ sent, sentUptime, safeMs });
+      const body = await json(response);
+      if (response.statusCode !== 200 || !(body.safe_ms > 0)) throw new Error("the session was not renewed");
+      port.postMessage({ sent, sentUptime, body });
       renewed = sent;
     } catch {
       // The event loop reports the failure when its own renewal fails.
@@ -106,11 +113,11 @@ export class Standby {
   }
 
   /** Returns the thread's oldest renewal that was not yet taken. Needs no turn of the event loop. */
-  takeRenewal(): { sent: Stopwatch; safeMs: number } | undefined {
+  takeRenewal(): Renewal | undefined {
     const received = receiveMessageOnPort(this.#channel.port1);
     if (!received) return undefined;
-    const { sent, sentUptime, safeMs } = received.message as { sent: bigint; sentUptime: number; safeMs: number };
-    return { sent: Stopwatch.since(sent, sentUptime), safeMs };
+    const { sent, sentUptime, body } = received.message as { sent: bigint; sentUptime: number; body: object };
+    return { ...body, sent: Stopwatch.since(sent, sentUptime) };
   }
 
   close(): void {

@@ -1,6 +1,7 @@
 // Calls and streams with failover, retries and login.
 
 import { randomUUID } from "node:crypto";
+import { setImmediate } from "node:timers/promises";
 import { debuglog } from "node:util";
 
 import { inOrder } from "./addresses.js";
@@ -17,7 +18,7 @@ import {
   type Signals,
 } from "./async.js";
 import { BATCH_REFUSALS, BATCHED_LENGTH_MAX, BATCHED_PATHS, Batcher, encodeBatch, resultAt } from "./batch.js";
-import { now } from "./clock.js";
+import { now, Stopwatch } from "./clock.js";
 import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange, type Lane } from "./endpoint.js";
 import { Closed, hasReason, OutcomeUnknown, precedesDeduplication, serverError, Unavailable } from "./errors.js";
 import type { Settings } from "./settings.js";
@@ -29,6 +30,8 @@ const debug = debuglog("baton");
 /** Timeout of the first attempt at an endpoint. It doubles with each timeout there, so that a slow cluster still succeeds. */
 export const ATTEMPT_TIMEOUT = 1500;
 const ATTEMPT_GROWTH_MAX = 8;
+/** An attempt of a steady call stays open for this many timeouts, so at most as many overlap. */
+const OVERLAP_MAX = 8;
 const BACKOFF_MIN = 25;
 const BACKOFF_MAX = 500;
 /** A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait this many times as long. */
@@ -62,7 +65,7 @@ export interface CallOptions {
   renewalTimeout?: number;
   /** Skips the wait for a slot in the pool. */
   isUrgent?: boolean;
-  /** While true, the attempts of a small request do not grow, so it notices the cluster's return. */
+  /** While true, attempts do not grow but stay open after their timeout, and any of them counts. */
   isSteady?: () => boolean;
   /** Keeps the call out of batches, which it could delay. */
   mayBlock?: boolean;
@@ -70,12 +73,17 @@ export interface CallOptions {
   isOptional?: boolean;
   /** Lets the process exit during the call. */
   isBackground?: boolean;
-  /** Runs before each attempt is sent. */
-  onSend?: () => void;
+  /** Adds the field of `Timed` to the response. */
+  isTimed?: boolean;
   /** Runs after a failed attempt that may have taken effect. */
   onDoubt?: () => void;
   /** A second message of a bidirectional stream. */
   trailer?: object;
+}
+
+export interface Timed {
+  /** Started just before the attempt that got the response was sent. */
+  sent: Stopwatch;
 }
 
 export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground" | "trailer"> {
@@ -116,16 +124,29 @@ class Call {
   /** Start of the wait for its turn that has not postponed the deadline yet. */
   queued = Infinity;
   failures = 0;
+  /** Whether the current attempt is steady. */
+  isSteady = false;
   mayHaveEffect = false;
   lastReason: string | undefined;
+  /** Receives the outcome of a steady attempt that has stayed open after its timeout. */
+  onLate: ((outcome: Outcome) => void) | undefined;
+  /** Whether the call takes turns with other short calls. */
+  readonly isPooled: boolean;
 
   constructor(
     readonly path: string,
     public body: string,
     public options: CallOptions,
-    readonly signals: Signals,
+    public signals: Signals,
     public deadline: number,
-  ) {}
+  ) {
+    this.isPooled = !options.wait && options.renewalTimeout === undefined && !options.isUrgent;
+  }
+
+  /** Timeout of an attempt before any growth. */
+  get attemptTimeout(): number {
+    return this.options.renewalTimeout ?? ATTEMPT_TIMEOUT;
+  }
 
   remaining(): number {
     return this.deadline - now();
@@ -150,6 +171,7 @@ interface Attempt {
   token: string | undefined;
   exchange: Exchange;
   began: number;
+  sent: Stopwatch | undefined;
 }
 
 /** The end of one attempt of a unary call. An error without an attempt is final. Without either, the call just tries again. */
@@ -170,7 +192,9 @@ export class Transport {
   readonly #settings: Settings;
   readonly #endpoints: Endpoint[];
   readonly #slots = new Slots(POOL_SIZE);
-  readonly #batchers = new Map(BATCHED_PATHS.map((path) => [path, new Batcher((calls: Call[]) => this.#attemptAll(path, calls))]));
+  readonly #batchers = this.#newBatchers();
+  /** A batch has one timeout, which must grow for ordinary calls but not for steady ones. */
+  readonly #steadyBatchers = this.#newBatchers();
   readonly #closed = new AbortController();
   /** The long polls in progress, except renewals. They outlast their route unless their endpoint fails a probe. */
   readonly #polls = new Set<Attempt>();
@@ -213,7 +237,8 @@ export class Transport {
 
   /** Makes a unary call that is safe to repeat, or a write if `requestId` is set. */
   call<T extends object>(path: string, body: object, options: CallOptions = {}): Promise<T> {
-    let response = this.#unary(this.#start(path, body, options)) as Promise<T>;
+    const call = this.#start(path, body, options);
+    let response = (options.isSteady ? this.#overlapping(call) : this.#unary(call)) as Promise<T>;
     if (options.renewalTimeout !== undefined) {
       this.#renewals++;
       response = response.finally(() => this.#renewals--);
@@ -271,53 +296,76 @@ export class Transport {
     return new Call(path, text, options, [...(options.signals ?? []), this.closed], now() + timeout);
   }
 
+  /** Like `unary`, but a late success or final refusal of an earlier attempt also ends the call. */
+  #overlapping(call: Call): Promise<object> {
+    const ended = new AbortController();
+    call.signals = [...call.signals, ended.signal];
+    return new Promise<object>((resolve, reject) => {
+      call.onLate = ({ attempt, response, error }) => {
+        try {
+          if (attempt && response) resolve(this.#onResponse(call, attempt, response));
+          else if (attempt && error instanceof Refusal) this.#onRefusal(call, attempt, error);
+        } catch (final) {
+          reject(final as Error);
+        }
+      };
+      this.#unary(call).then(resolve, reject);
+    }).finally(() => ended.abort("the call has ended"));
+  }
+
   async #unary(call: Call): Promise<object> {
-    const { wait, retryBody, renewalTimeout, isUrgent } = call.options;
-    const isPooled = !wait && renewalTimeout === undefined && !isUrgent;
+    const { wait, retryBody, renewalTimeout, isSteady } = call.options;
     const isPoll = Boolean(wait) && renewalTimeout === undefined;
     for (;;) {
       await this.#prepare(call);
+      // Overlapping uploads of a large request would starve each other on a slow link.
+      call.isSteady = call.body.length <= BATCHED_LENGTH_MAX && isSteady?.() === true;
       const breakOff = wait && !isPoll ? [this.#route.left.signal] : [];
-      const { attempt, response, error } = await (isPooled ? this.#attemptInTurn(call) : this.#attempt(call, breakOff, isPoll));
+      const { attempt, response, error } = await (call.isPooled
+        ? this.#attemptInTurn(call)
+        : this.#attempt(call, breakOff, isPoll));
       if (!attempt) {
         if (error === undefined) continue;
         throw error as Error;
       }
-      if (response) {
-        this.#onSuccess(call, attempt);
-        if (isPooled) this.#responded = now();
-        return response;
-      }
+      if (response) return this.#onResponse(call, attempt, response);
       if (retryBody) [call.body, call.options] = [encode(retryBody), { ...call.options, wait: 0 }];
-      try {
-        await this.#recover(call, attempt, error);
-      } catch (final) {
-        // A final refusal, such as `Busy`, is a response too.
-        if (isPooled && error instanceof Refusal && !attempt.route.endpoint.lastFailure) this.#responded = now();
-        throw final;
-      }
+      await this.#recover(call, attempt, error);
     }
   }
 
   /** Never rejects. */
   async #attempt(call: Call, breakOff: Signals = [], isPoll = false): Promise<Outcome> {
-    let attempt: Attempt | undefined;
+    let attempt: Attempt;
     try {
       attempt = this.#send(call, breakOff, {});
-      if (isPoll) this.#polls.add(attempt);
+    } catch (error) {
+      return { error };
+    }
+    if (isPoll) this.#polls.add(attempt);
+    const outcome = this.#receive(attempt);
+    if (!call.isSteady) return await outcome;
+    // After the event loop was blocked, timers fire before it reads what has arrived meanwhile.
+    const timely = await Promise.race([outcome, sleep(call.attemptTimeout, call.signals).then(() => setImmediate())]);
+    if (!timely) void outcome.then(call.onLate);
+    return timely ?? { attempt, error: new Failure("timeout", true, `no response within ${call.attemptTimeout} ms`) };
+  }
+
+  async #receive(attempt: Attempt): Promise<Outcome> {
+    try {
       return { attempt, response: await attempt.exchange.message() };
     } catch (error) {
       return { attempt, error };
     } finally {
-      attempt?.exchange.close();
-      if (attempt) this.#polls.delete(attempt);
+      attempt.exchange.close();
+      this.#polls.delete(attempt);
     }
   }
 
   /** Makes an attempt of a short call, which may have to wait for others. */
   #attemptInTurn(call: Call): Promise<Outcome> {
     const { mayBlock, fencingToken } = call.options;
-    const batcher = this.#batchers.get(call.path);
+    const batcher = (call.isSteady ? this.#steadyBatchers : this.#batchers).get(call.path);
     const fits = !mayBlock && fencingToken === undefined && call.body.length <= BATCHED_LENGTH_MAX;
     call.queued = now();
     return batcher && fits && call.queued >= this.#unbatchedUntil ? this.#attemptInBatch(batcher, call) : this.#attemptInPool(call);
@@ -352,14 +400,21 @@ export class Transport {
     throw this.#giveUp(call);
   }
 
+  #newBatchers(): Map<string, Batcher<Call, Outcome>> {
+    return new Map(BATCHED_PATHS.map((path) => [path, new Batcher((calls: Call[]) => this.#attemptAll(path, calls))]));
+  }
+
   /** Makes one attempt of each call, in one request. Never rejects. */
   async #attemptAll(path: string, calls: Call[]): Promise<Outcome[]> {
     for (const call of calls) this.#postpone(call);
     if (calls.length === 1) return Promise.all(calls.map((call) => this.#attempt(call)));
     const { endpoint } = this.#route;
-    const onSend = (): void => calls.forEach((call) => call.options.onSend?.());
     const deadline = Math.max(...calls.map((call) => call.deadline));
-    const batch = new Call(`${path}/batch`, encodeBatch(calls), { onSend }, [this.closed], deadline);
+    const batch = new Call(`${path}/batch`, encodeBatch(calls), {}, [this.closed], deadline);
+    batch.isSteady = calls.every((call) => call.isSteady);
+    batch.onLate = ({ attempt, response }) => {
+      if (response) calls.forEach((call, index) => call.onLate?.({ attempt, ...resultAt(response, index) }));
+    };
     batch.timeouts.set(endpoint, Math.max(...calls.map((call) => call.timeouts.get(endpoint) ?? 0)));
     const outcome = await this.#attempt(batch);
     const { attempt, response } = outcome;
@@ -460,15 +515,15 @@ export class Transport {
 
   #send(call: Call, breakOff: Signals, headers: Record<string, string>): Attempt {
     throwIfAborted(call.signals);
-    const { requestId, fencingToken, renewalTimeout, wait = 0, onSend } = call.options;
+    const { requestId, fencingToken, renewalTimeout, wait = 0, isTimed } = call.options;
     const route = this.#route;
     const token = this.#tokenFor(call.path);
     if (requestId !== undefined) headers["Grpc-Metadata-Baton-Request-Id"] = requestId;
     if (fencingToken !== undefined) headers["Grpc-Metadata-Baton-Fencing-Token"] = fencingToken.toString();
     if (renewalTimeout !== undefined) headers["Grpc-Metadata-Baton-Attempt-Timeout"] = `${String(Math.round(renewalTimeout))}m`;
     const growthMax = renewalTimeout === undefined ? ATTEMPT_GROWTH_MAX : 2;
-    const growth = Math.min(2 ** (call.timeouts.get(route.endpoint) ?? 0), growthMax);
-    onSend?.();
+    const growth = call.isSteady ? OVERLAP_MAX : Math.min(2 ** (call.timeouts.get(route.endpoint) ?? 0), growthMax);
+    const sent = isTimed ? new Stopwatch() : undefined;
     const exchange = route.endpoint.send({
       path: call.path,
       body: call.body,
@@ -476,11 +531,17 @@ export class Transport {
       lane: laneOf(call.options),
       wasServed: this.#wasServed,
       dialTimeout: Math.min(this.#settings.dialTimeout, renewalTimeout ?? Infinity) * growth,
-      responseTimeout: (renewalTimeout ?? ATTEMPT_TIMEOUT) * growth + wait,
-      deadline: call.deadline,
+      responseTimeout: call.attemptTimeout * growth + wait,
+      deadline: Math.min(call.deadline, call.isSteady ? now() + call.attemptTimeout * OVERLAP_MAX : Infinity),
       signals: [...call.signals, ...breakOff],
     });
-    return { route, token, exchange, began: now() };
+    return { route, token, exchange, began: now(), sent };
+  }
+
+  #onResponse(call: Call, attempt: Attempt, response: object): object {
+    this.#onSuccess(call, attempt);
+    if (call.isPooled) this.#responded = now();
+    return attempt.sent ? { ...response, sent: attempt.sent } : response;
   }
 
   #onSuccess(call: Call, attempt: Attempt): void {
@@ -520,8 +581,7 @@ export class Transport {
     // An attempt that had only the last moments of its call says nothing about the endpoint.
     const wasBrief = now() - began < Math.min(ATTEMPT_TIMEOUT, this.#settings.commandTimeout / 2);
     if (failure.kind === "timeout" && wasBrief && call.remaining() <= 0) return;
-    const mayGrow = !call.options.isSteady?.() || call.body.length > BATCHED_LENGTH_MAX;
-    if (failure.kind === "timeout" && mayGrow) call.timeouts.set(endpoint, (call.timeouts.get(endpoint) ?? 0) + 1);
+    if (failure.kind === "timeout") call.timeouts.set(endpoint, (call.timeouts.get(endpoint) ?? 0) + 1);
     // Keep the more informative failure if this attempt was merely cut short.
     if (route.left.signal.aborted || call.remaining() <= 0) endpoint.lastFailure ??= failure.message;
     else endpoint.lastFailure = failure.message;
@@ -554,7 +614,11 @@ export class Transport {
       case "OVERLOADED":
         break;
       default:
+        // Recovery must not give up on a member's passing fault.
+        if (reason === "INTERNAL" && call.isSteady) break;
         this.#onServed(attempt);
+        // A final refusal, such as `Busy`, is a response too.
+        if (call.isPooled) this.#responded = now();
         throw final();
     }
     call.lastReason = reason;

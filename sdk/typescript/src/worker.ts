@@ -158,7 +158,8 @@ export class Worker<T = unknown> implements AsyncDisposable {
       stopping: this.#stopping.signal,
       graceOver: this.#graceOver.signal,
       abandoned: this.#abandoned.signal,
-      deliver: (path, body, signals) => this.#deliver(path, body, signals, { isSteady: () => core.sessions.timeLeft === 0 }),
+      deliver: (path, body, signals) =>
+        this.#deliver(path, body, signals, { isSteady: () => core.sessions.updateState() !== "connected" }),
       acknowledgeWithClaim: (attempt) => this.#acknowledgeWithClaim(attempt),
       report: (error, job, log) => this.#report(error, job as Job<T>, log),
     };

@@ -1,0 +1,294 @@
+// How leaders, renewals and releases get through an outage and a slow recovery.
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { Lost, OutcomeUnknown, Unavailable, type Client, type ClientOptions, type Leadership } from "baton-client";
+
+import {
+  aborted,
+  badGateway,
+  connect,
+  faulty,
+  Gate,
+  hang,
+  passDeadline,
+  queued,
+  server,
+  unique,
+  until,
+  type Call,
+  type Faulty,
+} from "./support.js";
+
+const [ACQUIRE, RELEASE, RENEW] = ["/v1/session/acquire", "/v1/session/release", "/v1/session/renew"];
+const [CLOSE, WATCH] = ["/v1/session/close", "/v1/session/watch"];
+const TTL = 3_600_000;
+/** Makes a renewal time out after 1 s. */
+const SHORT_TTL = 5000;
+const down = new Unavailable("down");
+
+async function proxied(t: TestContext, options: ClientOptions = {}): Promise<[Client, Faulty]> {
+  const proxy = await faulty(t);
+  const defaults = { endpoints: proxy.endpoint, ttl: TTL, sessionGrace: 10 * TTL };
+  return [await connect(t, { ...defaults, ...options }), proxy];
+}
+
+function count({ calls }: Faulty, path: string): number {
+  return calls.filter((call) => call.path === path).length;
+}
+
+/** Runs a leader whose first call runs `before` and throws `error`. Returns the number of terms. */
+async function termsAfter(client: Client, error: unknown, before?: (term: Leadership) => unknown): Promise<number> {
+  const tokens: bigint[] = [];
+  await client.election(unique()).run("v", async (term) => {
+    if (tokens.push(term.token) > 1) return;
+    await before?.(term);
+    throw error;
+  });
+  assert.equal(tokens.length, 2);
+  return new Set(tokens).size;
+}
+
+/** Returns a fault that handles a call only once the client has started its next attempt. */
+function late(handle = (call: Call): void => call.forward()): (call: Call) => void {
+  let previous: Call | undefined;
+  return (call) => {
+    if (previous && !previous.response.destroyed) handle(previous);
+    previous = call;
+  };
+}
+
+/** Suspends the session, and then gives the renewals of the suspended session to `fault`. */
+async function suspendInto(client: Client, proxy: Faulty, fault: (call: Call) => void): Promise<void> {
+  await passDeadline(client, proxy);
+  proxy.faults.set(RENEW, fault);
+}
+
+/** Acquires a lock, and leaves its release to the background, where it fails. */
+async function leaveReleasing(client: Client, { faults }: Faulty, name: string, also: string[] = []): Promise<void> {
+  const lock = await client.locks.acquire(name, { also });
+  faults.set(RELEASE, (call) => call.refuse("INTERNAL"));
+  await lock.release();
+}
+
+const OUTAGE_ERRORS = {
+  Unavailable: down,
+  OutcomeUnknown: new OutcomeUnknown("down"),
+  "the loss of another session's hold": new Lost("RENEWAL_FAILED", "down"),
+  "an outage error as a cause": new Error("failed", { cause: down }),
+  "an outage error in an AggregateError": new AggregateError([new Error("other"), new Error("failed", { cause: down })]),
+  "a suppressed outage error": Object.assign(new Error(), { name: "SuppressedError", error: new Error("other"), suppressed: down }),
+};
+
+for (const [name, error] of Object.entries(OUTAGE_ERRORS)) {
+  test(`a leader keeps its token after ${name}`, async (t) => {
+    assert.equal(await termsAfter(await connect(t, { sessionGrace: TTL }), error), 1);
+  });
+}
+
+test("a leader without a grace period campaigns again after a wrapped outage error", async (t) => {
+  assert.equal(await termsAfter(await connect(t), new Error("failed", { cause: down })), 2);
+});
+
+test("an outage error does not fire the leader's loss signal", async (t) => {
+  const signals = new Set<AbortSignal>();
+  const terms = await termsAfter(await connect(t, { sessionGrace: TTL }), down, (term) => signals.add(term.signal));
+  assert.deepEqual([terms, [...signals].map((signal) => signal.aborted)], [1, [false]]);
+});
+
+test("a leader is confirmed before it runs again", async (t) => {
+  const [client, { faults }] = await proxied(t);
+  faults.set(WATCH, hang);
+  assert.equal(await termsAfter(client, down, async (term) => (await server()).revoke(term)), 2);
+});
+
+test("a leader that is suspended during its confirmation keeps its token", async (t) => {
+  const [client, proxy] = await proxied(t);
+  const terms = termsAfter(client, down, () => proxy.faults.set(ACQUIRE, hang));
+  await until(() => count(proxy, ACQUIRE) > 1);
+  await passDeadline(client, proxy);
+  proxy.faults.clear();
+  assert.equal(await terms, 1);
+});
+
+test("a leader can be stopped during its confirmation", async (t) => {
+  const [[client, proxy], stop, name] = [await proxied(t), new AbortController(), unique()];
+  const lead = (): never => {
+    proxy.faults.set(ACQUIRE, hang);
+    throw down;
+  };
+  const running = client.election(name).run("v", lead, { signal: stop.signal });
+  await until(() => count(proxy, ACQUIRE) > 1);
+  stop.abort();
+  await running;
+  assert.deepEqual((await client.election(name).status()).holders, []);
+});
+
+test("any other error of a valid term ends the campaign, even if its causes never end", async (t) => {
+  const endless = (): Error => Object.defineProperty(new RangeError(), "cause", { get: endless });
+  await assert.rejects(termsAfter(await connect(t, { sessionGrace: TTL }), endless()), RangeError);
+});
+
+test("a late renewal ends a suspension", async (t) => {
+  const [client, proxy] = await proxied(t);
+  await client.health({ timeout: Infinity });
+  await suspendInto(client, proxy, late());
+  await until(() => client.state === "connected");
+});
+
+test("a late refusal ends a suspension", async (t) => {
+  const [client, proxy] = await proxied(t);
+  await client.health({ timeout: Infinity });
+  await suspendInto(
+    client,
+    proxy,
+    late((call) => call.refuse("SESSION_EXPIRED")),
+  );
+  await until(() => client.state === "lost");
+});
+
+test("a late renewal counts from when its own attempt was sent", async (t) => {
+  const [[client, proxy], arrivals] = [await proxied(t), [] as number[]];
+  await client.health({ timeout: Infinity });
+  const respond = late((call) => call.reply(200, { safe_ms: TTL / 2 }));
+  await suspendInto(client, proxy, (call) => {
+    arrivals.push(performance.now());
+    respond(call);
+  });
+  await until(() => client.state === "connected");
+  const asked = performance.now();
+  assert.ok(asked + (await client.health()).timeLeft <= (arrivals.at(-2) ?? 0) + TTL / 2);
+});
+
+test("late confirmations resume their holds, also in a batch", async (t) => {
+  const [client, proxy] = await proxied(t);
+  const locks = await Promise.all([1, 2, 3].map(() => client.locks.acquire(unique())));
+  await passDeadline(client, proxy);
+  const held: Call[] = [];
+  proxy.faults.set(ACQUIRE, (call) => {
+    // Only the first attempt of each hold is served, once all of them have timed out.
+    if (held.push(call) === 4) held.slice(0, 2).forEach((first) => first.forward());
+  });
+  proxy.faults.delete(RENEW);
+  await Promise.all(locks.map((lock) => lock.resume()));
+  assert.equal(held[1]?.path, `${ACQUIRE}/batch`);
+});
+
+test("a confirmation outlasts an internal error", async (t) => {
+  const [client, proxy] = await proxied(t);
+  const lock = await client.locks.acquire(unique());
+  await passDeadline(client, proxy);
+  proxy.faults.delete(RENEW);
+  proxy.faults.set(ACQUIRE, (call) => {
+    proxy.faults.clear();
+    call.refuse("INTERNAL");
+  });
+  await lock.resume();
+});
+
+test("a suspended session keeps 8 unanswered renewals open, and drops the oldest", async (t) => {
+  const [client, proxy] = await proxied(t, { ttl: SHORT_TTL });
+  const [renewals, open] = [[] as Call[], [] as number[]];
+  await client.health({ timeout: Infinity });
+  await suspendInto(client, proxy, (call) => {
+    open.push(renewals.filter(({ response }) => !response.destroyed).length);
+    renewals.push(call);
+  });
+  await until(() => renewals[1]?.response.destroyed ?? false);
+  assert.ok(Math.max(...open) > 1 && Math.max(...open) <= 8, String(open));
+});
+
+test("the end of a steady call closes its other attempts", async (t) => {
+  const [client, proxy] = await proxied(t);
+  const renewals: Call[] = [];
+  await client.health({ timeout: Infinity });
+  await suspendInto(client, proxy, (call) => renewals.push(call) === 2 && renewals[0]?.forward());
+  await until(() => client.state === "connected" && renewals.every(({ response }) => response.closed));
+});
+
+test("unanswered background releases do not hold the pool's slots", async (t) => {
+  const [client, proxy] = await proxied(t, { sessionGrace: 0 });
+  const locks = await Promise.all(Array.from({ length: 20 }, () => client.locks.acquire(unique())));
+  await client.locks.acquire(unique());
+  await passDeadline(client, proxy);
+  const releases: Call[] = [];
+  // Without batches, each release takes a slot.
+  proxy.faults.set(RELEASE, (call) => (call.path === RELEASE ? releases.push(call) : call.reply(404, "")));
+  await Promise.allSettled(locks.map((lock) => lock.release()));
+  await until(() => releases.filter(({ response }) => !response.destroyed).length > 20);
+  await client.kv.get(unique());
+  proxy.faults.clear();
+});
+
+for (const [title, isAlso] of [
+  ["name", false],
+  ["further name", true],
+] as const) {
+  test(`a try-lock waits for its client's release of that ${title}`, async (t) => {
+    const [[client, proxy], name] = [await proxied(t), unique()];
+    await (isAlso ? leaveReleasing(client, proxy, unique(), [name]) : leaveReleasing(client, proxy, name));
+    const [attempt, seen] = [client.locks.acquire(name, { ifAvailable: true }), count(proxy, RELEASE)];
+    await until(() => count(proxy, RELEASE) > seen + 2);
+    proxy.faults.clear();
+    assert.ok(await attempt);
+  });
+}
+
+test("a wait for a release that runs out is Unavailable", async (t) => {
+  const [[client, proxy], name] = [await proxied(t), unique()];
+  await leaveReleasing(client, proxy, name);
+  await assert.rejects(client.locks.acquire(name, { timeout: 1 }), Unavailable);
+  assert.equal(count(proxy, ACQUIRE), 1);
+});
+
+test("a request without a timeout queues behind its client's release", async (t) => {
+  const [[client, proxy], name] = [await proxied(t), unique()];
+  await leaveReleasing(client, proxy, name);
+  const waiting = client.locks.acquire(name);
+  await queued(client, name, 2);
+  proxy.faults.clear();
+  await waiting;
+});
+
+test("a new session waits for the release of a lost one", async (t) => {
+  const [client, proxy] = await proxied(t, { sessionGrace: 0 });
+  const lock = await client.locks.acquire(unique());
+  proxy.faults.set(RELEASE, badGateway).set(CLOSE, badGateway);
+  await passDeadline(client, proxy);
+  await assert.rejects(lock.release(), Lost);
+  const [attempt, seen] = [client.locks.acquire(lock.name, { ifAvailable: true }), count(proxy, CLOSE)];
+  await until(() => client.state === "connected" && count(proxy, CLOSE) > seen + 2);
+  proxy.faults.clear();
+  assert.ok(await attempt);
+});
+
+for (const sessionGrace of [0, TTL]) {
+  test(`another incarnation ends a live session with a grace period of ${sessionGrace} ms`, async (t) => {
+    const [client, { faults }] = await proxied(t, { ttl: SHORT_TTL, sessionGrace });
+    const lock = await client.locks.acquire(unique());
+    faults.set(RENEW, (call) => call.reply(200, { safe_ms: TTL, cluster_incarnation: "1" }));
+    await aborted(lock.signal);
+    assert.throws(() => lock.check(), { code: "SESSION_EXPIRED", message: /restored/ });
+  });
+}
+
+test("a renewal without an incarnation is no difference", async (t) => {
+  const [client, proxy] = await proxied(t);
+  const lock = await client.locks.acquire(unique());
+  await suspendInto(client, proxy, (call) => call.reply(200, { safe_ms: TTL }));
+  await lock.resume();
+});
+
+test("another incarnation in a renewal of the standby thread ends the session", async (t) => {
+  const [[client, proxy], done] = [await proxied(t, { ttl: SHORT_TTL }), new Gate()];
+  // Only the thread's renewals lack the header.
+  proxy.faults.set(RENEW, (call) =>
+    call.headers["grpc-metadata-baton-attempt-timeout"] ? hang() : call.reply(200, { safe_ms: TTL, cluster_incarnation: "1" }),
+  );
+  const [queue, signals] = [client.queue(unique()), [] as AbortSignal[]];
+  await Promise.all([1, 2].map((payload) => queue.push(payload)));
+  queue.work(({ signal }) => signals.push(signal) && done.opened, { concurrency: 2 });
+  await until(() => signals.some((signal) => signal.aborted)).finally(done.open);
+  assert.match(String(signals[0]?.reason), /restored/);
+});
