@@ -56,8 +56,10 @@ class Role:
             await self._perform(work)
 
     async def hold(self) -> None:
+        # Rust's block form has no try-lock, and a timeout of 0 is too short for a slow cluster.
+        limit = {"timeout_ms": 1000 * self._timeouts.command} if self.client.language.grpc else {"try": True}
         while True:
-            command = self.client.driver.send("lock", name=self._private("outer"), nests=True, **{"try": True})
+            command = self.client.driver.send("lock", name=self._private("outer"), nests=True, **limit)
             await self._await_start(command)
             for work in command.works:
                 await self._perform(work)
