@@ -72,8 +72,6 @@ type acquisition struct {
 	enclosing enclosure
 	// queued is set once the server has put the request into the wait queue.
 	queued bool
-	// releasing is closed once the previous attempt is released, or is nil.
-	releasing <-chan struct{}
 }
 
 func (c *Client) acquisition(kind, name string, options ...AcquireOption) *acquisition {
@@ -204,16 +202,16 @@ func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
 	}
 }
 
-// session waits for a live session. Only a request that has been queued waits beyond limit.
+// session waits for a live session, and for the client's own releases that could get the request
+// refused. Only a request that has been queued waits beyond limit.
 func (a *acquisition) session(ctx context.Context, limit time.Time) (*session, error) {
+	// A timeout or the caller's own deadline can end in ErrBusy. Other requests just queue.
+	_, isTimed := ctx.Deadline()
+	isRefusable := isTimed || a.isTry() || a.fields["priority"] != nil
 	if !a.queued {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, limit)
 		defer cancel()
-	}
-	if a.timeout != nil && a.releasing != nil {
-		// Otherwise the request could be busy because of its own previous attempt.
-		await(ctx, a.releasing)
 	}
 	if err := contextError(ctx); err != nil {
 		return nil, err
@@ -221,28 +219,32 @@ func (a *acquisition) session(ctx context.Context, limit time.Time) (*session, e
 	if loss := a.enclosing.loss(); loss != nil {
 		return nil, loss
 	}
-	return a.c.session(ctx)
+	s, err := a.c.session(ctx)
+	if err == nil && isRefusable {
+		for _, name := range a.names() {
+			if !a.c.releases.await(ctx, name) {
+				return nil, contextError(ctx)
+			}
+		}
+	}
+	return s, err
 }
 
 // attempt acquires with one hold ID.
 func (a *acquisition) attempt(s *session, sending, waiting, scope context.Context) (*Hold, error) {
-	// The server refuses a candidate with a priority until the session's previous candidacy has been released.
-	if a.fields["priority"] != nil && s.isResigning(a.name) {
-		sleep(sending, backoff(0))
-		return nil, errRejoin
-	}
 	h, parent := s.newHold(scope, a.enclosing, a.kind, a.name)
 	if h == nil {
 		return nil, errRejoin
 	}
-	h.c = a.c
-	h.also, _ = a.fields["also"].([]string)
+	h.c, h.names = a.c, a.names()
 	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
 	maps.Copy(body, a.fields)
 	var status holdStatus
 	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil}
 	_, err := s.call(sending, req, &status)
 	if err == nil {
+		// Any further call is a confirmation.
+		req.steady = always
 		if err = a.await(waiting, h, &req, status); err == nil {
 			return h, nil
 		}
@@ -260,7 +262,6 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 	default:
 		_ = h.release(a.withdrawalTime())
 	}
-	a.releasing = h.releasing
 	if e.Reason == reasonStaleHoldID && !h.isNewest() {
 		return nil, errOvertaken
 	}
@@ -309,9 +310,9 @@ func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status h
 		h.s.lock()
 		loss, held, exceedsLimit := h.errLocked(), h.held, h.exceedsLimit
 		var confirmed <-chan struct{}
-		if a.hasWaitQueue() && h.s.period.Err() != nil {
+		if h.names != nil && h.s.phaseLocked() != sessionLive {
 			confirmed, isStale = h.s.confirmed, held
-		} else if a.hasWaitQueue() && held && !isStale {
+		} else if h.names != nil && held && !isStale {
 			h.grantedBy = req
 		}
 		h.s.unlock()
@@ -352,7 +353,11 @@ func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status h
 	}
 }
 
-// hasWaitQueue reports whether the request is for more than a registration.
-func (a *acquisition) hasWaitQueue() bool {
-	return a.kind == "lock" || a.kind == "election" || a.kind == "semaphore"
+// names returns the wait queues that the request joins, or nil for a registration.
+func (a *acquisition) names() []string {
+	if a.kind != "lock" && a.kind != "election" && a.kind != "semaphore" {
+		return nil
+	}
+	also, _ := a.fields["also"].([]string)
+	return append([]string{a.name}, also...)
 }

@@ -39,10 +39,16 @@ var (
 	errNoBatchResult = errors.New("the response to a batch lacks a result")
 )
 
+// batchKind separates steady calls, whose batches stay open after their timeouts.
+type batchKind struct {
+	path   string
+	steady bool
+}
+
 // batcher combines concurrent calls to one path. A batch is one attempt of each of its calls, which retry on their own.
 type batcher struct {
-	t    *transport
-	path string
+	t *transport
+	batchKind
 	// refused is set for unbatchedPeriod after a refusal.
 	refused atomic.Bool
 
@@ -62,13 +68,13 @@ type batchedCall struct {
 	payload []byte
 	timeout time.Duration
 	timer   *callTimer
+	onLate  func(delivery)
 	// decided is set by the batch when it sends the call, or by the caller when it withdraws the call, whichever is first.
 	decided atomic.Bool
 
-	// done is closed once the remaining fields are set.
+	// done is closed once delivery is set.
 	done     chan struct{}
 	delivery delivery
-	response json.RawMessage
 }
 
 // accepts reports whether a call may be part of a batch. b is nil for a path without batches.
@@ -90,9 +96,6 @@ func (b *batcher) attempt(ctx, limit context.Context, r *retrier, timeout time.D
 		}
 		return delivery{err: limit.Err()}
 	}
-	if c.delivery.err == nil {
-		c.delivery.err = decodeResponse(c.response, r.out)
-	}
 	return c.delivery
 }
 
@@ -108,7 +111,8 @@ func (b *batcher) enqueue(r *retrier, timeout time.Duration) *batchedCall {
 		b.due = make(chan struct{}, 1)
 		go b.gather(b.due)
 	}
-	c := &batchedCall{id: r.req.id, payload: r.payload, timeout: timeout, timer: &r.timer, done: make(chan struct{})}
+	c := &batchedCall{id: r.req.id, payload: r.payload, timeout: timeout, timer: &r.timer, onLate: r.req.onLate}
+	c.done = make(chan struct{})
 	c.timer.enterQueue()
 	if b.queue = append(b.queue, c); len(b.queue) >= b.size || b.inFlight < gatherThreshold {
 		notify(b.due)
@@ -197,29 +201,51 @@ func (b *batcher) send(calls []*batchedCall) []*batchedCall {
 			copy(payload, encodeBatch(calls))
 		}
 	}
+	req := request{path: b.path + "/batch", onConnect: dropWithdrawn}
+	if b.steady {
+		// The batch may connect only after its timeout, when its calls have moved on.
+		dropWithdrawn()
+		req.onConnect = nil
+		req.onLate = func(d delivery) {
+			for i, each := range b.split(d, len(calls)) {
+				calls[i].onLate(each)
+			}
+		}
+	}
+	d := b.t.send(b.t.ctx, b.t.ctx, req, payload, timeout, (*exchange).readAll)
+	for i, each := range b.split(d, len(calls)) {
+		calls[i].delivery = each
+	}
+	return calls
+}
+
+// split turns the result of a batch into those of its calls.
+func (b *batcher) split(d delivery, calls int) []delivery {
+	if d.unbatched = slices.Contains(batchRefusals, d.status); d.unbatched && !b.refused.Swap(true) {
+		time.AfterFunc(unbatchedPeriod, func() { b.refused.Store(false) })
+	}
 	var response struct {
 		Results []struct {
 			Result json.RawMessage
 			Error  *wireError
 		}
 	}
-	req := request{path: b.path + "/batch", onConnect: dropWithdrawn}
-	d := b.t.send(b.t.ctx, b.t.ctx, req, payload, timeout, func(x *exchange) error { return x.read(&response) })
-	if d.unbatched = slices.Contains(batchRefusals, d.status); d.unbatched && !b.refused.Swap(true) {
-		time.AfterFunc(unbatchedPeriod, func() { b.refused.Store(false) })
+	if d.err == nil {
+		d.err = decodeResponse(d.content, &response)
 	}
-	for i, c := range calls {
-		switch c.delivery = d; {
+	results := slices.Repeat([]delivery{d}, calls)
+	for i := range results {
+		switch {
 		case d.err != nil:
-		case len(response.Results) != len(calls):
-			c.delivery.err = errNoBatchResult
+		case len(response.Results) != calls:
+			results[i].err = errNoBatchResult
 		case response.Results[i].Error != nil:
-			c.delivery.err = response.Results[i].Error.toError()
+			results[i].err = response.Results[i].Error.toError()
 		default:
-			c.response = response.Results[i].Result
+			results[i].content = response.Results[i].Result
 		}
 	}
-	return calls
+	return results
 }
 
 // encodeBatch returns the body of a batch. The IDs come from newRequestID, and need no escaping.

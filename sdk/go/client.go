@@ -28,6 +28,8 @@ type Client struct {
 	// workers has the running job workers.
 	workers   sync.Map
 	pushOrder callOrder
+	// releases has the releasing holds of all sessions, under each of their names.
+	releases callOrder
 	// background has the sessions' goroutines.
 	background taskGroup
 	closeOnce  sync.Once

@@ -7,13 +7,21 @@ import (
 	"iter"
 )
 
+// rerunBackoff selects a pause of 200 to 400 ms, because a leader's work may fail again at once, for
+// example on a call to another cluster.
+const rerunBackoff = 4
+
 // Lead campaigns in an election and calls work while this client leads. Other clients see value, such as an address.
 //
-// If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work has returned. Lead outlasts
-// outages, so it also resigns and campaigns again if work fails with [ErrUnavailable] or [ErrOutcomeUnknown]. If work
-// returns anything else while it still leads, Lead resigns and returns the result. If work returns
-// during a suspension, Lead calls [Hold.Resume], and then calls work again with the same token.
-// Work that calls Resume itself must continue with the new context.
+// If the leadership is lost, the context of work is cancelled, and Lead campaigns again once work
+// has returned, whatever its result. If work returns during a suspension, Lead calls [Hold.Resume],
+// and then calls work again with the same token. Work that calls Resume itself must continue with
+// the new context.
+//
+// Lead outlasts outages. Work that still leads may fail with [ErrUnavailable], [ErrOutcomeUnknown],
+// or a loss with the code [LossSuspended] or [LossRenewalFailed], also wrapped or joined. With
+// [Options.SessionGrace], Lead then confirms the term and calls work again with the same token.
+// Without it, Lead resigns and campaigns again. After any other result, Lead resigns and returns it.
 //
 // Lead also ends with ctx, with [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
 func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {
@@ -32,11 +40,10 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 		h, err := e.acquisition(value, options).begin(ctx, ctx, goroutineID(), false)
 		again := isOutage(err) || errors.Is(err, ErrLost)
 		if err == nil {
-			err = h.run(resuming(work))
+			err = h.run(throughOutages(work))
 			again, failures = h.Release(ctx) != nil, 0
-			if isOutage(err) {
-				// The work may fail again at once, for example on a call to another cluster, so pause for 200 to 400 ms.
-				again, failures = true, 4
+			if !again && stemsFromOutage(err) {
+				again, failures = true, rerunBackoff
 			}
 		}
 		if ctx.Err() != nil && (h == nil || again || errors.Is(err, ctx.Err())) {
@@ -50,13 +57,21 @@ func (e *Election) Lead(ctx context.Context, value string, work func(context.Con
 	}
 }
 
-// resuming returns a function that calls work again each time the term outlasts a suspension.
-func resuming(work func(context.Context, *Hold) error) func(context.Context, *Hold) error {
+// throughOutages returns a function that calls work again each time the term outlasts an outage.
+func throughOutages(work func(context.Context, *Hold) error) func(context.Context, *Hold) error {
 	return func(ctx context.Context, h *Hold) error {
 		for {
 			result := work(ctx, h)
-			if !h.isSuspended() {
+			h.lock()
+			phase, term := h.phaseLocked(), h.ctx()
+			h.s.unlock()
+			inDoubt := phase == holdHeld && h.s.grace > 0 && stemsFromOutage(result)
+			if phase != holdSuspended && !inDoubt {
 				return result
+			}
+			h.s.t.log.Warn("baton: confirming the term", "election", h.name, "error", result)
+			if inDoubt && sleep(term, backoff(rerunBackoff)) {
+				h.confirm(term, nil)
 			}
 			var err error
 			if ctx, err = h.Resume(); err != nil {
@@ -65,6 +80,8 @@ func resuming(work func(context.Context, *Hold) error) func(context.Context, *Ho
 		}
 	}
 }
+
+func stemsFromOutage(result error) bool { return isOutage(result) || errors.Is(result, errNotRenewed) }
 
 // Election is a leader election. Candidates lead in order of [CandidatePriority], and then in FIFO order.
 type Election struct {

@@ -84,7 +84,12 @@ func (e *Error) Error() string {
 }
 
 // Is reports whether target is the error's kind.
-func (e *Error) Is(target error) bool { return target == e.Kind }
+func (e *Error) Is(target error) bool {
+	return target == e.Kind || target == errNotRenewed && (e.Code == LossSuspended || e.Code == LossRenewalFailed)
+}
+
+// errNotRenewed matches a loss that an outage has caused. errors.As would see only the first [Error].
+var errNotRenewed = errors.New("not renewed")
 
 // Unwrap returns the underlying error, if any, such as that of the call's context.
 func (e *Error) Unwrap() error { return e.cause }

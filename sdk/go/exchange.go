@@ -2,6 +2,7 @@ package baton
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -34,6 +35,10 @@ type request struct {
 	waitsOnce bool
 	// attemptTimeout replaces firstAttemptTimeout.
 	attemptTimeout time.Duration
+	// steady, if set, is asked before each attempt whether to call becomeSteady.
+	steady func() bool
+	// onLate, if set, keeps an attempt open after its timeout, and receives its result.
+	onLate func(delivery)
 	// persistent exempts the call from Options.Timeout.
 	persistent bool
 	stream     bool
@@ -64,17 +69,19 @@ type exchange struct {
 	// started is a clock reading from before the request was sent.
 	started instant
 	// sends counts how often the request may have reached the server. net/http resends it if a pooled connection breaks.
-	sends atomic.Int32
-	// address is that of the connection, or "" while there is none.
-	address string
+	sends   atomic.Int32
+	address atomic.Value // see peer
 	// connecting is how long the exchange waited for its connection.
 	connecting time.Duration
 	// status is the HTTP status, or 0 without a response.
 	status int
+	// content is the body of a unary response.
+	content []byte
 
 	ctx     context.Context
 	timeout time.Duration
-	timer   *time.Timer // aborts the exchange
+	timer   *time.Timer // aborts the exchange, or notifies overdue if that is set
+	overdue chan struct{}
 	cleanup func()
 	body    io.ReadCloser
 	decoder *json.Decoder
@@ -86,17 +93,28 @@ func newExchange(ctx context.Context, r *route, req request, timeout time.Durati
 	unlink := func() {}
 	if req.deferral > 0 {
 		ctx, unlink = alsoUntil(ctx, r.active)
-	} else if req.lane == laneLong {
+	} else if req.lane == laneLong && req.onLate == nil {
 		ctx, unlink = alsoUntil(ctx, r.ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	x := &exchange{route: r, started: now(), ctx: ctx, timeout: timeout}
-	x.timer = time.AfterFunc(timeout, func() { cancel(errNoResponse) })
+	onTimeout := func() { cancel(errNoResponse) }
+	if req.onLate != nil {
+		x.overdue = make(chan struct{}, 1)
+		onTimeout = func() { notify(x.overdue) }
+	}
+	x.timer = time.AfterFunc(timeout, onTimeout)
 	x.cleanup = func() {
 		cancel(nil)
 		unlink()
 	}
 	return x
+}
+
+// peer returns the address of the connection, or "" while there is none.
+func (x *exchange) peer() string {
+	address, _ := x.address.Load().(string)
+	return address
 }
 
 // send returns once the response has begun with the status 200.
@@ -109,7 +127,8 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 		if x.sends.Add(1) == 1 && req.onConnect != nil {
 			req.onConnect()
 		}
-		x.address, x.connecting = got.Conn.RemoteAddr().String(), -x.started.remaining()
+		x.address.Store(got.Conn.RemoteAddr().String())
+		x.connecting = -x.started.remaining()
 		if !got.Reused {
 			// A member that has just completed a handshake is not hung, and abandoning it would cost another handshake.
 			x.timer.Reset(x.timeout)
@@ -153,14 +172,16 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 	return nil
 }
 
-// read decodes a unary response into out, which may be nil.
-func (x *exchange) read(out any) error {
-	body, err := io.ReadAll(x.body)
-	if err != nil {
+// readAll receives a unary response.
+func (x *exchange) readAll() (err error) {
+	if x.content, err = io.ReadAll(x.body); err != nil {
 		return x.explain(err)
 	}
-	return decodeResponse(body, out)
+	return nil
 }
+
+// read decodes a unary response into out, which may be nil.
+func (x *exchange) read(out any) error { return cmp.Or(x.readAll(), decodeResponse(x.content, out)) }
 
 func decodeResponse(body []byte, out any) error {
 	if string(body) == "{}" {

@@ -19,23 +19,6 @@ func CandidatePriority(priority int) AcquireOption {
 	}
 }
 
-// isResigning reports whether the release of a candidacy in the election is unconfirmed.
-func (s *session) isResigning(election string) bool {
-	s.lock()
-	defer s.unlock()
-	for _, h := range s.holds {
-		if h.finished && h.kind == "election" && h.name == election {
-			return true
-		}
-	}
-	for call := range s.cleanups {
-		if call.election == election {
-			return true
-		}
-	}
-	return false
-}
-
 // HandOver transfers a leadership to a waiting candidate that has a [CandidatePriority]. The successor is a waiter from
 // [Election.Status], or a Participant with only a Value. Stop the leader's work first.
 //

@@ -16,16 +16,16 @@ type Hold struct {
 	c          *Client
 	id         uint64
 	kind, name string
-	// also has the further locks that were acquired together with name.
-	also []string
+	// names has the wait queues that the hold is in. A registration is in none.
+	names []string
 
 	// changed wakes the goroutine that waits for the grant, or that maintains the registration.
 	changed          chan struct{}
 	releaseRequested chan struct{}
 	releaseOnce      sync.Once
 	releaseErr       error
-	// releasing is nil unless release has left its call to the background.
-	releasing <-chan struct{}
+	// released is set once the release needs no more retries.
+	released atomic.Bool
 	// endActivity lets Close proceed without the hold. It is nil for the SDK's own holds.
 	endActivity func()
 	// stopLimit is nil without a maximum hold time.
@@ -45,78 +45,6 @@ type Hold struct {
 
 	// warning is the latest one from the wait queue. Only the watch task uses it.
 	warning string
-}
-
-// holdStatus is the message HoldStatus.
-type holdStatus struct {
-	ID               uint64 `json:",string"`
-	State            string
-	Token            int64 `json:"fencing_token,string"`
-	Key              []byte
-	Lost             wireLoss
-	ReleaseRequested *struct{ Reason string } `json:"release_requested"`
-	Draining         bool
-	ExceedsLimit     bool `json:"exceeds_limit"`
-	Warning          string
-}
-
-// newHold registers a hold under the next ID, and returns the ID of the session's innermost enclosing hold. It returns nil
-// if the session has ended.
-func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name string) (h *Hold, parent uint64) {
-	h = &Hold{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}
-	s.lock()
-	defer s.unlock()
-	if s.ctx.Err() != nil {
-		return nil, 0
-	}
-	for _, o := range enclosing {
-		if o.s == s && o.ended == nil && o.hold != nil {
-			// A shard has no ID.
-			parent = cmp.Or(o.hold.id, parent)
-		}
-	}
-	s.lastID++
-	s.users++
-	h.id, h.hold = s.lastID, h
-	h.initLocked(ctx, s, enclosing)
-	s.holds[h.id] = h
-	return h, parent
-}
-
-func (h *Hold) isNewest() bool {
-	h.s.lock()
-	defer h.s.unlock()
-	return h.id == h.s.lastID
-}
-
-// applyLocked merges a status from the server. Statuses can arrive out of order, so the state only moves forward.
-func (h *Hold) applyLocked(status holdStatus) {
-	defer notify(h.changed)
-	switch status.State {
-	case "WAITING":
-		h.exceedsLimit = h.exceedsLimit || status.ExceedsLimit
-	case "HELD":
-		if !h.held {
-			h.held, h.token, h.key = true, status.Token, status.Key
-		}
-		h.draining = status.Draining
-	case "LOST":
-		loss := status.Lost.toError()
-		if loss.Code == LossSessionExpired {
-			h.s.endLocked(loss)
-		}
-		if h.surrendered {
-			h.withheld = loss
-		} else {
-			h.loseLocked(loss)
-		}
-	}
-	if status.ReleaseRequested != nil {
-		if h.releaseReason == nil {
-			close(h.releaseRequested)
-		}
-		h.releaseReason = &status.ReleaseRequested.Reason
-	}
 }
 
 // Kind returns "lock", "election" or "semaphore".
@@ -143,6 +71,29 @@ func (h *Hold) Check() error { return h.check() }
 // TimeLeft returns the time until the loss signal unless a renewal succeeds, or 0 once the hold is lost or released. [MaxHold]
 // caps it, as do the deadlines of enclosing holds, jobs and shards.
 func (h *Hold) TimeLeft() time.Duration { return h.timeLeft() }
+
+// Resume waits for the verdict on a hold that [Options.SessionGrace] has suspended. If the cluster
+// confirms the hold, it is valid again with the same token, and Resume returns its new
+// [Hold.Context]. The earlier context stays cancelled, and work that was nested in it stays lost.
+//
+// Otherwise Resume returns an error that matches [ErrLost]: the hold has ended, the grace period
+// has passed, the client is closing, or the context of [Client.WithLock] has ended. For a hold that
+// is not suspended, Resume returns at once, with the hold's context and the reason why it has
+// ended, if it has.
+func (h *Hold) Resume() (context.Context, error) {
+	for {
+		h.lock()
+		phase, suspended, ctx := h.phaseLocked(), h.suspension, h.ctx()
+		err := cmp.Or(h.errLocked(), contextError(ctx))
+		h.s.unlock()
+		if phase != holdSuspended {
+			return ctx, err
+		}
+		ctx, cancel := alsoUntil(suspended.ctx, h.c.stopping)
+		h.confirm(ctx, suspended)
+		cancel()
+	}
+}
 
 // ReleaseRequested returns a channel that is closed when another client asks for the release. The request is advisory.
 func (h *Hold) ReleaseRequested() <-chan struct{} { return h.releaseRequested }
@@ -180,55 +131,6 @@ func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) err
 		h.observation.Load().end(outcome, result)
 	})
 	return h.releaseErr
-}
-
-// release waits for the cluster for at most timeout, and not at all while the session is suspended
-// or lost.
-func (h *Hold) release(timeout time.Duration) error {
-	loss := h.finish(lostError(LossReleased, "the hold has been released"))
-	defer h.forget()
-	h.s.mu.Lock()
-	surrendered, period := h.surrendered, h.s.period
-	h.s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(period, timeout)
-	defer cancel()
-	var response struct{ Lost *wireLoss }
-	call := h.releaseCall()
-	_, err := h.s.call(ctx, call.request, &response)
-	if err != nil {
-		h.s.cleanUp(call)
-		h.releasing = call.done
-	}
-	switch {
-	case loss != nil, surrendered:
-		return loss
-	case reasonOf(err) == reasonSessionExpired:
-		// The session was revoked before its deadline, possibly during the work.
-		loss = context.Cause(h.s.ctx)
-	case err == nil && response.Lost != nil:
-		loss = response.Lost.toError()
-	default:
-		return nil
-	}
-	// Nested holds can outlive this one.
-	h.forfeit(loss)
-	return loss
-}
-
-// forget removes the hold from its session.
-func (h *Hold) forget() {
-	h.cancel(nil)
-	h.unwatch()
-	if h.stopLimit != nil {
-		h.stopLimit()
-	}
-	if h.endActivity != nil {
-		defer h.endActivity()
-	}
-	h.s.mu.Lock()
-	defer h.s.mu.Unlock()
-	delete(h.s.holds, h.id)
-	h.s.leaveLocked()
 }
 
 var errNoReturn = errors.New("the callback panicked or exited its goroutine")
@@ -308,7 +210,7 @@ func (h *Hold) checkOutsideWaitQueue(ops []Op) error {
 	if h.kind != "lock" && h.kind != "election" {
 		return nil
 	}
-	for _, name := range append([]string{h.name}, h.also...) {
+	for _, name := range h.names {
 		for _, op := range ops {
 			if strings.HasPrefix(op.putKey, name+"/") {
 				return newError(ErrInvalid, "invalid key %q: it would block the wait queue of %s %q; use another prefix", op.putKey, h.kind, name)

@@ -132,6 +132,7 @@ func detachedHold() *Hold {
 	s := &session{deadline: now().add(time.Hour), holds: map[uint64]*Hold{}}
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.period, s.endPeriod = context.WithCancelCause(s.ctx)
+	s.lease = context.Background()
 	h, _ := s.newHold(context.Background(), nil, "lock", "a")
 	return h
 }

@@ -12,6 +12,16 @@ import (
 // reopened their streams at once, the TLS handshakes would make their renewals time out.
 const watchDeferral = 3 * time.Second
 
+// sessionPhase is a state of the table "Session" in docs/session-protocol.md.
+type sessionPhase int
+
+const (
+	sessionLive sessionPhase = iota
+	sessionSuspended
+	sessionLost
+	sessionExpired
+)
+
 // session is a lease that the client renews, with the holds and claims that depend on it.
 type session struct {
 	t          *transport
@@ -23,7 +33,7 @@ type session struct {
 	// grace is how long the session can be suspended.
 	grace time.Duration
 	// incarnation identifies the creation of the cluster in which the session was opened.
-	incarnation string
+	incarnation uint64
 
 	ctx    context.Context // ends with the session; the cause is the loss
 	cancel context.CancelCauseFunc
@@ -52,13 +62,13 @@ type session struct {
 	// users counts the holds and claims that the application has not finished with.
 	users int
 	// cleanups has the calls that have yet to be delivered.
-	cleanups map[*cleanup]bool
+	cleanups map[*request]bool
 }
 
 // renewal is the message RenewSessionResponse.
 type renewal struct {
 	Safe        int64  `json:"safe_ms"`
-	Incarnation string `json:"cluster_incarnation"`
+	Incarnation uint64 `json:"cluster_incarnation,string"`
 }
 
 // renewalTimeout is short enough for several attempts before the deadline.
@@ -85,13 +95,13 @@ func (c *Client) openSession() (*session, error) {
 		grace:       c.sessionGrace,
 		id:          strconv.FormatInt(response.Session, 10),
 		ttl:         fromMillis(response.TTL),
-		cleanups:    map[*cleanup]bool{},
+		cleanups:    map[*request]bool{},
 		straysFound: make(chan struct{}, 1),
 		polls:       map[chan struct{}]bool{},
 		holds:       map[uint64]*Hold{},
 		claims:      map[claimID]*claim{},
 	}
-	if s.incarnation = response.Incarnation; s.grace > 0 && s.incarnation == "" {
+	if s.incarnation = response.Incarnation; s.grace > 0 && s.incarnation == 0 {
 		t.log.Warn("baton: ignoring SessionGrace, because the server does not support it; upgrade the cluster")
 		s.grace = 0
 	}
@@ -113,7 +123,7 @@ func (c *Client) openSession() (*session, error) {
 func (s *session) extendLocked(sent instant, safe time.Duration) {
 	safe = min(safe, s.ttl-s.stopMargin)
 	s.deadline, s.atRisk = max(s.deadline, sent.add(safe)), sent.add(safe/2)
-	if s.period.Err() != nil && s.ctx.Err() == nil && s.deadline.remaining() > 0 {
+	if s.phaseLocked() == sessionSuspended && s.deadline.remaining() > 0 {
 		s.period, s.endPeriod = context.WithCancelCause(s.ctx)
 		close(s.confirmed)
 	}
@@ -131,10 +141,74 @@ func (s *session) lock() {
 
 func (s *session) unlock() { s.mu.Unlock() }
 
-func (s *session) alive() bool {
+func (s *session) phaseLocked() sessionPhase {
+	switch {
+	case s.period.Err() == nil:
+		return sessionLive
+	case s.ctx.Err() == nil:
+		return sessionSuspended
+	case s.lease.Err() == nil:
+		return sessionLost
+	}
+	return sessionExpired
+}
+
+func (s *session) phase() sessionPhase {
 	s.lock()
 	defer s.unlock()
-	return s.ctx.Err() == nil
+	return s.phaseLocked()
+}
+
+func (s *session) alive() bool { return s.phase() < sessionLost }
+
+// expireLocked suspends or ends a session whose deadline has passed.
+func (s *session) expireLocked() {
+	const message = "the session was not renewed before its deadline"
+	if s.deadline.add(s.grace).remaining() <= 0 {
+		s.endLocked(lostError(LossRenewalFailed, message))
+		return
+	}
+	if s.phaseLocked() == sessionSuspended {
+		return
+	}
+	loss := lostError(LossSuspended, message+", and is suspended")
+	s.endPeriod(loss)
+	s.confirmed = make(chan struct{})
+	s.reportLocked()
+	for _, h := range s.holds {
+		h.suspendLocked(loss)
+	}
+	for _, c := range s.claims {
+		c.loseLocked(loss)
+	}
+	s.background.start(func() { s.endSuspension(loss) })
+}
+
+// currentPeriod returns a context that ends when the session is suspended or lost.
+func (s *session) currentPeriod() context.Context {
+	s.lock()
+	defer s.unlock()
+	return s.period
+}
+
+// awaitVerdict waits while the session is suspended, and returns its period. The period has ended
+// if the session is lost or ctx has ended first.
+func (s *session) awaitVerdict(ctx context.Context) context.Context {
+	for {
+		s.lock()
+		period, confirmed := s.period, s.confirmed
+		s.unlock()
+		if period.Err() == nil {
+			return period
+		}
+		select {
+		case <-confirmed:
+		case <-s.ctx.Done():
+			return period
+		case <-ctx.Done():
+			return period
+		}
+	}
 }
 
 // end loses all holds and claims, and stops the regular renewals.
@@ -195,38 +269,48 @@ func (s *session) keepTrying(failure string, task func() error) {
 	}
 }
 
-func (s *session) renewalRequest() request {
-	return request{
+// renewOnce sends a renewal, and ends the session if the cluster no longer has it or was restored.
+func (s *session) renewOnce(ctx context.Context, steady bool) (sent instant, safe time.Duration, err error) {
+	req := request{
 		path:           "/v1/session/renew",
 		body:           object{"session": s.id},
 		lane:           laneRenewal,
 		attemptTimeout: renewalTimeout(s.ttl),
 		persistent:     true,
+		steady:         func() bool { return steady },
 	}
+	var response renewal
+	sent, err = s.t.call(ctx, req, &response)
+	s.endIfExpired(err)
+	// A backup can contain the session without its later holds. An older member reports 0.
+	if theirs := response.Incarnation; s.incarnation != 0 && theirs != 0 && theirs != s.incarnation {
+		loss := lostError(LossSessionExpired, "the cluster was reset or restored")
+		s.end(loss)
+		err = loss
+	}
+	return sent, fromMillis(response.Safe), err
 }
 
 func (s *session) renew(sent instant) {
-	req := s.renewalRequest()
 	s.keepTrying("baton: cannot renew the session", func() error {
 		// After a pause beyond the deadline, a renewal would only delay the successors.
 		if !sleepUntil(s.ctx, sent.add(s.renewalInterval)) || !s.alive() {
 			return nil
 		}
-		ctx, cancel := s.round(s.ctx)
-		defer cancel()
-		var response renewal
-		renewed, err := s.call(ctx, req, &response)
+		// A suspension interrupts the call, whose attempts may have grown long.
+		ctx := s.currentPeriod()
+		suspended := ctx.Err() != nil
+		if suspended {
+			ctx = s.ctx
+		}
+		renewed, safe, err := s.renewOnce(ctx, suspended)
 		if err != nil {
 			return err
 		}
 		sent = renewed
 		s.lock()
 		defer s.unlock()
-		// A backup can contain a session that has since expired.
-		if s.period.Err() != nil && response.Incarnation != s.incarnation {
-			s.endLocked(lostError(LossSessionExpired, "the cluster was reset or restored"))
-		}
-		s.extendLocked(sent, fromMillis(response.Safe))
+		s.extendLocked(sent, safe)
 		return nil
 	})
 }
@@ -236,9 +320,9 @@ func (s *session) renewForHandlers() {
 	for s.t.ctx.Err() == nil && s.hasHandlers() {
 		due := now().add(s.ttl / 3)
 		ctx, cancel := context.WithTimeout(s.t.ctx, s.ttl/3)
-		_, err := s.t.call(ctx, s.renewalRequest(), nil)
+		_, _, err := s.renewOnce(ctx, false)
 		cancel()
-		if reasonOf(err) == reasonSessionExpired {
+		if detailsOf(err).Code == LossSessionExpired {
 			return
 		}
 		if err != nil {
@@ -264,7 +348,7 @@ func (s *session) hasHandlers() bool {
 func (s *session) enforceDeadline() {
 	for wasSuspended := false; s.ctx.Err() == nil; {
 		s.lock()
-		wake, limit, suspended := s.atRisk, s.deadline, s.period.Err() != nil
+		wake, limit, suspended := s.atRisk, s.deadline, s.phaseLocked() != sessionLive
 		if suspended {
 			limit = limit.add(s.grace)
 		}

@@ -248,6 +248,6 @@ func (t *shardTerm) sendRelease(shard *Shard, failure string) {
 	if t.s.deliver(shard.period, req, nil) != nil {
 		// An outage is not the worker's failure, and must not make the server delay the shard.
 		delete(req.body, "error")
-		t.s.cleanUp(&cleanup{request: req})
+		t.s.cleanUp(req, func() {})
 	}
 }

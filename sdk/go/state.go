@@ -53,12 +53,12 @@ func (t *stateTracker) current() State {
 
 // reportLocked passes the session's state to the client, if this is the client's live session.
 func (s *session) reportLocked() {
-	switch {
+	switch phase := s.phaseLocked(); {
 	case s.states == nil:
-	case s.ctx.Err() != nil:
+	case phase >= sessionLost:
 		s.states.moveTo(StateLost)
 		s.states = nil
-	case s.period.Err() != nil:
+	case phase == sessionSuspended:
 		s.states.moveTo(StateSuspended)
 	case s.atRisk.remaining() <= 0:
 		s.states.moveTo(StateAtRisk)

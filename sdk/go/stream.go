@@ -48,7 +48,7 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 			case isRetriable(err) && reason == "" && err != errNoResponse:
 				// A proxy may end every response after some time. If the member is down, the next call fails over.
 			case isRetriable(err):
-				t.failOver(x.route, x.address, err)
+				t.failOver(x.route, x.peer(), err)
 			default:
 				yield(none, err)
 				return

@@ -18,8 +18,13 @@ type suspendable struct {
 }
 
 func newSuspendable(t *testing.T, s *batontest.Server, grace time.Duration) suspendable {
+	return suspendableWith(t, s, baton.Options{SessionGrace: grace})
+}
+
+func suspendableWith(t *testing.T, s *batontest.Server, options baton.Options) suspendable {
 	p := newProxy(t, s)
-	c := p.client(t, baton.Options{TTL: shortTTL, SessionGrace: grace})
+	options.TTL = shortTTL
+	c := p.client(t, options)
 	ok(t, c.WithLock(t.Context(), "opens the session", func(context.Context, *baton.Hold) error {
 		keepAlive(t, s.Endpoint, line(t, s, "opens the session")[0].Session)
 		return nil

@@ -28,10 +28,10 @@ type transport struct {
 	timeout    time.Duration
 	log        *slog.Logger
 	shortCalls semaphore
-	served     atomic.Bool         // see request.served
-	renewals   atomic.Int32        // calls in progress in laneRenewal
-	responded  atomic.Int64        // the uptime at the latest final response in laneShort
-	batchers   map[string]*batcher // by path
+	served     atomic.Bool  // see request.served
+	renewals   atomic.Int32 // calls in progress in laneRenewal
+	responded  atomic.Int64 // the uptime at the latest final response in laneShort
+	batchers   map[batchKind]*batcher
 
 	ctx    context.Context // ends when the transport is closed
 	cancel context.CancelCauseFunc
@@ -48,10 +48,12 @@ func newTransport(o Options) (*transport, error) {
 		timeout:    o.Timeout,
 		log:        slog.New(guardedHandler{o.Logger.Handler()}),
 		shortCalls: make(semaphore, shortCallsMax),
-		batchers:   map[string]*batcher{},
+		batchers:   map[batchKind]*batcher{},
 	}
 	for _, path := range batchedPaths {
-		t.batchers[path] = &batcher{t: t, path: path, size: batchCallsMax}
+		for _, kind := range []batchKind{{path, false}, {path, true}} {
+			t.batchers[kind] = &batcher{t: t, batchKind: kind, size: batchCallsMax}
+		}
 	}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	return t, nil
@@ -83,7 +85,7 @@ func newRequestID() string { return rand.Text() }
 func (t *transport) call(ctx context.Context, req request, out any) (instant, error) {
 	ctx, cancel := alsoUntil(ctx, t.ctx)
 	defer cancel()
-	x, err := t.retry(ctx, req, out, func(x *exchange) error { return x.read(out) })
+	x, err := t.retry(ctx, req, out, (*exchange).readAll)
 	if err != nil {
 		return 0, err
 	}
@@ -104,10 +106,12 @@ type retrier struct {
 	// The numbers of failovers, timeouts, backoffs and rejected tokens so far.
 	failovers, timeouts, backoffs, logins int
 	inDoubt                               bool
+	// late is the first final response to an overdue attempt.
+	late atomic.Pointer[delivery]
 }
 
-// retry repeats a request until receive accepts the response. A response in a batch is decoded into out instead. The caller
-// closes the returned exchange of a stream, which lives until ctx ends.
+// retry repeats a request until receive accepts the response, and decodes a unary one into out.
+// The caller closes the returned exchange of a stream, which lives until ctx ends.
 func (t *transport) retry(ctx context.Context, req request, out any, receive func(*exchange) error) (*exchange, error) {
 	payload, err := encode(req.body)
 	if err != nil {
@@ -139,19 +143,15 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 		if req.deferral > 0 && !t.endpoints.awaitServing(limit, req.deferral) && t.renewals.Load() > 0 {
 			continue
 		}
+		if r.req.onLate == nil && req.steady != nil && req.steady() {
+			limit = r.becomeSteady(limit)
+		}
 		d := r.attempt(ctx, limit, base<<min(r.timeouts/len(t.endpoints.all), 3))
 		err := r.assess(d)
 		if d.unbatched {
 			continue
 		}
-		if req.lane == laneShort && (err == nil || !isRetriable(err)) {
-			t.responded.Store(int64(uptime()))
-		}
 		if err == nil {
-			t.endpoints.succeed(d.route, d.x.connecting)
-			if req.isNative() {
-				t.served.Store(true)
-			}
 			return d.x, nil
 		}
 		if limit.Err() != nil && isRetriable(err) {
@@ -172,10 +172,13 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 				return nil, err
 			}
 		}
-		if pause {
+		if pause && d.err != errOverdue {
 			sleep(limit, min(backoff(r.backoffs), base/2))
 			r.backoffs++
 		}
+	}
+	if d := r.late.Load(); d != nil {
+		return d.x, r.assess(*d)
 	}
 	return nil, r.giveUp(contextError(ctx))
 }
@@ -184,13 +187,14 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 type delivery struct {
 	// route is nil if the call ended while it waited for other calls.
 	route *route
-	// token is nil if the attempt failed before or during the login.
+	// token is nil if the attempt failed before or during the login, or is overdue.
 	token *string
-	// x is nil if no request was made. The calls of a batch share it.
+	// x is nil if no request was completed. The calls of a batch share it.
 	x *exchange
 	// These fields are those of the exchange, if there was one.
 	address       string
 	sends, status int
+	content       []byte
 	// unbatched means that the call must be retried alone.
 	unbatched bool
 	err       error
@@ -199,7 +203,7 @@ type delivery struct {
 // attempt waits for the call's turn, and sends it once.
 func (r *retrier) attempt(ctx, limit context.Context, timeout time.Duration) delivery {
 	if r.req.lane == laneShort && !r.req.urgent {
-		if b := r.batchers[r.req.path]; b.accepts(r) {
+		if b := r.batchers[batchKind{r.req.path, r.req.onLate != nil}]; b.accepts(r) {
 			return b.attempt(ctx, limit, r, timeout)
 		}
 		r.timer.enterQueue()
@@ -220,20 +224,40 @@ func (t *transport) send(ctx, limit context.Context, req request, payload []byte
 		return delivery{route: route, err: err}
 	}
 	x := newExchange(ctx, route, req, timeout+req.wait)
-	stop := context.AfterFunc(limit, x.cleanup)
 	req.served = t.served.Load()
-	if err = x.send(req, payload, *token); err == nil {
-		err = receive(x)
+	complete := func() delivery {
+		stop := context.AfterFunc(limit, x.cleanup)
+		err := x.send(req, payload, *token)
+		if err == nil {
+			err = receive(x)
+		}
+		stop()
+		if err != nil || !req.stream {
+			x.close()
+		}
+		return delivery{route: route, token: token, x: x, address: x.peer(), sends: int(x.sends.Load()),
+			status: x.status, content: x.content, err: err}
 	}
-	stop()
-	if err != nil || !req.stream {
-		x.close()
+	if req.onLate != nil {
+		return x.leaveOpen(complete, req.onLate)
 	}
-	return delivery{route: route, token: token, x: x, address: x.address, sends: int(x.sends.Load()), status: x.status, err: err}
+	return complete()
 }
 
-// assess records whether an attempt may have taken effect, and returns its error.
+// assess decodes the response to an attempt, records what it shows, and returns its error.
 func (r *retrier) assess(d delivery) error {
+	if d.err == nil && !r.req.stream {
+		d.err = decodeResponse(d.content, r.out)
+	}
+	if r.req.lane == laneShort && isFinal(d.err) && !d.unbatched {
+		r.responded.Store(int64(uptime()))
+	}
+	if d.err == nil {
+		r.endpoints.succeed(d.route, d.x.connecting)
+		if r.req.isNative() {
+			r.served.Store(true)
+		}
+	}
 	if d.err == nil || d.sends == 0 {
 		return d.err
 	}
@@ -260,6 +284,9 @@ func isRetriable(err error) bool {
 	e, isResponse := err.(*Error)
 	return !isResponse || e.Kind == ErrUnavailable || e.Kind == ErrOutcomeUnknown || e.Kind == ErrUnsupported
 }
+
+// isFinal reports whether an attempt has succeeded, or was refused for good.
+func isFinal(err error) bool { return err == nil || !isRetriable(err) }
 
 // handle reacts to a failed attempt. It returns whether to back off before the next one, or the error that ends the call.
 func (r *retrier) handle(route *route, address string, err error) (pause bool, final error) {

@@ -3,6 +3,9 @@ package batongocron
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
 	"net/url"
 	"strings"
 	"sync/atomic"
@@ -230,4 +233,32 @@ func FuzzEscape(f *testing.F) {
 			t.Fatalf("%q became %q, which decodes to %q (%v)", text, segment, decoded, err)
 		}
 	})
+}
+
+func TestARunIsNotSkippedBecauseOfAnUnlockInAnOutage(t *testing.T) {
+	t.Parallel()
+	server, err := url.Parse(batontest.Start(t).Endpoint)
+	ok(t, err)
+	forward := httputil.NewSingleHostReverseProxy(server)
+	var releases atomic.Int32
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/v1/session/release" && releases.Add(1) <= 8 {
+			w.WriteHeader(http.StatusBadGateway)
+		} else {
+			forward.ServeHTTP(w, r)
+		}
+	}))
+	defer proxy.Close()
+	client, err := baton.New(baton.Options{Endpoints: []string{proxy.URL}, Timeout: time.Minute, IgnoreEnvironment: true})
+	ok(t, err)
+	defer client.Close()
+
+	locker := NewLocker(client, "app", 0)
+	lock, err := locker.Lock(t.Context(), "job")
+	ok(t, err)
+	hurried, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	ok(t, lock.Unlock(hurried))
+	_, err = locker.Lock(t.Context(), "job")
+	ok(t, err)
 }

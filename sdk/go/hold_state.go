@@ -1,0 +1,242 @@
+package baton
+
+import (
+	"cmp"
+	"context"
+	"time"
+)
+
+// holdPhase is a state of the table "Hold" in docs/session-protocol.md.
+type holdPhase int
+
+const (
+	holdWaiting holdPhase = iota
+	holdHeld
+	holdSuspended
+	holdLost
+	holdReleasing
+	holdReleased
+)
+
+func (h *Hold) phaseLocked() holdPhase {
+	switch {
+	case h.released.Load():
+		return holdReleased
+	case h.finished:
+		return holdReleasing
+	case h.ended != nil:
+		return holdLost
+	case h.suspension != nil:
+		return holdSuspended
+	case h.held:
+		return holdHeld
+	}
+	return holdWaiting
+}
+
+// holdStatus is the message HoldStatus.
+type holdStatus struct {
+	ID               uint64 `json:",string"`
+	State            string
+	Token            int64 `json:"fencing_token,string"`
+	Key              []byte
+	Lost             wireLoss
+	ReleaseRequested *struct{ Reason string } `json:"release_requested"`
+	Draining         bool
+	ExceedsLimit     bool `json:"exceeds_limit"`
+	Warning          string
+}
+
+// suspension is the state of a hold from its session's suspension until it is resumed or ends.
+type suspension struct {
+	loss *Error
+	// ctx ends with the hold, or with the context that the hold was acquired in.
+	ctx context.Context
+	end context.CancelFunc
+}
+
+// newHold registers a hold under the next ID, and returns the ID of the session's innermost enclosing hold. It returns nil
+// if the session has ended.
+func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name string) (h *Hold, parent uint64) {
+	h = &Hold{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}
+	s.lock()
+	defer s.unlock()
+	if s.ctx.Err() != nil {
+		return nil, 0
+	}
+	for _, o := range enclosing {
+		if o.s == s && o.ended == nil && o.hold != nil {
+			// A shard has no ID.
+			parent = cmp.Or(o.hold.id, parent)
+		}
+	}
+	s.lastID++
+	s.users++
+	h.id, h.hold = s.lastID, h
+	h.initLocked(ctx, s, enclosing)
+	s.holds[h.id] = h
+	return h, parent
+}
+
+func (h *Hold) isNewest() bool {
+	h.s.lock()
+	defer h.s.unlock()
+	return h.id == h.s.lastID
+}
+
+// applyLocked merges a status from the server. Statuses can arrive out of order, so the state only moves forward.
+func (h *Hold) applyLocked(status holdStatus) {
+	defer notify(h.changed)
+	switch status.State {
+	case "WAITING":
+		h.exceedsLimit = h.exceedsLimit || status.ExceedsLimit
+	case "HELD":
+		if !h.held {
+			h.held, h.token, h.key = true, status.Token, status.Key
+		}
+		h.draining = status.Draining
+	case "LOST":
+		loss := status.Lost.toError()
+		if loss.Code == LossSessionExpired {
+			h.s.endLocked(loss)
+		}
+		if h.surrendered {
+			h.withheld = loss
+		} else {
+			h.loseLocked(loss)
+		}
+	}
+	if status.ReleaseRequested != nil {
+		if h.releaseReason == nil {
+			close(h.releaseRequested)
+		}
+		h.releaseReason = &status.ReleaseRequested.Reason
+	}
+}
+
+// suspendLocked fires the loss signal of a hold that the application has, without ending the hold.
+func (h *Hold) suspendLocked(loss *Error) {
+	if h.grantedBy == nil || h.phaseLocked() != holdHeld {
+		return
+	}
+	ctx, end := context.WithCancel(h.scope)
+	h.suspension = &suspension{loss, ctx, end}
+	h.forfeit(loss)
+	h.cancel(loss)
+}
+
+// endSuspension releases the holds that the application has neither resumed nor released within
+// the grace period. A confirmed session would keep them forever.
+func (s *session) endSuspension(loss *Error) {
+	if !sleepUntil(s.ctx, now().add(max(s.grace, s.stopMargin))) {
+		return
+	}
+	var overdue []*Hold
+	s.lock()
+	for _, h := range s.holds {
+		if h.suspension != nil && h.suspension.loss == loss {
+			h.loseLocked(lostError(LossRenewalFailed, "the hold was not resumed within the grace period"))
+			overdue = append(overdue, h)
+		}
+	}
+	s.unlock()
+	for _, h := range overdue {
+		s.cleanUp(h.releaseRequest(), h.beginRelease())
+	}
+}
+
+// confirm asks the cluster whether the hold still exists, and loses it or ends its suspension, which
+// may be nil. It decides nothing if the session is suspended meanwhile.
+func (h *Hold) confirm(ctx context.Context, suspended *suspension) {
+	period := h.s.awaitVerdict(ctx)
+	round, stop := alsoUntil(ctx, period)
+	defer stop()
+	// The retry of an Acquire call commits through Raft, so it cannot miss a forced release.
+	var status holdStatus
+	err := h.s.deliver(round, *h.grantedBy, &status)
+
+	h.lock()
+	resumed := false
+	switch {
+	case h.ended != nil, h.suspension != suspended:
+	case ctx.Err() != nil && suspended != nil:
+		h.loseLocked(suspended.loss)
+	case ctx.Err() != nil, period.Err() != nil:
+	case err != nil:
+		h.loseLocked(&Error{Kind: ErrLost, Code: LossRenewalFailed, Message: "cannot confirm the hold: " + err.Error(), cause: err})
+	case status.State != "HELD" || status.Token != h.token:
+		h.loseLocked(lostError(LossReleased, "the hold has ended during the outage"))
+	case suspended != nil:
+		suspended.end()
+		h.suspension, resumed = nil, true
+		h.arm()
+	}
+	h.s.unlock()
+	if resumed {
+		h.observe(h.scope)
+	}
+}
+
+// release waits for the cluster for at most timeout, and not at all while the session is suspended
+// or lost.
+func (h *Hold) release(timeout time.Duration) error {
+	// This comes first, because finish wakes goroutines that may acquire the same name.
+	done := h.beginRelease()
+	loss := h.finish(lostError(LossReleased, "the hold has been released"))
+	defer h.forget()
+	h.s.mu.Lock()
+	surrendered, period := h.surrendered, h.s.period
+	h.s.mu.Unlock()
+	ctx, cancel := context.WithTimeout(period, timeout)
+	defer cancel()
+	var response struct{ Lost *wireLoss }
+	_, err := h.s.call(ctx, h.releaseRequest(), &response)
+	if err == nil {
+		done()
+	} else {
+		h.s.cleanUp(h.releaseRequest(), done)
+	}
+	switch {
+	case loss != nil, surrendered:
+		return loss
+	case reasonOf(err) == reasonSessionExpired:
+		// The session was revoked before its deadline, possibly during the work.
+		loss = context.Cause(h.s.ctx)
+	case err == nil && response.Lost != nil:
+		loss = response.Lost.toError()
+	default:
+		return nil
+	}
+	// Nested holds can outlive this one.
+	h.forfeit(loss)
+	return loss
+}
+
+func (h *Hold) releaseRequest() request {
+	return request{path: "/v1/session/release", body: object{"session": h.s.id, "id": h.id}}
+}
+
+// beginRelease makes later acquisitions of the hold's names wait until done is called.
+func (h *Hold) beginRelease() (done func()) {
+	turn := h.c.releases.join(h.names, nil)
+	return func() {
+		h.released.Store(true)
+		h.c.releases.leave(turn, nil)
+	}
+}
+
+// forget removes the hold from its session.
+func (h *Hold) forget() {
+	h.cancel(nil)
+	h.unwatch()
+	if h.stopLimit != nil {
+		h.stopLimit()
+	}
+	if h.endActivity != nil {
+		defer h.endActivity()
+	}
+	h.s.mu.Lock()
+	defer h.s.mu.Unlock()
+	delete(h.s.holds, h.id)
+	h.s.leaveLocked()
+}

@@ -1,0 +1,130 @@
+package baton
+
+import (
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+// mockTransport returns a transport to a mock, and a context that bounds the test.
+func mockTransport(t *testing.T, o Options, handle func(w http.ResponseWriter, r *http.Request, body string)) (context.Context, *transport) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		// A handler notices a closed connection only after it has read the body.
+		body, _ := io.ReadAll(r.Body)
+		handle(w, r, string(body))
+	}))
+	t.Cleanup(server.Close)
+	o.Endpoints, o.IgnoreEnvironment = []string{server.URL}, true
+	c, err := New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(func() {
+		cancel()
+		_ = c.Close()
+	})
+	return ctx, c.t
+}
+
+func steadyRequest(path string) request {
+	return request{path: path, body: object{}, attemptTimeout: 100 * time.Millisecond, persistent: true, steady: always}
+}
+
+// awaitCount reports whether the counter reaches n before the request ends.
+func awaitCount(r *http.Request, counter *atomic.Int32, n int32) bool {
+	for counter.Load() < n && sleep(r.Context(), time.Millisecond) {
+	}
+	return r.Context().Err() == nil
+}
+
+func TestALateResponseCountsFromWhenItsOwnAttemptWasSent(t *testing.T) {
+	var arrivals atomic.Int32
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
+		arrived := now()
+		if awaitCount(r, &arrivals, arrivals.Add(1)+1) {
+			body, _ := encode(object{"arrived": int64(arrived)})
+			_, _ = w.Write(body)
+		}
+	})
+	var response struct{ Arrived instant }
+	if sent, err := transport.call(ctx, steadyRequest("/v1/session/renew"), &response); err != nil || sent > response.Arrived {
+		t.Fatalf("got %d, %v, but the request arrived at %d", sent, err, response.Arrived)
+	}
+}
+
+func TestUnansweredAttemptsAreDroppedInTheEnd(t *testing.T) {
+	var dropped atomic.Bool
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
+		if dropped.Load() {
+			_, _ = io.WriteString(w, "{}")
+			return
+		}
+		<-r.Context().Done()
+		dropped.Store(true)
+	})
+	if _, err := transport.call(ctx, steadyRequest("/v1/session/release"), nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestOverdueCallsAndBatchesFreeTheirSlotsAndStillCount(t *testing.T) {
+	const calls = 3 * shortCallsMax
+	var arrivals, batches atomic.Int32
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, body string) {
+		response := "{}"
+		if n := strings.Count(body, `"request":`); n > 0 {
+			batches.Add(1)
+			response = `{"results": [` + strings.Repeat(`{"result": {}},`, n-1) + `{"result": {}}]}`
+		}
+		// Only requests that have outlasted more than a pool of others get a response.
+		if awaitCount(r, &arrivals, arrivals.Add(1)+shortCallsMax) {
+			_, _ = io.WriteString(w, response)
+		}
+	})
+	// These calls only keep requests arriving.
+	for range 4 {
+		go func() {
+			for ctx.Err() == nil {
+				_, _ = transport.call(ctx, steadyRequest("/v1/session/close"), nil)
+			}
+		}()
+	}
+	var pending sync.WaitGroup
+	for range calls {
+		pending.Add(1)
+		go func() {
+			defer pending.Done()
+			if _, err := transport.call(ctx, steadyRequest("/v1/session/release"), nil); err != nil {
+				t.Error(err)
+			}
+		}()
+	}
+	if pending.Wait(); batches.Load() == 0 {
+		t.Error("no call was batched")
+	}
+}
+
+func TestALateRejectionOfTheTokenLeadsToALogin(t *testing.T) {
+	var arrivals, logins atomic.Int32
+	ctx, transport := mockTransport(t, Options{User: "u", Password: "p"}, func(w http.ResponseWriter, r *http.Request, _ string) {
+		switch {
+		case r.URL.Path == "/v3/auth/authenticate":
+			_, _ = io.WriteString(w, `{"token": "`+strings.Repeat("t", int(logins.Add(1)))+`"}`)
+		case r.Header.Get("Authorization") != "t":
+			_, _ = io.WriteString(w, "{}")
+		case awaitCount(r, &arrivals, arrivals.Add(1)+1):
+			w.WriteHeader(http.StatusUnauthorized)
+			_, _ = io.WriteString(w, `{"code": 16, "message": "invalid auth token", "reason": "UNAUTHENTICATED"}`)
+		}
+	})
+	if _, err := transport.call(ctx, steadyRequest("/v1/session/release"), nil); err != nil {
+		t.Fatal(err)
+	}
+}
