@@ -312,11 +312,9 @@ class Session:
         self._expired._set()
 
     async def _renew(self, renewed: float) -> None:
-        due = renewed + self._interval
+        due, took = renewed + self._interval, 0.0
         while not await wait_any(due, self.ended) and not self.error():
-            is_live = self.is_live()
-            request = self._renewal_request(self._deadline if is_live else math.inf, self.ended)
-            request.steady = not is_live
+            request = self._renewal_request(self._deadline if self.is_live() else math.inf, took, self.ended)
             try:
                 response = await self._transport.send(request)
             except Interrupted:
@@ -327,7 +325,7 @@ class Session:
                 due = now() + min(self._ttl / 20, 1)
                 continue
             self._extend(request.sent, response)
-            due = request.sent + self._interval
+            due, took = request.sent + self._interval, now() - request.sent
         await self.ended.wait()
         if self._ended_with_only_claims:
             await self._renew_for_handlers()
@@ -346,8 +344,10 @@ class Session:
                 due = now() + min(self._ttl / 20, 1)
             await wait_any(due)
 
-    def _renewal_request(self, deadline: float, *until: Signal) -> Request:
+    def _renewal_request(self, deadline: float, last_took: float = 0, *until: Signal) -> Request:
         timeout = min(self._ttl / 5, ATTEMPT_TIMEOUT)
+        # Otherwise every renewal on a slow cluster would fail over, which keeps the watch closed.
+        timeout *= 2 if last_took > timeout else 1
         return Request(
             "/v1/session/renew",
             {"session": self.id},
@@ -355,6 +355,7 @@ class Session:
             deadline=deadline,
             until=until,
             urgent=True,
+            steady=True,
             attempt_timeout=timeout,
         )
 
