@@ -1,8 +1,11 @@
 package baton;
 
+import java.util.List;
+
 /** One request for a hold, across the retries and sessions that it takes. */
 final class Acquisition {
-    private static final long RELEASE_POLL_MILLIS = 10;
+    /** The wait for a release also polls, to notice a shutdown or an enclosing loss. */
+    private static final long POLL_INTERVAL = Clock.millis(100);
 
     private final Context context;
     private final Json request;
@@ -15,8 +18,6 @@ final class Acquisition {
     private final long limit;
 
     private long callDeadline;
-    /** The hold of the last attempt, or null. */
-    private Hold previous;
 
     /** Starts the clock of a request that waits for {@code timeout} nanoseconds, or only tries if that is 0. */
     Acquisition(Context context, Json request, boolean nested, long maxHold, long timeout) {
@@ -70,15 +71,14 @@ final class Acquisition {
             while (true) {
                 checkAllowed();
                 Hold hold = new Hold(context, context.session(callDeadline), request, null);
-                if (awaitsRelease(hold.session)) {
-                    Thread.sleep(RELEASE_POLL_MILLIS);
-                } else if (attempt(hold)) {
+                if (awaitReleases(hold)) {
+                    // The session may have been suspended or lost meanwhile.
+                    hold = new Hold(context, context.session(callDeadline), request, null);
+                }
+                if (attempt(hold)) {
                     return hold;
                 }
-                if (Clock.until(callDeadline) <= 0) {
-                    checkAllowed();
-                    throw context.transport.unavailable("");
-                }
+                checkRetry();
             }
         } catch (InterruptedException e) {
             // If the loss of an enclosing callback's hold is the cause, the interrupt remains for that callback.
@@ -89,11 +89,25 @@ final class Acquisition {
         }
     }
 
-    private boolean awaitsRelease(Session session) {
-        // A request with a timeout would report its own last attempt as busy.
-        return deadline != Clock.NEVER && previous != null && previous.session.isReleasing(previous.id())
-                // The server refuses a priority until the session's previous candidacy has been released.
-                || request.has("priority") && session.resigning.containsValue(request.text("election"));
+    /** Waits for the releases that could get the request refused. Returns false if none. */
+    private boolean awaitReleases(Hold hold) throws InterruptedException {
+        if (deadline == Clock.NEVER && !request.has("priority")) {
+            return false;
+        }
+        List<Hold> pending = context.releases.of(hold.names);
+        for (Hold earlier : pending) {
+            while (!earlier.awaitRelease(Math.min(Clock.after(POLL_INTERVAL), callDeadline))) {
+                checkRetry();
+            }
+        }
+        return !pending.isEmpty();
+    }
+
+    private void checkRetry() {
+        checkAllowed();
+        if (Clock.until(callDeadline) <= 0) {
+            throw context.transport.unavailable("");
+        }
     }
 
     private void checkAllowed() {
@@ -116,7 +130,6 @@ final class Acquisition {
                 .with("parent", parent(session));
         // The ID is taken last, because on an older server it goes stale when a later hold of another thread ends.
         long id = hold.register();
-        previous = hold;
         boolean handedOver = false;
         try {
             hold.acquireBody = body.with("id", id);

@@ -51,11 +51,12 @@ final class Batch {
         }
         request.deadline = Math.max(request.deadline, call.deadline);
         request.patience = Math.max(request.patience, call.patience);
+        request.steady |= call.steady;
         calls.add(call);
     }
 
     /** Runs once the connection is established, so that a call that leaves earlier certainly has no effect. */
-    private synchronized void encode() {
+    private synchronized void encode(Call sent) {
         ByteArrayOutputStream body = new ByteArrayOutputStream();
         body.writeBytes(Arguments.utf8("{\"calls\":["));
         String separator = "";
@@ -67,12 +68,12 @@ final class Batch {
             separator = ",";
         }
         body.writeBytes(Arguments.utf8("]}"));
-        request.body = body.toByteArray();
+        sent.body = body.toByteArray();
         sends++;
     }
 
-    boolean wasRefused() {
-        return REFUSALS.contains(request.status);
+    static boolean wasRefused(Outcome shared) {
+        return REFUSALS.contains(shared.request().status);
     }
 
     /** Returns a call's own outcome, or null if there is none. A batch in progress continues for its other calls. */
@@ -82,18 +83,29 @@ final class Batch {
             withdraw(call);
             return null;
         }
-        call.address = request.address;
-        call.connecting = request.connecting;
+        Outcome own = shareOf(call, shared);
         if (shared.response() == null) {
             call.uncertain |= request.uncertain;
-            return wasRefused() ? null : shared;
+        } else if (own.error() != null) {
+            call.uncertain |=
+                    sends > 1 || !(own.error() instanceof BatonException refusal) || Http.mayHaveTakenEffect(refusal);
+        }
+        return own;
+    }
+
+    /** Passes on the outcome of a request that had timed out. */
+    synchronized void acceptLate(Outcome shared) {
+        calls.forEach(call -> call.acceptLate(shareOf(call, shared)));
+    }
+
+    private Outcome shareOf(Call call, Outcome shared) {
+        if (shared.response() == null) {
+            return wasRefused(shared) ? null : shared;
         }
         try {
-            Json response = Http.message(resultOf(call, shared.response()));
-            return new Outcome(shared.position(), shared.token(), response, null);
+            return shared.with(Http.message(resultOf(call, shared.response())), null);
         } catch (ProtocolException | BatonException e) {
-            call.uncertain |= sends > 1 || !(e instanceof BatonException refusal) || Http.mayHaveTakenEffect(refusal);
-            return new Outcome(shared.position(), shared.token(), null, e);
+            return shared.with(null, e);
         }
     }
 

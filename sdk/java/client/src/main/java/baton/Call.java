@@ -1,13 +1,15 @@
 package baton;
 
 import java.net.InetAddress;
+import java.util.Queue;
 import java.util.UUID;
+import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Predicate;
 
-/** One request with all of its attempts. Other threads may only cancel, break off, wake or batch it. */
+/** One request with all of its attempts. Other threads may only end, wake or batch it. */
 final class Call {
     /** The longest wait of one request. By default, Envoy ends a response after 15 s. */
     static final long POLL_MILLIS = 10_000;
@@ -42,10 +44,14 @@ final class Call {
     boolean optional;
     /** Factor for the timeouts of the next attempt, which grows so that a slow cluster still succeeds. */
     int patience = 1;
-    /** While this session is not live, {@link #patience} stays 1, so that the call notices the end of an outage. */
-    Session recovers;
-    /** Runs just before each attempt is sent. */
-    Runnable onSend = () -> {};
+    /** Starts each attempt after the first timeout, but leaves the earlier ones open. */
+    boolean steady;
+    /** The open attempts of a steady call, oldest first. */
+    final Queue<Call> forks = new ConcurrentLinkedQueue<>();
+    /** The definite outcomes of attempts that had timed out. */
+    final Queue<Outcome> late = new ConcurrentLinkedQueue<>();
+    /** Receives the call or its fork just before each attempt is sent. */
+    Consumer<Call> onSend = request -> {};
     /** Set for a write. */
     String requestId;
 
@@ -65,7 +71,7 @@ final class Call {
     long streamDeadline = Clock.NEVER;
 
     /** When the last attempt was sent. */
-    long sentAt;
+    volatile long sentAt;
     /** The HTTP status of the last attempt, or 0 without a response. */
     int status;
     /** The address that the last attempt, or its login, used or was connecting to. Null if there was none. */
@@ -112,11 +118,41 @@ final class Call {
         return stream(Clock.millis(10_000), handler);
     }
 
+    /** Returns the timeout of the first attempts. */
+    long firstTimeout() {
+        return attemptTimeout == 0 ? Http.ATTEMPT_TIMEOUT : attemptTimeout;
+    }
+
+    /** Returns a copy for one attempt, and drops the oldest copies beyond {@code limit}. */
+    Call fork(int limit) {
+        Call fork = new Call(path, new Json(), deadline);
+        fork.body = body;
+        // A failover would break off a long call.
+        fork.lane = lane == Lane.LONG ? Lane.URGENT : lane;
+        fork.requestId = requestId;
+        fork.fencingToken = fencingToken;
+        fork.attemptTimeout = attemptTimeout;
+        fork.patience = limit;
+        fork.onSend = onSend;
+        fork.connecting = connecting;
+        fork.uncertain = uncertain;
+        forks.add(fork);
+        forks.stream().limit(Math.max(0, forks.size() - limit)).forEach(Call::cancel);
+        return fork;
+    }
+
+    /** Takes the outcome, if any, of an attempt that had timed out. */
+    void acceptLate(Outcome outcome) {
+        if (outcome != null && outcome.isDefinite()) {
+            late.add(outcome);
+            wake();
+        }
+    }
+
     /** Ends the call as if its deadline had passed. */
     synchronized void cancel() {
         cancelled = true;
         wake();
-        LockSupport.unpark(parked);
         if (connection != null) {
             connection.close();
         }
@@ -130,9 +166,14 @@ final class Call {
         return cancelled;
     }
 
-    /** Returns whether a cancellation, the deadline or an interrupt of the calling thread forbids an attempt. */
+    /** Returns whether a cancellation, an interrupt or a late outcome ends the attempt. */
+    private boolean isPreempted() {
+        return cancelled || !late.isEmpty() || Thread.currentThread().isInterrupted();
+    }
+
+    /** Returns whether the calling thread must not start an attempt. */
     boolean isOver() {
-        return cancelled || Clock.until(deadline) <= 0 || Thread.currentThread().isInterrupted();
+        return isPreempted() || Clock.until(deadline) <= 0;
     }
 
     void postpone(long nanos) {
@@ -144,7 +185,7 @@ final class Call {
     /** Parks the calling thread, at most until {@link #isOver}. Unlike a monitor, this pins no virtual thread. */
     void park() {
         parked = Thread.currentThread();
-        if (!cancelled) {
+        if (!isPreempted()) {
             LockSupport.parkNanos(this, Clock.until(deadline));
         }
         parked = null;
@@ -160,7 +201,12 @@ final class Call {
 
     /** Returns whether this process, and not the endpoint, has ended the last attempt. */
     synchronized boolean wasAborted() {
-        return brokenOff || isCancelled() || Thread.currentThread().isInterrupted();
+        return brokenOff || isPreempted();
+    }
+
+    /** Returns {@link #address}, even during the attempt. */
+    synchronized InetAddress currentAddress() {
+        return connection == null ? address : connection.address;
     }
 
     /** Sets the connection of the current attempt, or null between attempts. */
@@ -181,17 +227,19 @@ final class Call {
         }
     }
 
-    /** Sleeps, but not beyond the deadline or a cancellation. */
+    /** Sleeps, but not beyond the deadline, a cancellation or a late outcome. */
     void pause(long nanos) throws InterruptedException {
         pause(nanos, () -> false);
     }
 
     /** Like {@link #pause(long)}, but also ends once {@code done} holds. Call {@link #wake} when that may be so. */
     void pause(long nanos, BooleanSupplier done) throws InterruptedException {
-        waiters.await(Math.min(Clock.after(nanos), deadline), () -> cancelled || done.getAsBoolean());
+        waiters.await(
+                Math.min(Clock.after(nanos), deadline), () -> cancelled || !late.isEmpty() || done.getAsBoolean());
     }
 
     void wake() {
         waiters.wake();
+        LockSupport.unpark(parked);
     }
 }

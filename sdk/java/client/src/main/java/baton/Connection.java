@@ -36,7 +36,7 @@ final class Connection {
     final Endpoint endpoint;
     final long createdAt = Clock.now();
     /** Null until {@link #connect} is called. */
-    InetAddress address;
+    volatile InetAddress address;
 
     private final SocketChannel channel;
     private InputStream in;

@@ -19,6 +19,7 @@ final class Context {
     final Transport transport;
     final StateTracker states;
     final Shutdown shutdown = new Shutdown(this);
+    final Releases releases = new Releases();
     final CallOrder<JobQueue.Pushed> pushOrder = new CallOrder<>();
     /** Each returns an error while a worker is unhealthy. */
     final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();

@@ -17,6 +17,8 @@ final class Deliveries {
     }
 
     Json run(Call call) {
+        // Longer attempts help on a slow link, but would delay the recovery from an outage.
+        call.onBreak = call.onBreak.andThen(cause -> call.steady = context.state() != SessionState.CONNECTED);
         synchronized (this) {
             running.add(call);
             if (limited) {

@@ -70,15 +70,15 @@ public final class ExpiringKey {
             // An unconfirmed creation is undone, because the caller gets no handle. Undoing an overwrite would leave
             // neither value.
             if (!call.uncertain || createRevision == 0 && !conditions.isEmpty()) {
-                Session.revoke(context.transport, newLease);
+                revoke(newLease);
             }
             throw e;
         }
         if (!response.flag("succeeded")) {
-            Session.revoke(context.transport, newLease);
+            revoke(newLease);
             return 0;
         } else if (lease != 0) {
-            Session.revoke(context.transport, lease);
+            revoke(lease);
         }
         lease = newLease;
         return response.object("header").number("revision");
@@ -88,12 +88,23 @@ public final class ExpiringKey {
     public boolean delete() {
         lock.lock();
         try {
-            Json response = context.transport.write(
-                    "/v3/kv/txn", new Writes().delete(key).onlyIf(isOurs()));
-            Session.revoke(context.transport, lease);
+            Call call = context.transport
+                    .newCall("/v3/kv/txn", new Writes().delete(key).onlyIf(isOurs()))
+                    .write();
+            // The key may be a lock, so the retries must notice the end of an outage soon.
+            call.onBreak = cause -> call.steady = true;
+            Json response = context.transport.run(call);
+            revoke(lease);
             return response.flag("succeeded");
         } finally {
             lock.unlock();
+        }
+    }
+
+    /** Continues in the background, because the lease may have a key and last for hours. */
+    private void revoke(long unused) {
+        if (!Session.revoke(context.transport, unused, Clock.after(Transport.SHORT))) {
+            context.threads.cleanUp(() -> Session.revoke(context.transport, unused, Clock.NEVER));
         }
     }
 

@@ -17,6 +17,8 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** The shard whose ownership this hold stands for, or null. */
     final Shard shard;
+    /** The names in whose wait queues the hold is. */
+    final List<String> names;
     /** What the hold's callback has thrown, or null. */
     volatile Throwable failure;
 
@@ -45,18 +47,16 @@ public final class Hold extends Grant implements AutoCloseable {
         }
 
         @Override
-        public void update(Json status) {
-            merge(status, true);
-        }
-
-        @Override
         public void resumeRelease() {
             if (releaseFailed) {
-                session.releaseLater(id());
-                discard();
+                releaseLater();
+                leave();
             }
         }
     };
+
+    /** Null until the release begins, and then {@code RELEASING} or {@code RELEASED}. */
+    private Phase releasePhase;
 
     private long id;
     private long token;
@@ -75,10 +75,36 @@ public final class Hold extends Grant implements AutoCloseable {
     private volatile boolean draining;
     private volatile Runnable onDraining = () -> {};
 
+    /** The states of a hold in the session protocol. */
+    enum Phase {
+        WAITING,
+        HELD,
+        SUSPENDED,
+        LOST,
+        RELEASING,
+        RELEASED
+    }
+
     Hold(Context context, Session session, Json request, Shard shard) {
         super(context, session, kindOf(request) + " \"" + request.text(kindOf(request)) + "\"");
         this.request = request;
         this.shard = shard;
+        names = new ArrayList<>(request.list("also", String.class));
+        if (hasWaitQueue(request)) {
+            names.add(request.text(kindOf(request)));
+        }
+    }
+
+    /** Does not read the clock. */
+    Phase phase() {
+        synchronized (monitor) {
+            if (releasePhase != null) {
+                return releasePhase;
+            } else if (knownLoss() != null) {
+                return isSuspended() ? Phase.SUSPENDED : Phase.LOST;
+            }
+            return granted ? Phase.HELD : Phase.WAITING;
+        }
     }
 
     @Override
@@ -173,9 +199,8 @@ public final class Hold extends Grant implements AutoCloseable {
     /** Releases the hold under work that may be hung. The scope remains, so that nested work keeps failing. */
     private void evict() {
         if (!hasEnded()) {
-            noteResignation();
-            session.releaseLater(id());
-            session.removeHold(id(), member);
+            releaseLater();
+            session.remove(member);
         }
     }
 
@@ -249,10 +274,7 @@ public final class Hold extends Grant implements AutoCloseable {
         Period confirmed;
         context.shutdown.addResumption(this);
         try {
-            confirmed = confirm(Clock.NEVER, () -> !isSuspended());
-        } catch (BatonException e) {
-            lose(new LostException(LostException.Code.RENEWAL_FAILED, "cannot confirm it: " + e.getMessage()));
-            return;
+            confirmed = confirmOrLose(() -> !isSuspended());
         } finally {
             context.shutdown.removeWaiter(this);
         }
@@ -260,6 +282,30 @@ public final class Hold extends Grant implements AutoCloseable {
         scope.enclosing().forEach(Scope::loss);
         if (confirmed != null && revive(confirmed)) {
             begin(0);
+        }
+    }
+
+    /** Like {@link #resume}, but also confirms a valid hold, after {@code delay}. */
+    void reconfirm(long delay) throws InterruptedException {
+        BooleanSupplier isMoot = () -> phase() != Phase.HELD || surrendered;
+        try {
+            waiters.await(Clock.after(delay), isMoot);
+            confirmOrLose(isMoot);
+        } catch (InterruptedException e) {
+            // A suspension interrupts the callback's thread too.
+            if (!isMoot.getAsBoolean()) {
+                throw e;
+            }
+        }
+        resume();
+    }
+
+    private Period confirmOrLose(BooleanSupplier isMoot) throws InterruptedException {
+        try {
+            return confirm(Clock.NEVER, isMoot);
+        } catch (BatonException e) {
+            lose(new LostException(LostException.Code.RENEWAL_FAILED, "cannot confirm it: " + e.getMessage()));
+            return null;
         }
     }
 
@@ -274,13 +320,20 @@ public final class Hold extends Grant implements AutoCloseable {
             }
             Period current = session.period();
             try {
-                Call call = acquireCall(Math.min(until, Clock.after(Transport.SHORT)));
+                Call call = acquireCall(until);
+                call.steady = true;
+                call.onBreak = cause -> {
+                    if (isMoot.getAsBoolean()) {
+                        call.cancel();
+                    }
+                };
                 Json status = session.runInterruptibly(call, current);
                 merge(status, false);
                 if (status.text("state").equals("HELD") && status.number("fencing_token") == token()) {
                     return current;
+                } else if (!surrendered) {
+                    lose(new LostException(LostException.Code.RELEASED, "it has ended during the outage"));
                 }
-                lose(new LostException(LostException.Code.RELEASED, "it has ended during the suspension"));
             } catch (UnavailableException e) {
                 continue;
             }
@@ -366,8 +419,6 @@ public final class Hold extends Grant implements AutoCloseable {
         if (!kind.equals("lock") && !kind.equals("election")) {
             return;
         }
-        List<String> names = new ArrayList<>(request.list("also", String.class));
-        names.add(request.text(kind));
         for (String name : names) {
             if (putKey.startsWith(name + "/")) {
                 throw new InvalidException("invalid key \"" + putKey + "\": it would block the wait queue of " + kind
@@ -470,15 +521,16 @@ public final class Hold extends Grant implements AutoCloseable {
 
     LostException release(long timeout, boolean interruptible) {
         try {
-            noteResignation();
+            // This precedes the end of the hold, which lets a candidate campaign again.
+            markReleasing();
             if (!end()) {
                 return null;
             }
-            LostException reported = session.release(id(), Clock.after(timeout), interruptible);
+            LostException reported = sendRelease(Clock.after(timeout), interruptible);
             if (reported != null && !surrendered) {
                 recordLateLoss(reported);
             }
-            discard();
+            leave();
             return knownLoss();
         } catch (Throwable e) {
             // Unlike a background task, a flag needs no memory.
@@ -488,29 +540,79 @@ public final class Hold extends Grant implements AutoCloseable {
         }
     }
 
-    /** Precedes the end of the hold, which lets a candidate campaign again. */
-    private void noteResignation() {
+    /**
+     * Ends the hold on the server, and returns the loss that the server reports, or null. The
+     * release moves to the background at {@code until}, when the session is not live, or if {@code
+     * interruptible} after an interrupt.
+     */
+    private LostException sendRelease(long until, boolean interruptible) {
+        try {
+            Call call = session.releaseCall(id(), until);
+            Period live = session.period();
+            Json response = interruptible ? session.runInterruptibly(call, live) : session.run(call, live);
+            markReleased();
+            return response.has("lost") ? LostException.from(response.object("lost")) : null;
+        } catch (LostException e) {
+            markReleased();
+            return e;
+        } catch (InterruptedException e) {
+            releaseLater();
+            Thread.currentThread().interrupt();
+        } catch (BatonException e) {
+            releaseLater();
+        }
+        return null;
+    }
+
+    private void releaseLater() {
+        markReleasing();
+        session.cleanUp(session.releaseCall(id(), Clock.NEVER), this::markReleased);
+    }
+
+    private void markReleasing() {
         synchronized (monitor) {
-            if (request.has("election") && !hasEnded()) {
-                session.resigning.put(id, request.text("election"));
+            if (releasePhase == null) {
+                context.releases.add(this);
+                releasePhase = Phase.RELEASING;
             }
         }
     }
 
+    private void markReleased() {
+        synchronized (monitor) {
+            releasePhase = Phase.RELEASED;
+            context.releases.remove(this);
+            session.forgetHold(id);
+            waiters.wake();
+        }
+    }
+
+    /** Waits until the hold is released, and returns false if the deadline passes first. */
+    boolean awaitRelease(long deadline) throws InterruptedException {
+        return waiters.await(deadline, () -> phase() == Phase.RELEASED);
+    }
+
     /** Drops a hold without a call, because the server has refused it or its release is taken care of. */
     void discard() {
+        markReleased();
+        leave();
+    }
+
+    /** Ends the hold's part in the session, although its release may still be pending. */
+    private void leave() {
         end();
         if (limitTimer != null) {
             limitTimer.cancel(false);
         }
-        session.removeHold(id(), member);
+        session.remove(member);
         reportRelease();
         finish();
     }
 
     /** Takes the session's next ID. This precedes the request, because the stream can be faster than the response. */
     long register() {
-        long next = session.addHold(member);
+        session.add(member);
+        long next = session.addHold(this);
         synchronized (monitor) {
             id = next;
         }

@@ -65,7 +65,7 @@ final class Http {
     }
 
     private Json attempt(Call call, Connection connection, String token) throws IOException {
-        long timeout = (call.attemptTimeout == 0 ? ATTEMPT_TIMEOUT : call.attemptTimeout) * call.patience;
+        long timeout = call.firstTimeout() * call.patience;
         boolean reused = connection.isConnected();
         boolean wasUncertain = call.uncertain;
         Future<?> watchdog = null;
@@ -78,7 +78,7 @@ final class Http {
             watchdog = watch(call, connection, timeout + call.serverWait);
             boolean maySetDeadline = call.lane == Call.Lane.URGENT || call.lane == Call.Lane.RENEWAL;
             call.sentAt = maySetDeadline ? Clock.nowWithSuspend() : Clock.now();
-            call.onSend.run();
+            call.onSend.accept(call);
             call.uncertain = true;
             String query = call.path.startsWith("/v1/") ? "?fieldValidation=Strict" : "";
             status = connection.post(call.path + query, headers(call, token), call.body);
@@ -108,9 +108,9 @@ final class Http {
             }
             throw reused && status == 0 && !call.wasAborted() ? new ClosedByPeer() : e;
         } finally {
-            call.attach(null);
             call.status = status;
             call.address = connection.address;
+            call.attach(null);
             // A watchdog that could not be cancelled is about to close the connection.
             recycle(call, connection, watchdog != null && watchdog.cancel(false));
         }

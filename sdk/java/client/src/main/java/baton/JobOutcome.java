@@ -163,9 +163,7 @@ final class JobOutcome {
     /** Returns the error, or null if the server has accepted the call. */
     private BatonException send(String path, Json request) {
         try {
-            Call call = new Call(path, request, Clock.NEVER).write();
-            call.recovers = path.equals("/v1/queue/return") ? job.session : null;
-            worker.deliveries.run(call);
+            worker.deliveries.run(new Call(path, request, Clock.NEVER).write());
             return null;
         } catch (BatonException e) {
             return e;

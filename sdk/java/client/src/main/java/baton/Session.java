@@ -21,7 +21,7 @@ final class Session {
     /** The timer stops during a system suspend, so it reads the clock at least this often. */
     static final long CLOCK_CHECK_INTERVAL = Clock.millis(500);
 
-    /** A backup can contain a session that has since expired. */
+    /** A backup can contain the session without its later holds, or after it has expired. */
     private static final LostException RESTORED =
             new LostException(LostException.Code.SESSION_EXPIRED, "the cluster was reset or restored");
 
@@ -29,22 +29,24 @@ final class Session {
     final Claims claims = new Claims();
     /** Time between the deadline and the earliest expiry on the server. */
     final long stopMargin;
-    /** The elections in which a release is not confirmed yet, by hold ID. */
-    final Map<Long, String> resigning = new ConcurrentHashMap<>();
+
+    final long grace;
 
     private final long ttl;
     private final long renewalInterval;
-    private final long grace;
     private final String incarnation;
     private final Transport transport;
     private final Threads threads;
     private final StateTracker states;
-    private final Map<Long, Member> holds = new ConcurrentHashMap<>();
-    /** The IDs of the holds whose release is not confirmed. */
-    private final Set<Long> unreleased = ConcurrentHashMap.newKeySet();
+    /** The holds by ID, until they are released. */
+    private final Map<Long, Hold> holds = new ConcurrentHashMap<>();
 
     private final Set<Member> members = new HashSet<>();
+    /** Ends when the session is lost or expired. */
     private final Period lifetime = new Period();
+    /** Ends when the session is expired, which makes its cleanup unnecessary. */
+    private final Period onServer = new Period();
+
     private final Waiters awaitingVerdict = new Waiters();
     private final CountDownLatch ended = new CountDownLatch(1);
     /** Ends with a suspension or the loss. A renewal that confirms a suspended session begins a new one. */
@@ -56,9 +58,17 @@ final class Session {
     private long atRiskFrom;
     private LostException loss;
     private boolean revoking;
-    private volatile boolean revoked;
     private boolean mayOwnShards;
     private boolean endedWithOnlyClaims;
+
+    /** The states of a session in the session protocol. */
+    enum Phase {
+        LIVE,
+        SUSPENDED,
+        /** Given up by the client, but the server may still have the session. */
+        LOST,
+        EXPIRED
+    }
 
     /** A hold or a job. The session is not closed while it has members, because their work may still be running. */
     interface Member {
@@ -69,8 +79,6 @@ final class Session {
 
         /** Gives up a member that is still suspended, or still running, a grace period after {@code suspended}. */
         default void endGrace(Period suspended) {}
-
-        default void update(Json holdStatus) {}
 
         /** Completes a release that an unexpected failure has cut short. Called before each renewal. */
         default void resumeRelease() {}
@@ -175,13 +183,20 @@ final class Session {
         return deadline;
     }
 
-    synchronized SessionState state() {
+    /** Does not read the clock. */
+    private synchronized Phase phase() {
         if (loss != null) {
-            return SessionState.LOST;
-        } else if (period.cause() != null) {
-            return SessionState.SUSPENDED;
+            return onServer.cause() == null ? Phase.LOST : Phase.EXPIRED;
         }
-        return Clock.now() < atRiskFrom ? SessionState.CONNECTED : SessionState.AT_RISK;
+        return period.cause() == null ? Phase.LIVE : Phase.SUSPENDED;
+    }
+
+    synchronized SessionState state() {
+        return switch (phase()) {
+            case LIVE -> Clock.now() < atRiskFrom ? SessionState.CONNECTED : SessionState.AT_RISK;
+            case SUSPENDED -> SessionState.SUSPENDED;
+            case LOST, EXPIRED -> SessionState.LOST;
+        };
     }
 
     private void watchClock() {
@@ -209,7 +224,7 @@ final class Session {
                 refresh();
             }
             Call call = renewalCall(live ? deadline() : Clock.NEVER);
-            call.recovers = live ? null : this;
+            call.steady = !live;
             try {
                 Json renewed = run(call);
                 extend(call.sentAt, renewed);
@@ -242,7 +257,9 @@ final class Session {
             }
             due = Clock.after(ttl / 3);
             try {
-                transport.run(renewalCall(due));
+                if (isRestored(transport.run(renewalCall(due)))) {
+                    return;
+                }
             } catch (LostException e) {
                 return;
             } catch (BatonException e) {
@@ -260,12 +277,20 @@ final class Session {
         mayOwnShards = true;
     }
 
+    /** An older member reports no incarnation. */
+    private boolean isRestored(Json renewed) {
+        String reported = renewed.text("cluster_incarnation");
+        return !incarnation.isEmpty() && !reported.isEmpty() && !reported.equals(incarnation);
+    }
+
     private void extend(long sentAt, Json renewed) {
-        if (!isLive() && !renewed.text("cluster_incarnation").equals(incarnation)) {
+        if (isRestored(renewed)) {
             end(RESTORED);
         }
+        // A deadline that has passed unnoticed must first suspend the session.
+        loss();
         synchronized (this) {
-            boolean live = period.cause() == null;
+            boolean live = phase() == Phase.LIVE;
             if (loss == null && Clock.nowWithSuspend() - deadline < (live ? 0 : grace)) {
                 countFrom(sentAt, renewed);
             }
@@ -299,9 +324,9 @@ final class Session {
 
     private boolean dispatch(Json news) {
         for (Json status : news.list("holds", Json.class)) {
-            Member hold = holds.get(status.number("id"));
+            Hold hold = holds.get(status.number("id"));
             if (hold != null) {
-                hold.update(status);
+                hold.merge(status, true);
             }
         }
         if (news.has("claims")) {
@@ -378,13 +403,10 @@ final class Session {
         }
     }
 
-    /** Adds a hold and returns its ID. */
-    long addHold(Member hold) {
-        add(hold);
-        synchronized (this) {
-            holds.put(++lastHoldId, hold);
-            return lastHoldId;
-        }
+    /** Returns a new ID for a hold. */
+    synchronized long addHold(Hold hold) {
+        holds.put(++lastHoldId, hold);
+        return lastHoldId;
     }
 
     synchronized void remove(Member member) {
@@ -393,85 +415,33 @@ final class Session {
         }
     }
 
-    void removeHold(long holdId, Member hold) {
+    /** Forgets a hold that the server no longer has. */
+    void forgetHold(long holdId) {
         holds.remove(holdId);
-        remove(hold);
-    }
-
-    /**
-     * Ends a hold on the server, and returns the loss that the server reports, or null. The release moves to the
-     * background at {@code until}, when the session is not live, or if {@code interruptible} after an interrupt.
-     */
-    LostException release(long holdId, long until, boolean interruptible) {
-        unreleased.add(holdId);
-        try {
-            Call call = releaseCall(holdId, until);
-            Json response = interruptible ? runInterruptibly(call, period) : run(call, period);
-            confirmRelease(holdId);
-            return response.has("lost") ? LostException.from(response.object("lost")) : null;
-        } catch (LostException e) {
-            confirmRelease(holdId);
-            return e;
-        } catch (InterruptedException e) {
-            releaseLater(holdId);
-            Thread.currentThread().interrupt();
-            return null;
-        } catch (BatonException e) {
-            releaseLater(holdId);
-            return null;
-        }
-    }
-
-    void releaseLater(long holdId) {
-        unreleased.add(holdId);
-        cleanUp(releaseCall(holdId, Clock.NEVER), () -> confirmRelease(holdId));
     }
 
     /**
      * Delivers a release in the background, even after the session is lost. A new Raft leader extends every lease, so
      * whatever the client leaves behind blocks others for another TTL.
      */
-    void cleanUp(Call call, Runnable onDelivery) {
+    void cleanUp(Call call, Runnable onEnd) {
+        call.steady = true;
         threads.cleanUp(() -> {
             try {
-                deliver(call);
-                onDelivery.run();
+                run(call, onServer);
             } catch (BatonException e) {
-                if (loss() == null) {
+                // A live session keeps what it has not released, so it retries a refusal too.
+                if (loss() == null && !(e instanceof LostException)) {
                     report("cannot release, retrying", e);
-                    threads.schedule(Task.RETRY_PAUSE, () -> cleanUp(call, onDelivery));
+                    threads.schedule(Task.RETRY_PAUSE, () -> cleanUp(call, onEnd));
+                    return;
                 }
             }
+            onEnd.run();
         });
     }
 
-    private void deliver(Call call) {
-        if (mayExistOnServer()) {
-            call.recovers = this;
-            try {
-                transport.run(call);
-            } catch (LostException e) {
-                if (e.code() == LostException.Code.SESSION_EXPIRED) {
-                    end(e);
-                }
-            }
-        }
-    }
-
-    private synchronized boolean mayExistOnServer() {
-        return !revoked && (loss == null || loss == RESTORED || loss.code() != LostException.Code.SESSION_EXPIRED);
-    }
-
-    boolean isReleasing(long holdId) {
-        return unreleased.contains(holdId);
-    }
-
-    private void confirmRelease(long holdId) {
-        resigning.remove(holdId);
-        unreleased.remove(holdId);
-    }
-
-    private Call releaseCall(long holdId, long until) {
+    Call releaseCall(long holdId, long until) {
         return new Call("/v1/session/release", request().with("id", holdId), until);
     }
 
@@ -484,16 +454,16 @@ final class Session {
 
     private boolean stop(LostException cause) {
         synchronized (this) {
+            if (cause.code() == LostException.Code.SESSION_EXPIRED && cause != RESTORED) {
+                onServer.end(cause);
+            }
             if (loss != null) {
                 return false;
             }
             loss = cause;
             period.end(cause);
             // Anything but a claim has to expire once its loss is signalled.
-            endedWithOnlyClaims = cause.code() == LostException.Code.RENEWAL_FAILED
-                    && holds.isEmpty()
-                    && unreleased.isEmpty()
-                    && !mayOwnShards;
+            endedWithOnlyClaims = cause.code() == LostException.Code.RENEWAL_FAILED && holds.isEmpty() && !mayOwnShards;
             ended.countDown();
         }
         signalLoss();
@@ -515,7 +485,7 @@ final class Session {
     }
 
     private void closeIfUnused() {
-        if (loss != null && mayExistOnServer() && members.isEmpty() && !revoking) {
+        if (phase() == Phase.LOST && members.isEmpty() && !revoking) {
             // In a thread of its own, the call overtakes the releases that it makes unnecessary.
             threads.create("cleanup", threads.supervised(this::closeLost)).start();
             revoking = true;
@@ -523,20 +493,13 @@ final class Session {
     }
 
     private void closeLost() {
-        try {
-            Call call = new Call("/v1/session/close", request(), Clock.NEVER);
-            call.lane = Call.Lane.RENEWAL;
-            deliver(call);
-            revoked = true;
-        } catch (BatonException e) {
-            Threads.LOG.log(Level.DEBUG, "cannot close the lost session, so it will expire: " + e.getMessage());
-        }
+        revoke(transport, id, Clock.NEVER);
+        onServer.end(loss());
     }
 
     /** Ends the session and releases its holds. If some are still in use, it leaves those to expire with the lease. */
     void close(Set<Grant> inUse) {
         Set<Long> unused = new HashSet<>(holds.keySet());
-        unused.addAll(unreleased);
         boolean needed = false;
         for (Grant grant : inUse) {
             needed |= grant.session == this;
@@ -546,7 +509,7 @@ final class Session {
         }
         stop(new LostException(LostException.Code.SESSION_EXPIRED, "the client was closed"));
         if (!needed) {
-            revoke(transport, id);
+            revoke(transport, id, Clock.after(Transport.SHORT));
             return;
         }
         long until = Clock.after(Transport.SHORT);
@@ -557,12 +520,19 @@ final class Session {
         }
     }
 
-    /** Makes a bounded attempt to close a session, which otherwise expires. */
-    static void revoke(Transport transport, long session) {
+    /** Tries to close a session, which otherwise expires. Returns whether it did. */
+    static boolean revoke(Transport transport, long session, long until) {
+        Call call = new Call("/v1/session/close", Json.of("session", session), until);
+        if (until == Clock.NEVER) {
+            call.steady = true;
+            call.lane = Call.Lane.RENEWAL;
+        }
         try {
-            transport.run(new Call("/v1/session/close", Json.of("session", session), Clock.after(Transport.SHORT)));
+            transport.run(call);
+            return true;
         } catch (BatonException e) {
-            Threads.LOG.log(Level.DEBUG, "cannot close the session, so it will expire: " + e.getMessage());
+            Threads.LOG.log(Level.DEBUG, "cannot close the session: " + e.getMessage());
+            return false;
         }
     }
 }

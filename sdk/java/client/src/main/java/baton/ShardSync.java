@@ -219,10 +219,7 @@ final class ShardSync {
     }
 
     private Call releaseCall(List<Json> shards, String error) {
-        Call call =
-                new Call("/v1/shards/release", request().with("shards", shards).with("error", error), Clock.NEVER);
-        call.recovers = session;
-        return call;
+        return new Call("/v1/shards/release", request().with("shards", shards).with("error", error), Clock.NEVER);
     }
 
     private void pauseAfter(BatonException error) {

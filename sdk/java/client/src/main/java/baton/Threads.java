@@ -4,10 +4,10 @@ import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ExecutorService;
-import java.util.concurrent.Executors;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.ScheduledFuture;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
@@ -29,7 +29,14 @@ final class Threads {
     private final ThreadPoolExecutor cleanups = pool("cleanup", Batch.CALLS_MAX);
     private final ExecutorService callbacks = pool("callbacks", 1);
     private final ExecutorService listeners = pool("listeners", 1);
-    private final ExecutorService requests = Executors.newCachedThreadPool(task -> create("request", task));
+    private final ExecutorService requests = new ThreadPoolExecutor(
+            0,
+            Integer.MAX_VALUE,
+            1,
+            TimeUnit.SECONDS,
+            new SynchronousQueue<>(),
+            task -> create("request", task),
+            (task, closed) -> task.run());
 
     Threads(Supervisor supervisor) {
         this.supervisor = supervisor;
@@ -89,7 +96,7 @@ final class Threads {
         cleanups.execute(supervised(task));
     }
 
-    /** Runs a task that sends a request, without waiting for other tasks. Throws after {@link #close}. */
+    /** Runs a task that sends a request, without waiting for other tasks. */
     void request(Runnable task) {
         requests.execute(task);
     }

@@ -2,6 +2,7 @@ package baton;
 
 import java.io.IOException;
 import java.lang.System.Logger.Level;
+import java.net.InetAddress;
 import java.net.SocketTimeoutException;
 import java.util.ArrayList;
 import java.util.Collections;
@@ -10,10 +11,12 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Consumer;
 import java.util.function.Predicate;
 import java.util.stream.Collectors;
 
@@ -28,6 +31,7 @@ final class Transport {
 
     private static final long BACKOFF_MIN = Clock.millis(25);
     private static final long BACKOFF_MAX = Clock.millis(400);
+    /** Maximum factor for an attempt's timeout, and so of the open attempts of a steady call. */
     private static final int PATIENCE_MAX = 8;
     /**
      * How long the session's stream waits for a renewal after a failover. If all clients of a failed member reopened
@@ -136,6 +140,7 @@ final class Transport {
             throw e;
         } finally {
             running.remove(call);
+            call.forks.forEach(Call::cancel);
         }
     }
 
@@ -152,31 +157,70 @@ final class Transport {
     }
 
     /** Makes one attempt at the current endpoint, after logging in if necessary. */
-    private Outcome send(Call call) throws InterruptedException {
+    private Outcome send(Call call, Consumer<Outcome> onLate) throws InterruptedException {
         call.beginAttempt();
         long position = failovers.get();
         Endpoint endpoint = endpointAt(position);
         String token = null;
         try {
             token = login.token(call.path, call.deadline, request -> attemptLogin(call, request, endpoint));
-            return new Outcome(position, token, http.attempt(call, endpoint, token), null);
+            return call.steady
+                    ? sendFork(call, position, token, onLate)
+                    : new Outcome(position, token, call, http.attempt(call, endpoint, token), null);
         } catch (IOException | BatonException e) {
-            return new Outcome(position, token, null, e);
+            return new Outcome(position, token, call, null, e);
+        }
+    }
+
+    /** Makes an attempt that stays open after its timeout, and then reports to {@code onLate}. */
+    private Outcome sendFork(Call call, long position, String token, Consumer<Outcome> onLate)
+            throws InterruptedException {
+        Call fork = call.fork(PATIENCE_MAX);
+        Outcome timeout = new Outcome(position, token, fork, null, new SocketTimeoutException("no response"));
+        CompletableFuture<Outcome> outcome = CompletableFuture.supplyAsync(
+                () -> {
+                    try {
+                        return timeout.with(attemptAside(fork, endpointAt(position), token), null);
+                    } catch (IOException | BatonException e) {
+                        return timeout.with(null, e);
+                    } finally {
+                        call.forks.remove(fork);
+                    }
+                },
+                threads::request);
+        outcome.thenRun(call::wake);
+        call.uncertain = true;
+        call.pause(call.firstTimeout(), outcome::isDone);
+        // The timeout restarts once the connection is established.
+        call.pause(Clock.until(fork.sentAt + call.firstTimeout()), outcome::isDone);
+        if (!outcome.isDone()) {
+            outcome.thenAccept(onLate);
+            return timeout;
+        }
+        call.uncertain = fork.uncertain;
+        return outcome.join();
+    }
+
+    /** Makes one attempt of a request that no retry loop tracks. */
+    private Json attemptAside(Call request, Endpoint endpoint, String token) throws IOException {
+        running.add(request);
+        try {
+            checkOpen();
+            return http.attempt(request, endpoint, token);
+        } finally {
+            running.remove(request);
         }
     }
 
     private Json attemptLogin(Call call, Call request, Endpoint endpoint) throws IOException {
-        running.add(request);
+        // The call then reuses the login's connection.
+        request.lane = call.lane == Call.Lane.RENEWAL ? Call.Lane.RENEWAL : Call.Lane.URGENT;
+        request.patience = call.patience;
         try {
-            checkOpen();
-            // The call then reuses the login's connection.
-            request.lane = call.lane == Call.Lane.RENEWAL ? Call.Lane.RENEWAL : Call.Lane.URGENT;
-            request.patience = call.patience;
-            return http.attempt(request, endpoint, "");
+            return attemptAside(request, endpoint, "");
         } finally {
             call.address = request.address;
             call.connecting = request.connecting;
-            running.remove(request);
         }
     }
 
@@ -187,10 +231,12 @@ final class Transport {
             if (closed) {
                 return;
             }
-            Outcome outcome = Threads.uninterruptibly(() -> send(request));
-            if (batch.wasRefused()) {
-                unbatchedUntil = Clock.after(UNBATCHED_PERIOD);
-            } else if (outcome.error() instanceof IOException) {
+            Consumer<Outcome> onLate = late -> {
+                noteRefusal(late);
+                batch.acceptLate(late);
+            };
+            Outcome outcome = Threads.uninterruptibly(() -> send(request, onLate));
+            if (!noteRefusal(outcome) && outcome.error() instanceof IOException) {
                 // Fails over before the next batch, and even if all callers have left.
                 new Retries(request).conclude(outcome);
             }
@@ -198,6 +244,15 @@ final class Transport {
         } finally {
             running.remove(request);
         }
+    }
+
+    /** Returns whether a batch was refused as such, which suspends batching. */
+    private boolean noteRefusal(Outcome outcome) {
+        boolean refused = Batch.wasRefused(outcome);
+        if (refused) {
+            unbatchedUntil = Clock.after(UNBATCHED_PERIOD);
+        }
+        return refused;
     }
 
     /** Lets renewals reconnect before the session's stream does. */
@@ -303,16 +358,12 @@ final class Transport {
     }
 
     private boolean serves(Endpoint endpoint, Call probe) {
-        running.add(probe);
         try {
-            checkOpen();
-            http.attempt(probe, endpoint, login.currentToken());
+            attemptAside(probe, endpoint, login.currentToken());
             return true;
         } catch (IOException | BatonException e) {
             // A missing permission or an expired token is reported by a working member.
             return e instanceof DeniedException;
-        } finally {
-            running.remove(probe);
         }
     }
 
@@ -352,11 +403,17 @@ final class Transport {
 
         /** Makes one attempt. Returns null, after any backoff, if the call should be retried. */
         Json attempt() throws InterruptedException {
-            boolean steady = call.recovers != null && !call.recovers.isLive();
-            call.patience = Math.min(steady ? 1 : PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
+            call.patience = Math.min(PATIENCE_MAX, 1 << Math.min(timeouts / size, PATIENCE_MAX));
             messages = call.messages;
             delay = 0;
-            Json response = call.lane == Call.Lane.POOLED ? attemptInTurn(queueOf(call)) : conclude(send(call));
+            Json response;
+            if (!call.late.isEmpty()) {
+                response = conclude(call.late.remove());
+            } else if (call.lane == Call.Lane.POOLED) {
+                response = attemptInTurn(queueOf(call));
+            } else {
+                response = conclude(send(call, call::acceptLate));
+            }
             if (response == null) {
                 // The jitter spreads the reconnects of a failed member's clients.
                 boolean wasStreaming = call.messages > messages;
@@ -372,7 +429,7 @@ final class Transport {
                 if (entry.batch() != null) {
                     outcome = entry.batch().leave(call);
                 } else if (entry.hasSlot() && !call.isOver()) {
-                    outcome = send(call);
+                    outcome = send(call, call::acceptLate);
                 }
                 Json response = outcome == null ? null : conclude(outcome);
                 if (response != null) {
@@ -425,7 +482,8 @@ final class Transport {
                 reason = e.reason();
                 lastFailures.put(endpoint, e.getMessage());
             } else {
-                noteServed(call, endpoint, position);
+                call.sentAt = outcome.request().sentAt;
+                noteServed(outcome.request(), endpoint, position);
                 return outcome.response();
             }
             if (call.messages > messages) {
@@ -433,7 +491,7 @@ final class Transport {
                 pauses = 0;
             }
             if (failOver) {
-                leave(position, endpoint);
+                leave(position, endpoint, outcome.request().currentAddress());
             }
             if (!failOver || ++failures % size == 0) {
                 delay = backoff(pauses++);
@@ -473,9 +531,9 @@ final class Transport {
             throw error;
         }
 
-        private void leave(long position, Endpoint endpoint) {
-            if (call.address != null) {
-                http.avoid(endpoint, call.address);
+        private void leave(long position, Endpoint endpoint, InetAddress address) {
+            if (address != null) {
+                http.avoid(endpoint, address);
             }
             if (failovers.compareAndSet(position, position + 1)) {
                 Threads.LOG.log(Level.DEBUG, () -> "leaving " + endpoint + ": " + lastFailures.get(endpoint));

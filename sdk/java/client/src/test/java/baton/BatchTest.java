@@ -155,7 +155,7 @@ class BatchTest {
         Batch batch = new Batch();
         batch.add(call);
         assertNull(batch.leave(call));
-        batch.request.onSend.run();
+        batch.request.onSend.accept(batch.request);
         assertFalse(call.uncertain);
         assertEquals(Json.of("calls", List.of()).size(), batch.request.body.length);
     }

@@ -3,11 +3,13 @@ package baton;
 import static baton.MockServer.response;
 
 import java.io.IOException;
+import java.lang.reflect.Field;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.FutureTask;
+import java.util.function.Function;
 
 /** A server that grants every hold, and whose responses a test can replace at any time. */
 final class MockCluster implements AutoCloseable {
@@ -21,14 +23,15 @@ final class MockCluster implements AutoCloseable {
 
     final MockServer server;
 
-    private final Map<String, String> responses = new ConcurrentHashMap<>();
+    private final Map<String, Function<MockServer.Request, String>> responses = new ConcurrentHashMap<>();
 
     MockCluster(int ttlMillis) throws IOException {
         respond("session/open", session(ttlMillis, "1"));
         respond("session/renew", session(ttlMillis, "1"));
         respond("session/watch", MockServer.stream("{}"));
         respond("session/acquire", HELD);
-        server = new MockServer(request -> responses.getOrDefault(request.path(), OK));
+        server = new MockServer(
+                request -> responses.getOrDefault(request.path(), any -> OK).apply(request));
     }
 
     static String session(int ttlMillis, String incarnation) {
@@ -39,7 +42,22 @@ final class MockCluster implements AutoCloseable {
     }
 
     void respond(String rpc, String response) {
-        responses.put("/v1/" + rpc, response);
+        respond(rpc, request -> response);
+    }
+
+    void respond(String rpc, Function<MockServer.Request, String> script) {
+        responses.put("/v1/" + rpc, script);
+    }
+
+    /** Lets the deadline of the client's session pass without waiting for it. */
+    static void passDeadline(Client client) throws Exception {
+        Session session = client.lock("a").context.session(Clock.NEVER);
+        Field deadline = Session.class.getDeclaredField("deadline");
+        deadline.setAccessible(true);
+        synchronized (session) {
+            deadline.setLong(session, Clock.now());
+        }
+        session.loss();
     }
 
     /** Returns the hold ID of each request to a session's RPC. */

@@ -11,7 +11,6 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import baton.LostException.Code;
 import java.io.IOException;
-import java.lang.reflect.Field;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
@@ -59,15 +58,8 @@ class SuspensionTest {
         cluster.close();
     }
 
-    /** Lets the deadline pass without waiting for it. */
     private void suspend() throws Exception {
-        Session session = client.lock("a").context.session(Clock.NEVER);
-        Field deadline = Session.class.getDeclaredField("deadline");
-        deadline.setAccessible(true);
-        synchronized (session) {
-            deadline.setLong(session, Clock.now());
-        }
-        session.loss();
+        MockCluster.passDeadline(client);
     }
 
     private void heal() throws InterruptedException {
