@@ -2,6 +2,7 @@ package baton;
 
 import java.lang.System.Logger.Level;
 import java.time.Duration;
+import java.util.HashSet;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ExecutionException;
@@ -17,6 +18,9 @@ public final class Candidate implements AutoCloseable {
     /** The losses that the client decides before the server does. */
     private static final Set<LostException.Code> LOCAL_LOSSES =
             Set.of(LostException.Code.RENEWAL_FAILED, LostException.Code.SUSPENDED, LostException.Code.TIME_LIMIT);
+    /** The losses that an outage causes. */
+    private static final Set<LostException.Code> OUTAGE_LOSSES =
+            Set.of(LostException.Code.RENEWAL_FAILED, LostException.Code.SUSPENDED);
     /** The wait for a term also polls, because nothing announces a refused handover or the end of the thread. */
     private static final long POLL_INTERVAL = Clock.millis(100);
 
@@ -94,35 +98,64 @@ public final class Candidate implements AutoCloseable {
         }
     }
 
-    /** Runs the work again each time the term outlasts a suspension. */
+    /** Runs the work again each time the term outlasts an outage. */
     private static void leadAndResume(Hold leadership, Acquirable.Action<Exception> lead) throws Exception {
         while (true) {
             try {
                 lead.run(leadership);
             } catch (Exception e) {
-                if (resumes(leadership)) {
+                if (resumes(leadership, e)) {
                     continue;
                 }
                 throw e;
             }
-            if (!resumes(leadership)) {
+            if (!resumes(leadership, null)) {
                 return;
             }
         }
     }
 
-    private static boolean resumes(Hold leadership) {
-        if (!leadership.isSuspended()) {
+    /** Returns whether the term continues after its work has returned, or thrown {@code error}. */
+    private static boolean resumes(Hold leadership, Exception error) {
+        // Applies a deadline that has passed unnoticed.
+        leadership.session.loss();
+        Hold.Phase phase = leadership.phase();
+        boolean inDoubt = phase == Hold.Phase.HELD && leadership.session.grace > 0 && isOutage(error);
+        if (!inDoubt && phase != Hold.Phase.SUSPENDED) {
             return false;
+        } else if (error != null) {
+            log("confirming the term", error);
         }
         try {
-            leadership.resume();
+            leadership.reconfirm(rerunDelay());
             // The work may have left a lost hold open.
             leadership.scope.enter();
             return true;
         } catch (LostException | InterruptedException e) {
             return false;
         }
+    }
+
+    private static boolean isOutage(Throwable error) {
+        Set<Throwable> seen = new HashSet<>();
+        for (Throwable cause = error; cause != null && seen.add(cause); cause = cause.getCause()) {
+            if (cause instanceof UnavailableException
+                    || cause instanceof OutcomeUnknownException
+                    || cause instanceof LostException lost && OUTAGE_LOSSES.contains(lost.code())) {
+                return true;
+            }
+        }
+        return false;
+    }
+
+    /** The work may fail again at once, for example on a call to another cluster. */
+    private static long rerunDelay() {
+        return Clock.millis(ThreadLocalRandom.current().nextLong(200, 400));
+    }
+
+    private static void log(String reaction, Exception error) {
+        boolean expected = error instanceof BatonException || error instanceof InterruptedException;
+        Threads.LOG.log(Level.WARNING, reaction + ": " + Threads.describe(error), expected ? null : error);
     }
 
     /** Runs one term, and returns false if the work has ended it for good. */
@@ -137,17 +170,15 @@ public final class Candidate implements AutoCloseable {
             task.fail(e);
             return false;
         } catch (Exception e) {
-            boolean outage = e instanceof UnavailableException || e instanceof OutcomeUnknownException;
             if (task.isLost() || task.isStopping() || leadership.surrendered || leadership.knownLoss() == RESIGNING) {
                 return true;
-            } else if (leadership.knownLoss() == null && !outage) {
+            } else if (leadership.knownLoss() == null && !isOutage(e)) {
                 task.fail(e);
                 return false;
             }
-            Threads.LOG.log(Level.WARNING, "campaigning again: " + e);
-            if (outage) {
-                // The work may fail again at once, for example on a call to another cluster.
-                task.pause(Clock.millis(ThreadLocalRandom.current().nextLong(200, 400)));
+            log("campaigning again", e);
+            if (leadership.knownLoss() == null) {
+                task.pause(rerunDelay());
             }
             return true;
         }

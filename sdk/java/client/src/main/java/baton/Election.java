@@ -51,8 +51,12 @@ public final class Election {
     /**
      * Campaigns in a background thread, and runs {@code lead} in each term. A loss interrupts {@code lead}, and the
      * candidate campaigns again once it has returned. If {@code lead} ends without a loss, a handover or {@link
-     * Candidate#resign}, the candidate resigns and stops. If it ends during a suspension, the candidate calls {@link
-     * Hold#resume}, and then runs it again with the same token.
+     * Candidate#resign}, the candidate resigns and stops. After an outage error, even as the cause
+     * of another exception, it campaigns again instead.
+     *
+     * <p>With a {@linkplain Client.Builder#sessionGrace grace period}, if {@code lead} ends during
+     * a suspension or throws an outage error, the candidate confirms the hold and runs {@code lead}
+     * again with the same token.
      */
     public Candidate run(String value, Acquirable.Action<Exception> lead) {
         return new Candidate(campaign(value), Objects.requireNonNull(lead, "lead"), null);
