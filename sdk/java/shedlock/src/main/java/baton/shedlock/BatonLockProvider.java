@@ -4,12 +4,15 @@ import baton.BatonException;
 import baton.Client;
 import baton.ExpiringKey;
 import baton.Names;
+import baton.OutcomeUnknownException;
 import baton.RunningWork;
+import baton.UnavailableException;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.Objects;
 import java.util.Optional;
 import java.util.concurrent.TimeUnit;
+import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
 import net.javacrumbs.shedlock.core.AbstractSimpleLock;
 import net.javacrumbs.shedlock.core.ExtensibleLockProvider;
@@ -25,9 +28,13 @@ import net.javacrumbs.shedlock.support.LockException;
  * clients' clocks need not agree. ShedLock cannot tell a running task that its lock has expired.
  *
  * <p>{@link Client#close} waits for the tasks that hold a lock, so that they can unlock it.
+ *
+ * <p>An unlock that meets an outage is retried in the background, until the cluster responds or the
+ * client is closed.
  */
 public final class BatonLockProvider implements ExtensibleLockProvider {
     private static final System.Logger LOG = System.getLogger("baton.shedlock");
+    private static final Duration RETRY_PAUSE = Duration.ofMillis(200);
 
     private final Client client;
     private final String prefix;
@@ -92,18 +99,46 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
 
         @Override
         protected void doUnlock() {
+            unlockWith(this::release);
+        }
+
+        /** Leaves the retries in an outage to a thread that does not delay a shutdown. */
+        private void unlockWith(BooleanSupplier unlock) {
             try (work) {
-                release();
+                if (!unlock.getAsBoolean()) {
+                    LOG.log(Level.WARNING, this + " was lost while its task ran");
+                }
+            } catch (UnavailableException | OutcomeUnknownException e) {
+                LOG.log(Level.WARNING, "cannot release " + this + ", retrying: " + e.getMessage());
+                Thread cleanup = new Thread(() -> retry(unlock), "baton-shedlock-cleanup");
+                cleanup.setDaemon(true);
+                cleanup.start();
+            } catch (BatonException e) {
+                throw new LockException(e.getMessage(), e);
             }
         }
 
-        private void release() {
+        /** A late retry is safe: an {@link ExpiringKey} never affects a later holder's key. */
+        private void retry(BooleanSupplier unlock) {
+            while (sleep(RETRY_PAUSE)) {
+                try {
+                    unlock.getAsBoolean();
+                    return;
+                } catch (UnavailableException | OutcomeUnknownException e) {
+                    continue;
+                } catch (BatonException e) {
+                    LOG.log(Level.WARNING, "cannot release " + this + ", so it will expire: " + e.getMessage());
+                    return;
+                }
+            }
+        }
+
+        /** Returns false if the key was gone. */
+        private boolean release() {
             Duration rest = restOf(lockConfiguration.getLockAtLeastFor());
             // A rest that is too short for a lease is waited out, so that the lock is not kept longer than asked.
             boolean waitedOut = rest.compareTo(minLease) < 0 && sleep(rest);
-            if (!translate(() -> waitedOut ? key.delete() : key.expireIn(lease(rest)))) {
-                LOG.log(Level.WARNING, "lock \"" + lockConfiguration.getName() + "\" was lost while its task ran");
-            }
+            return waitedOut ? key.delete() : key.expireIn(lease(rest));
         }
 
         @Override
@@ -111,9 +146,7 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
             long now = System.nanoTime();
             if (restOf(lockConfiguration.getLockAtMostFor()).isNegative()) {
                 // The lease can outlast lockAtMostFor, but ShedLock requires that an expired lock is not extended.
-                try (work) {
-                    translate(key::delete);
-                }
+                unlockWith(key::delete);
                 return Optional.empty();
             } else if (translate(() -> key.expireIn(lease(extended.getLockAtMostFor())))) {
                 return Optional.of(new BatonLock(key, work, extended, now));
@@ -121,6 +154,11 @@ public final class BatonLockProvider implements ExtensibleLockProvider {
             // ShedLock invalidates the lock after a refused extension, so no unlock follows.
             work.close();
             return Optional.empty();
+        }
+
+        @Override
+        public String toString() {
+            return "lock \"" + lockConfiguration.getName() + "\"";
         }
 
         private Duration restOf(Duration span) {

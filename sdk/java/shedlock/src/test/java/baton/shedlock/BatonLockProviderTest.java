@@ -5,6 +5,7 @@ import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import baton.Client;
+import baton.junit.BatonCluster;
 import baton.junit.BatonExtension;
 import java.time.Duration;
 import java.time.Instant;
@@ -109,6 +110,24 @@ class BatonLockProviderTest {
         provider.lock(config("most", HOUR, Duration.ZERO)).orElseThrow();
         stuck.unlock();
         assertFalse(isFree(client, "most"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(ints = {0, 8})
+    void anUnlockDuringAnOutageIsRetried(int atLeastSeconds) throws Exception {
+        try (BatonCluster cluster = BatonCluster.start(1);
+                Client client = cluster.clientBuilder().build();
+                Client impatient =
+                        cluster.clientBuilder().timeout(Duration.ofSeconds(3)).build()) {
+            SimpleLock lock = new BatonLockProvider(impatient)
+                    .lock(config("outage", HOUR, Duration.ofSeconds(atLeastSeconds)))
+                    .orElseThrow();
+            String member = cluster.leader();
+            cluster.kill(member);
+            lock.unlock();
+            cluster.restart(member);
+            awaitFree(client, "outage");
+        }
     }
 
     @Test
