@@ -8,10 +8,10 @@ import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./e
 import { shielded, type SessionState } from "./hooks.js";
 import { JoinOrder } from "./join-order.js";
 import type { Settings } from "./settings.js";
-import { Standby, type Renewal } from "./standby.js";
+import { Standby } from "./standby.js";
 import type { Tenure } from "./tenure.js";
 import { ATTEMPT_TIMEOUT, backoff, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
-import { int64, toLost, type HoldStatus, type LostMessage } from "./wire.js";
+import { int64, toLost, type HoldStatus, type LostMessage, type Renewal } from "./wire.js";
 
 /** Timers stop while the system is suspended, so the deadline is checked at least this often. */
 export const DEADLINE_CHECK_INTERVAL = 1000;
@@ -94,6 +94,8 @@ export class Session {
   #handlers = 0;
   #standby: Standby | undefined;
   #closing: Promise<void> | undefined;
+  /** Whether the last successful renewal took longer than the usual attempt timeout. */
+  #isSlow = false;
   #isExpired = false;
   #isReturningStrays = false;
 
@@ -391,8 +393,8 @@ export class Session {
   }
 
   #takeStandbyRenewals(): void {
-    if (!this.#standby || !this.#isRenewalDue()) return;
     const standby = this.#standby;
+    if (!standby || !this.#isRenewalDue()) return;
     for (let renewal; !this.ended.aborted && (renewal = standby.takeRenewal());) this.#extend(renewal);
   }
 
@@ -420,9 +422,7 @@ export class Session {
     await this.#repeat("renew", async () => {
       await sleep(this.#renewalInterval - sent.elapsed(), [this.period]);
       if (this.isLost()) return;
-      const renewal = await this.#sendRenewal(
-        this.period.aborted ? { ...STEADY, signals: [this.ended] } : { signals: [this.period] },
-      );
+      const renewal = await this.#sendRenewal({ signals: [this.ended] });
       sent = renewal.sent;
       if (this.isLost()) return;
       this.#extend(renewal);
@@ -493,9 +493,13 @@ export class Session {
     this.#isReturningStrays = false;
   }
 
-  #sendRenewal(limits: CallOptions): Promise<Renewal> {
-    const options = { timeout: Infinity, renewalTimeout: this.#renewalTimeout, isBackground: true, isTimed: true, ...limits };
-    return this.#transport.call(RENEW_PATH, { session: this.id }, options);
+  async #sendRenewal(limits: CallOptions): Promise<Renewal> {
+    // Otherwise every renewal on a slow cluster would fail over, which keeps the watch closed.
+    const renewalTimeout = this.#renewalTimeout * (this.#isSlow ? 2 : 1);
+    const options = { ...STEADY, renewalTimeout, isTimed: true, ...limits };
+    const renewal = await this.#transport.call<Renewal>(RENEW_PATH, { session: this.id }, options);
+    this.#isSlow = renewal.sent.elapsed() > this.#renewalTimeout;
+    return renewal;
   }
 
   async #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {

@@ -5,18 +5,17 @@ import type { Core } from "./core.js";
 import { Conflict, isPermanent, Lost, messageOf, NotFound, QuotaExceeded } from "./errors.js";
 import { DEADLINE_CHECK_INTERVAL, RETRY_PAUSE, type Session } from "./session.js";
 import { Ownership, remaining, type Extension, type ListedShard } from "./shard.js";
-import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions, type Timed } from "./transport.js";
+import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions } from "./transport.js";
 import { show } from "./validate.js";
-import { displayText } from "./wire.js";
+import { displayText, type Renewal } from "./wire.js";
 
 const RELEASE_BATCH = 1000;
 
-interface SyncResponse extends Timed {
+interface SyncResponse extends Renewal {
   shards?: ListedShard[];
   version?: string;
   unchanged?: boolean;
   is_member?: boolean;
-  safe_ms?: number;
   has_job_options?: boolean;
 }
 

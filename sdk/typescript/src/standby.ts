@@ -7,6 +7,7 @@ import { MessageChannel, receiveMessageOnPort, Worker } from "node:worker_thread
 
 import { Stopwatch } from "./clock.js";
 import type { TlsSettings } from "./settings.js";
+import type { Renewal } from "./wire.js";
 
 /** A renewal, described for a thread that has no transport. */
 export interface StandbyRequest {
@@ -15,13 +16,6 @@ export interface StandbyRequest {
   headers: Record<string, string>;
   body: string;
   tls: TlsSettings;
-}
-
-/** The response to a renewal, with a stopwatch that started when its request was sent. */
-export interface Renewal {
-  sent: Stopwatch;
-  safe_ms?: number;
-  cluster_incarnation?: string;
 }
 
 /** Timing of the thread, in milliseconds. */

@@ -73,17 +73,12 @@ export interface CallOptions {
   isOptional?: boolean;
   /** Lets the process exit during the call. */
   isBackground?: boolean;
-  /** Adds the field of `Timed` to the response. */
+  /** Adds the field `sent` of a `Renewal` to the response. */
   isTimed?: boolean;
   /** Runs after a failed attempt that may have taken effect. */
   onDoubt?: () => void;
   /** A second message of a bidirectional stream. */
   trailer?: object;
-}
-
-export interface Timed {
-  /** Started just before the attempt that got the response was sent. */
-  sent: Stopwatch;
 }
 
 export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground" | "trailer"> {
@@ -156,6 +151,15 @@ class Call {
     this.mayHaveEffect = true;
     this.options.onDoubt?.();
   }
+}
+
+/** Resolves at the timeout of a steady attempt, or when its call ends. */
+async function timeOut({ attemptTimeout, signals }: Call, exchange: Exchange): Promise<void> {
+  await sleep(attemptTimeout, signals);
+  // The timeout restarts once the connection is established.
+  await sleep(exchange.connecting, signals);
+  // After the event loop was blocked, timers fire before it reads what has arrived meanwhile.
+  await setImmediate();
 }
 
 /** A period during which the client uses one endpoint. Its end breaks off the streams and waiting renewals there. */
@@ -345,8 +349,7 @@ export class Transport {
     if (isPoll) this.#polls.add(attempt);
     const outcome = this.#receive(attempt);
     if (!call.isSteady) return await outcome;
-    // After the event loop was blocked, timers fire before it reads what has arrived meanwhile.
-    const timely = await Promise.race([outcome, sleep(call.attemptTimeout, call.signals).then(() => setImmediate())]);
+    const timely = await Promise.race([outcome, timeOut(call, attempt.exchange)]);
     if (!timely) void outcome.then(call.onLate);
     return timely ?? { attempt, error: new Failure("timeout", true, `no response within ${call.attemptTimeout} ms`) };
   }
@@ -614,7 +617,7 @@ export class Transport {
       case "OVERLOADED":
         break;
       default:
-        // Recovery must not give up on a member's passing fault.
+        // Recovery must outlast a transient fault of a member.
         if (reason === "INTERNAL" && call.isSteady) break;
         this.#onServed(attempt);
         // A final refusal, such as `Busy`, is a response too.

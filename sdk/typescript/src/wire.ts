@@ -1,11 +1,20 @@
 // The JSON form of the messages that several modules share. 64-bit integers are strings, and default values are omitted.
 
+import type { Stopwatch } from "./clock.js";
 import { Lost, type LostCode } from "./errors.js";
 import type { JobState, KeyValue } from "./values.js";
 
 export interface LostMessage {
   code?: LostCode;
   reason?: string;
+}
+
+/** The response to a call that extends a deadline. */
+export interface Renewal {
+  /** Added by the transport. Started just before the successful attempt was sent. */
+  sent: Stopwatch;
+  safe_ms?: number;
+  cluster_incarnation?: string;
 }
 
 export interface HoldStatus {

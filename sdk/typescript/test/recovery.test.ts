@@ -137,6 +137,19 @@ test("a late renewal ends a suspension", async (t) => {
   await until(() => client.state === "connected");
 });
 
+test("a late renewal of a live session doubles the next one's timeout", async (t) => {
+  const [client, proxy] = await proxied(t, { ttl: SHORT_TTL, sessionGrace: 0 });
+  const timeouts: unknown[] = [];
+  const lock = await client.locks.acquire(unique());
+  const respond = late();
+  proxy.faults.set(RENEW, (call) => {
+    timeouts.push(call.headers["grpc-metadata-baton-attempt-timeout"]);
+    respond(call);
+  });
+  await until(() => timeouts.length > 2 || lock.signal.aborted);
+  assert.deepEqual(timeouts.slice(0, 3), ["1000m", "1000m", "2000m"]);
+});
+
 test("a late refusal ends a suspension", async (t) => {
   const [client, proxy] = await proxied(t);
   await client.health({ timeout: Infinity });
