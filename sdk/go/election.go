@@ -7,8 +7,8 @@ import (
 	"iter"
 )
 
-// rerunBackoff selects a pause of 200 to 400 ms, because a leader's work may fail again at once, for
-// example on a call to another cluster.
+// rerunBackoff selects a pause of 200 to 400 ms, because a leader's work may fail again at once,
+// for example on a call to another cluster.
 const rerunBackoff = 4
 
 // Lead campaigns in an election and calls work while this client leads. Other clients see value, such as an address.
@@ -21,7 +21,7 @@ const rerunBackoff = 4
 // Lead outlasts outages. Work that still leads may fail with [ErrUnavailable], [ErrOutcomeUnknown],
 // or a loss with the code [LossSuspended] or [LossRenewalFailed], also wrapped or joined. With
 // [Options.SessionGrace], Lead then confirms the term and calls work again with the same token.
-// Without it, Lead resigns and campaigns again. After any other result, Lead resigns and returns it.
+// Without it, Lead resigns and campaigns again. Lead returns any other result after resigning.
 //
 // Lead also ends with ctx, with [ErrClosed] when the client is closed, or with [ErrLost] if ctx carries a hold that is lost.
 func (c *Client) Lead(ctx context.Context, election, value string, work func(context.Context, *Hold) error) error {

@@ -88,7 +88,7 @@ func (e *Error) Is(target error) bool {
 	return target == e.Kind || target == errNotRenewed && (e.Code == LossSuspended || e.Code == LossRenewalFailed)
 }
 
-// errNotRenewed matches a loss that an outage has caused. errors.As would see only the first [Error].
+// errNotRenewed matches a loss that an outage has caused. errors.As sees only the first [Error].
 var errNotRenewed = errors.New("not renewed")
 
 // Unwrap returns the underlying error, if any, such as that of the call's context.

@@ -2,7 +2,6 @@ package baton
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -181,7 +180,12 @@ func (x *exchange) readAll() (err error) {
 }
 
 // read decodes a unary response into out, which may be nil.
-func (x *exchange) read(out any) error { return cmp.Or(x.readAll(), decodeResponse(x.content, out)) }
+func (x *exchange) read(out any) error {
+	if err := x.readAll(); err != nil {
+		return err
+	}
+	return decodeResponse(x.content, out)
+}
 
 func decodeResponse(body []byte, out any) error {
 	if string(body) == "{}" {

@@ -55,8 +55,8 @@ type suspension struct {
 	end context.CancelFunc
 }
 
-// newHold registers a hold under the next ID, and returns the ID of the session's innermost enclosing hold. It returns nil
-// if the session has ended.
+// newHold registers a hold under the next ID, and returns the ID of the session's innermost
+// enclosing hold. It returns nil if the session has ended.
 func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name string) (h *Hold, parent uint64) {
 	h = &Hold{kind: kind, name: name, changed: make(chan struct{}, 1), releaseRequested: make(chan struct{})}
 	s.lock()
@@ -84,7 +84,8 @@ func (h *Hold) isNewest() bool {
 	return h.id == h.s.lastID
 }
 
-// applyLocked merges a status from the server. Statuses can arrive out of order, so the state only moves forward.
+// applyLocked merges a status from the server. Statuses can arrive out of order, so the state
+// only moves forward.
 func (h *Hold) applyLocked(status holdStatus) {
 	defer notify(h.changed)
 	switch status.State {
@@ -145,8 +146,8 @@ func (s *session) endSuspension(loss *Error) {
 	}
 }
 
-// confirm asks the cluster whether the hold still exists, and loses it or ends its suspension, which
-// may be nil. It decides nothing if the session is suspended meanwhile.
+// confirm asks the cluster whether the hold still exists, and loses it or ends its suspension,
+// which may be nil. It decides nothing if the session is suspended meanwhile.
 func (h *Hold) confirm(ctx context.Context, suspended *suspension) {
 	period := h.s.awaitVerdict(ctx)
 	round, stop := alsoUntil(ctx, period)

@@ -80,7 +80,11 @@ func TestAnyOtherErrorOfAValidTermEndsTheCampaign(t *testing.T) {
 	ctx, s := start(t)
 	c := s.NewClient(baton.Options{SessionGrace: time.Hour})
 	for _, err := range []error{io.EOF, lost(baton.LossReleased)} {
-		equal(t, c.Lead(ctx, "e", "me", failWith(err)), err)
+		result := err
+		equal(t, c.Lead(ctx, "e", "me", func(context.Context, *baton.Hold) (first error) {
+			first, result = result, nil
+			return first
+		}), err)
 	}
 }
 
@@ -106,7 +110,9 @@ func TestACancelledLeaderStopsDespiteAnOutageError(t *testing.T) {
 	ctx, cancel := context.WithCancel(ctx)
 	calls := 0
 	is(t, s.NewClient(baton.Options{SessionGrace: time.Hour}).Lead(ctx, "e", "me", func(context.Context, *baton.Hold) error {
-		calls++
+		if calls++; calls > 1 {
+			return nil
+		}
 		cancel()
 		return errDown
 	}), context.Canceled)

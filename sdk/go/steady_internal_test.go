@@ -2,11 +2,12 @@ package baton
 
 import (
 	"context"
+	"encoding/json"
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -74,40 +75,57 @@ func TestUnansweredAttemptsAreDroppedInTheEnd(t *testing.T) {
 	}
 }
 
-func TestOverdueCallsAndBatchesFreeTheirSlotsAndStillCount(t *testing.T) {
-	const calls = 3 * shortCallsMax
-	var arrivals, batches atomic.Int32
-	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, body string) {
-		response := "{}"
-		if n := strings.Count(body, `"request":`); n > 0 {
-			batches.Add(1)
-			response = `{"results": [` + strings.Repeat(`{"result": {}},`, n-1) + `{"result": {}}]}`
-		}
-		// Only requests that have outlasted more than a pool of others get a response.
-		if awaitCount(r, &arrivals, arrivals.Add(1)+shortCallsMax) {
-			_, _ = io.WriteString(w, response)
+// firstResult makes concurrent steady calls with the IDs 0 to n-1, and returns the first result.
+func firstResult(ctx context.Context, transport *transport, path string, n int) error {
+	results := make(chan error, n)
+	for id := range n {
+		req := steadyRequest(path)
+		req.body["id"] = id
+		go func() {
+			_, err := transport.call(ctx, req, nil)
+			results <- err
+		}()
+	}
+	return <-results
+}
+
+func TestAnOverdueAttemptFreesItsSlot(t *testing.T) {
+	var open atomic.Int32
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
+		open.Add(1)
+		defer open.Add(-1)
+		if awaitCount(r, &open, 2*shortCallsMax) {
+			_, _ = io.WriteString(w, "{}")
 		}
 	})
-	// These calls only keep requests arriving.
-	for range 4 {
-		go func() {
-			for ctx.Err() == nil {
-				_, _ = transport.call(ctx, steadyRequest("/v1/session/close"), nil)
-			}
-		}()
+	if err := firstResult(ctx, transport, "/v1/shards/release", 2*shortCallsMax); err != nil {
+		t.Fatal(err)
 	}
-	var pending sync.WaitGroup
-	for range calls {
-		pending.Add(1)
-		go func() {
-			defer pending.Done()
-			if _, err := transport.call(ctx, steadyRequest("/v1/session/release"), nil); err != nil {
-				t.Error(err)
-			}
-		}()
-	}
-	if pending.Wait(); batches.Load() == 0 {
-		t.Error("no call was batched")
+}
+
+func TestALateResponseToABatchCounts(t *testing.T) {
+	var attempts [16]atomic.Int32
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, body string) {
+		var batch struct {
+			Calls []struct{ Request struct{ ID int } }
+		}
+		if _ = json.Unmarshal([]byte(body), &batch); len(batch.Calls) == 0 {
+			<-r.Context().Done()
+			return
+		}
+		var latest *atomic.Int32
+		var count int32
+		for _, call := range batch.Calls {
+			latest = &attempts[call.Request.ID]
+			count = latest.Add(1)
+		}
+		if awaitCount(r, latest, count+1) {
+			results, _ := encode(object{"results": slices.Repeat([]object{{"result": object{}}}, len(batch.Calls))})
+			_, _ = w.Write(results)
+		}
+	})
+	if err := firstResult(ctx, transport, "/v1/session/release", len(attempts)); err != nil {
+		t.Fatal(err)
 	}
 }
 
