@@ -242,7 +242,7 @@ export class Session {
   async releaseHold(id: bigint, names: readonly string[], timeout: number, latest: number): Promise<Lost | undefined> {
     const released = new Deferred();
     this.#releasing.set(id, released);
-    for (const name of names) this.#owner.releases.add(name, true, released.promise);
+    for (const name of names) void this.#owner.releases.add(name, true, released.promise);
     this.removeHold(id);
     try {
       if (timeout > 0 && this.isLive()) {

@@ -7,6 +7,7 @@ import { debuglog } from "node:util";
 import { inOrder } from "./addresses.js";
 import {
   after,
+  Deferred,
   foreground,
   isAborted,
   race,
@@ -302,19 +303,17 @@ export class Transport {
 
   /** Like `unary`, but a late success or final refusal of an earlier attempt also ends the call. */
   #overlapping(call: Call): Promise<object> {
-    const ended = new AbortController();
+    const [ended, late] = [new AbortController(), new Deferred<object>()];
     call.signals = [...call.signals, ended.signal];
-    return new Promise<object>((resolve, reject) => {
-      call.onLate = ({ attempt, response, error }) => {
-        try {
-          if (attempt && response) resolve(this.#onResponse(call, attempt, response));
-          else if (attempt && error instanceof Refusal) this.#onRefusal(call, attempt, error);
-        } catch (final) {
-          reject(final as Error);
-        }
-      };
-      this.#unary(call).then(resolve, reject);
-    }).finally(() => ended.abort("the call has ended"));
+    call.onLate = ({ attempt, response, error }) => {
+      try {
+        if (attempt && response) late.resolve(this.#onResponse(call, attempt, response));
+        else if (attempt && error instanceof Refusal) this.#onRefusal(call, attempt, error);
+      } catch (final) {
+        ended.abort(final);
+      }
+    };
+    return Promise.race([this.#unary(call), late.promise]).finally(() => ended.abort("the call has ended"));
   }
 
   async #unary(call: Call): Promise<object> {
