@@ -151,6 +151,21 @@ func TestALateRenewalEndsASuspension(t *testing.T) {
 	eventually(t, "the session is live", func() bool { return c.State() != baton.StateSuspended })
 }
 
+func TestALateRenewalOfALiveSessionCountsAndDoublesTheNextTimeout(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	timeouts, delay := make(chan string, 100), late(pass)
+	p.set("/v1/session/renew", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		timeouts <- r.Header.Get("Grpc-Metadata-Baton-Attempt-Timeout")
+		delay(w, r, forward)
+	})
+	h := must(p.client(t, baton.Options{TTL: 3 * shortTTL}).Lock(ctx, "a"))(t)
+	equal(t, receive(t, timeouts), "1500m")
+	for receive(t, timeouts) != "3000m" {
+	}
+	ok(t, h.Check())
+}
+
 func TestALateRefusalEndsASuspendedSession(t *testing.T) {
 	_, s := start(t)
 	c := newSuspendable(t, s, time.Hour)

@@ -270,14 +270,14 @@ func (s *session) keepTrying(failure string, task func() error) {
 }
 
 // renewOnce sends a renewal, and ends the session if the cluster no longer has it or was restored.
-func (s *session) renewOnce(ctx context.Context, steady bool) (sent instant, safe time.Duration, err error) {
+func (s *session) renewOnce(ctx context.Context, timeout time.Duration) (sent instant, safe time.Duration, err error) {
 	req := request{
 		path:           "/v1/session/renew",
 		body:           object{"session": s.id},
 		lane:           laneRenewal,
-		attemptTimeout: renewalTimeout(s.ttl),
+		attemptTimeout: timeout,
 		persistent:     true,
-		steady:         func() bool { return steady },
+		steady:         always,
 	}
 	var response renewal
 	sent, err = s.t.call(ctx, req, &response)
@@ -292,22 +292,21 @@ func (s *session) renewOnce(ctx context.Context, steady bool) (sent instant, saf
 }
 
 func (s *session) renew(sent instant) {
+	timeout := renewalTimeout(s.ttl)
 	s.keepTrying("baton: cannot renew the session", func() error {
 		// After a pause beyond the deadline, a renewal would only delay the successors.
 		if !sleepUntil(s.ctx, sent.add(s.renewalInterval)) || !s.alive() {
 			return nil
 		}
-		// A suspension interrupts the call, whose attempts may have grown long.
-		ctx := s.currentPeriod()
-		suspended := ctx.Err() != nil
-		if suspended {
-			ctx = s.ctx
-		}
-		renewed, safe, err := s.renewOnce(ctx, suspended)
+		renewed, safe, err := s.renewOnce(s.ctx, timeout)
 		if err != nil {
 			return err
 		}
-		sent = renewed
+		sent, timeout = renewed, renewalTimeout(s.ttl)
+		if sent.add(timeout).remaining() < 0 {
+			// Otherwise each renewal on a slow cluster would fail over, which closes the watch.
+			timeout *= 2
+		}
 		s.lock()
 		defer s.unlock()
 		s.extendLocked(sent, safe)
@@ -320,7 +319,7 @@ func (s *session) renewForHandlers() {
 	for s.t.ctx.Err() == nil && s.hasHandlers() {
 		due := now().add(s.ttl / 3)
 		ctx, cancel := context.WithTimeout(s.t.ctx, s.ttl/3)
-		_, _, err := s.renewOnce(ctx, false)
+		_, _, err := s.renewOnce(ctx, renewalTimeout(s.ttl))
 		cancel()
 		if detailsOf(err).Code == LossSessionExpired {
 			return
