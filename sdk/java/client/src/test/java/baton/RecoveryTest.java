@@ -196,7 +196,8 @@ class RecoveryTest {
     void aLateResponseToAWorkersOutcomeCountsWhileTheSessionIsNotConnected() throws Exception {
         Context context = suspendedHold().context;
         cluster.respond("queue/acknowledge", late(OK));
-        new Deliveries(context).run(new Call("/v1/queue/acknowledge", new Json(), Clock.NEVER).write());
+        Call call = new Call("/v1/queue/acknowledge", new Json(), Clock.NEVER).write();
+        inThread(() -> new Deliveries(context).run(call)).get();
     }
 
     private Call sendSteadily(String rpc) {
@@ -208,14 +209,15 @@ class RecoveryTest {
     }
 
     @Test
-    void aLateResponseCountsFromWhenItsOwnAttemptWasSent() {
+    void aLateResponseCountsFromWhenItsOwnAttemptWasSent() throws Exception {
         List<Long> arrivals = new CopyOnWriteArrayList<>();
         Function<MockServer.Request, String> late = late(OK);
         cluster.respond("session/renew", request -> {
             arrivals.add(Clock.now());
             return late.apply(request);
         });
-        assertTrue(sendSteadily("session/renew").sentAt < arrivals.get(arrivals.size() - 2));
+        Call call = inThread(() -> sendSteadily("session/renew")).get();
+        assertTrue(call.sentAt < arrivals.get(arrivals.size() - 2));
     }
 
     @Test
