@@ -123,11 +123,16 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 		url += "?fieldValidation=Strict"
 	}
 	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		if x.sends.Add(1) == 1 && req.onConnect != nil {
+		isFirst := x.sends.Add(1) == 1
+		if isFirst && req.onConnect != nil {
 			req.onConnect()
 		}
 		x.address.Store(got.Conn.RemoteAddr().String())
 		x.connecting = -x.started.remaining()
+		if isFirst && !got.Reused {
+			// Nothing has been sent yet, so a slow handshake need not shorten a renewal's safe time.
+			x.started = now()
+		}
 		if !got.Reused {
 			// A member that has just completed a handshake is not hung, and abandoning it would cost another handshake.
 			x.timer.Reset(x.timeout)

@@ -60,6 +60,17 @@ func TestALateResponseCountsFromWhenItsOwnAttemptWasSent(t *testing.T) {
 	}
 }
 
+func TestARenewalCountsFromTheEndOfItsHandshake(t *testing.T) {
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, _ *http.Request, _ string) {
+		_, _ = io.WriteString(w, "{}")
+	})
+	var connected instant
+	req := request{path: "/v1/session/renew", body: object{}, onConnect: func() { connected = now() }}
+	if sent, err := transport.call(ctx, req, nil); err != nil || sent < connected {
+		t.Fatalf("got %d, %v, but the handshake ended at %d", sent, err, connected)
+	}
+}
+
 func TestUnansweredAttemptsAreDroppedInTheEnd(t *testing.T) {
 	var dropped atomic.Bool
 	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
