@@ -15,6 +15,9 @@ public final class Hold extends Grant implements AutoCloseable {
     /** Keeps a fenced write within the server's limit on the comparisons of a transaction. */
     private static final int MAX_ENCLOSING_FENCES = 63;
 
+    private static final List<String> KINDS =
+            List.of("lock", "semaphore", "election", "service", "group", "shard_group");
+
     /** The shard whose ownership this hold stands for, or null. */
     final Shard shard;
     /** The names in whose wait queues the hold is. */
@@ -205,10 +208,12 @@ public final class Hold extends Grant implements AutoCloseable {
     }
 
     private static String kindOf(Json request) {
-        return Stream.of("lock", "semaphore", "election", "service", "group", "shard_group")
-                .filter(request::has)
-                .findFirst()
-                .orElseThrow();
+        for (String kind : KINDS) {
+            if (request.has(kind)) {
+                return kind;
+            }
+        }
+        throw new IllegalArgumentException("the request names no resource");
     }
 
     /** Returns whether {@code other} requests this hold's lock, and at least one of the two is exclusive. */

@@ -1,5 +1,6 @@
 package baton;
 
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.HashSet;
 import java.util.List;
@@ -22,8 +23,8 @@ final class Releases {
     }
 
     synchronized List<Hold> of(List<String> names) {
-        return names.stream()
-                .flatMap(name -> byName.getOrDefault(name, Set.of()).stream())
-                .toList();
+        List<Hold> found = new ArrayList<>();
+        names.forEach(name -> found.addAll(byName.getOrDefault(name, Set.of())));
+        return found;
     }
 }
