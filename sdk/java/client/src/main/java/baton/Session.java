@@ -216,6 +216,7 @@ final class Session {
 
     private void renew(long openedAt) {
         long due = openedAt + renewalInterval;
+        long took = 0;
         while (!awaitEnd(due)) {
             members().forEach(Member::resumeRelease);
             boolean live = isLive();
@@ -224,9 +225,11 @@ final class Session {
                 refresh();
             }
             Call call = renewalCall(live ? deadline() : Clock.NEVER);
-            call.steady = !live;
+            // Otherwise every renewal on a slow cluster would fail over, which keeps the watch closed.
+            call.attemptTimeout *= took > call.attemptTimeout ? 2 : 1;
             try {
                 Json renewed = run(call);
+                took = Clock.now() - call.sentAt;
                 extend(call.sentAt, renewed);
                 states.update();
                 due = call.sentAt + renewalInterval;
@@ -243,6 +246,7 @@ final class Session {
     private Call renewalCall(long until) {
         Call call = new Call("/v1/session/renew", request(), until);
         call.lane = Call.Lane.RENEWAL;
+        call.steady = true;
         call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
         return call;
     }

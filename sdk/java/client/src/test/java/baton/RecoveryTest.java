@@ -176,6 +176,19 @@ class RecoveryTest {
     }
 
     @Test
+    void aLateRenewalOfALiveSessionCountsAndDoublesTheNextTimeout() throws Exception {
+        cluster.respond("session/open", MockCluster.session(6000, "1"));
+        cluster.respond("session/renew", late(MockCluster.session(6000, "1")));
+        Hold hold = client.lock("a").acquire();
+        cluster.awaitRequests("session/renew", 3);
+        List<String> timeouts = cluster.server.requestsTo("/v1/session/renew").stream()
+                .map(request -> request.headers().get("grpc-metadata-baton-attempt-timeout"))
+                .toList();
+        assertEquals(List.of("1200m", "1200m", "2400m"), timeouts.subList(0, 3));
+        hold.check();
+    }
+
+    @Test
     void aLateRefusalEndsASuspension() throws Exception {
         Hold hold = suspendedHold();
         cluster.respond("session/renew", late(error("SESSION_EXPIRED")));
