@@ -129,12 +129,13 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 		}
 		x.address.Store(got.Conn.RemoteAddr().String())
 		x.connecting = -x.started.remaining()
-		if isFirst && !got.Reused {
+		if isFirst && !got.WasIdle {
 			// Nothing has been sent yet, so a slow handshake need not shorten a renewal's safe time.
 			x.started = now()
 		}
-		if !got.Reused {
+		if !got.WasIdle {
 			// A member that has just completed a handshake is not hung, and abandoning it would cost another handshake.
+			// Nor is one that has just responded, which frees a connection for a dialing request.
 			x.timer.Reset(x.timeout)
 		}
 	}}

@@ -166,6 +166,27 @@ func TestALateRenewalOfALiveSessionCountsAndDoublesTheNextTimeout(t *testing.T) 
 	ok(t, h.Check())
 }
 
+func TestACallWithAShortDeadlineStaysOnASlowCluster(t *testing.T) {
+	const delay = 400 * time.Millisecond
+	ctx, s := start(t)
+	first, second := newProxy(t, s), newProxy(t, s)
+	slow := func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		time.Sleep(delay)
+		forward.ServeHTTP(w, r)
+	}
+	first.set("/v1/session/renew", slow)
+	endpoints := []string{first.URL, second.URL}
+	c := newClient(t, baton.Options{Endpoints: endpoints, EndpointOrder: baton.OrderListed, TTL: 2 * shortTTL})
+	must(c.Lock(ctx, "a"))(t)
+	eventually(t, "a renewal has ended", func() bool { return first.count("/v1/session/renew") > 1 })
+	first.set("/v1/session/acquire", slow)
+	short, cancel := context.WithTimeout(ctx, 3*delay/2)
+	defer cancel()
+	// A busy machine may miss the deadline, which is no reason to fail over either.
+	_, _ = c.Lock(short, "b")
+	equal(t, second.count("/v1/session/acquire"), 0)
+}
+
 func TestALateRefusalEndsASuspendedSession(t *testing.T) {
 	_, s := start(t)
 	c := newSuspendable(t, s, time.Hour)

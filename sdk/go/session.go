@@ -292,6 +292,7 @@ func (s *session) renewOnce(ctx context.Context, timeout time.Duration) (sent in
 }
 
 func (s *session) renew(sent instant) {
+	defer s.t.roundTrip.Store(0)
 	timeout := renewalTimeout(s.ttl)
 	s.keepTrying("baton: cannot renew the session", func() error {
 		// After a pause beyond the deadline, a renewal would only delay the successors.
@@ -303,7 +304,9 @@ func (s *session) renew(sent instant) {
 			return err
 		}
 		sent, timeout = renewed, renewalTimeout(s.ttl)
-		if sent.add(timeout).remaining() < 0 {
+		took := -sent.remaining()
+		s.t.roundTrip.Store(int64(took))
+		if took > timeout {
 			// Otherwise each renewal on a slow cluster would fail over, which closes the watch.
 			timeout *= 2
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -68,6 +69,31 @@ func TestARenewalCountsFromTheEndOfItsHandshake(t *testing.T) {
 	req := request{path: "/v1/session/renew", body: object{}, onConnect: func() { connected = now() }}
 	if sent, err := transport.call(ctx, req, nil); err != nil || sent < connected {
 		t.Fatalf("got %d, %v, but the handshake ended at %d", sent, err, connected)
+	}
+}
+
+func TestTheTimeoutRestartsOnAConnectionThatAnotherCallHasFreed(t *testing.T) {
+	const timeout = 2 * time.Second
+	var arrivals atomic.Int32
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
+		arrivals.Add(1)
+		sleep(r.Context(), timeout*3/5)
+		_, _ = io.WriteString(w, "{}")
+	})
+	pool := transport.endpoints.current().pools[laneShort]
+	dial := pool.DialContext
+	pool.DialContext = func(dialing context.Context, network, address string) (net.Conn, error) {
+		if arrivals.Load() > 0 {
+			<-ctx.Done()
+		}
+		return dial(dialing, network, address)
+	}
+	req := request{path: "/v1/a", body: object{}, attemptTimeout: timeout}
+	go func() { _, _ = transport.call(ctx, req, nil) }()
+	for arrivals.Load() == 0 && sleep(ctx, time.Millisecond) {
+	}
+	if d := transport.send(ctx, ctx, req, nil, timeout, (*exchange).readAll); d.err != nil {
+		t.Fatal(d.err)
 	}
 }
 

@@ -31,6 +31,7 @@ type transport struct {
 	served     atomic.Bool  // see request.served
 	renewals   atomic.Int32 // calls in progress in laneRenewal
 	responded  atomic.Int64 // the uptime at the latest final response in laneShort
+	roundTrip  atomic.Int64 // how long the latest renewal took, or 0 without a session
 	batchers   map[batchKind]*batcher
 
 	ctx    context.Context // ends when the transport is closed
@@ -137,7 +138,8 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 	base := cmp.Or(req.attemptTimeout, firstAttemptTimeout)
 	if left/2 < base && t.endpoints.canFailOver() {
 		// Otherwise, calls with short deadlines would never leave a silent endpoint.
-		base = min(base, max(left/2, attemptTimeoutMin))
+		// On a slow cluster, they would leave every endpoint, which keeps the watch closed.
+		base = min(base, max(left/2, attemptTimeoutMin, 2*time.Duration(t.roundTrip.Load())))
 	}
 	for limit.Err() == nil {
 		if req.deferral > 0 && !t.endpoints.awaitServing(limit, req.deferral) && t.renewals.Load() > 0 {
