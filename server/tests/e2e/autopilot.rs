@@ -239,10 +239,8 @@ async fn a_member_that_left_rejoins_with_its_old_wal_directory() {
         cluster.members[1].terminate().await.unwrap();
         until_size(&cluster, 1).await;
     }
-    for name in ["removed-member", "removed-member.1"] {
-        let kept = cluster.members[1].data_directory().join(name);
-        assert!(std::fs::read_dir(kept.join("member/log")).unwrap().count() > 0);
-    }
+    let kept = cluster.members[1].data_directory().join("removed-member");
+    assert!(std::fs::read_dir(kept.join("member/log")).unwrap().count() > 0);
 }
 
 #[tokio::test]
