@@ -187,6 +187,22 @@ func TestACallWithAShortDeadlineStaysOnASlowCluster(t *testing.T) {
 	equal(t, second.count("/v1/session/acquire"), 0)
 }
 
+func TestASlowRenewalDoublesTheTimeoutOfOtherCalls(t *testing.T) {
+	ctx, s := start(t)
+	p := newProxy(t, s)
+	p.set("/v1/session/renew", late(pass))
+	c := p.client(t, baton.Options{TTL: 3 * shortTTL})
+	must(c.Lock(ctx, "a"))(t)
+	eventually(t, "a renewal has ended", func() bool { return p.count("/v1/session/renew") > 2 })
+	p.set("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		time.Sleep(1700 * time.Millisecond)
+		forward.ServeHTTP(w, r)
+	})
+	before := p.count("/v1/session/acquire")
+	must(c.Lock(ctx, "b"))(t)
+	equal(t, p.count("/v1/session/acquire"), before+1)
+}
+
 func TestALateRefusalEndsASuspendedSession(t *testing.T) {
 	_, s := start(t)
 	c := newSuspendable(t, s, time.Hour)

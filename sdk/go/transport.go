@@ -148,7 +148,12 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 		if r.req.onLate == nil && req.steady != nil && req.steady() {
 			limit = r.becomeSteady(limit)
 		}
-		d := r.attempt(ctx, limit, base<<min(r.timeouts/len(t.endpoints.all), 3))
+		timeout := base << min(r.timeouts/len(t.endpoints.all), 3)
+		if req.attemptTimeout == 0 && time.Duration(t.roundTrip.Load()) > firstAttemptTimeout {
+			// Otherwise every call would fail over, which keeps the watch closed.
+			timeout = max(timeout, 2*firstAttemptTimeout)
+		}
+		d := r.attempt(ctx, limit, timeout)
 		err := r.assess(d)
 		if d.unbatched {
 			continue

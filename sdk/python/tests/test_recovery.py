@@ -7,6 +7,7 @@ import contextlib
 import itertools
 import sys
 import threading
+import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -186,6 +187,27 @@ def test_late_renewal_ends_a_suspension(
     end_renewal(proxy)
     respond_late(proxy, RENEW)
     eventually(lambda: client.state == "connected")
+
+
+def test_slow_renewal_doubles_the_timeout_of_other_calls(proxy: Proxy, name: str) -> None:
+    renewals: list[Seen] = []
+    acquisitions: list[Seen] = []
+
+    def slow(seen: list[Seen]) -> Callable[[Seen], bytes]:
+        def rule(request: Seen) -> bytes:
+            seen.append(request)
+            time.sleep(1.7)
+            return proxy.forward(request)
+
+        return rule
+
+    proxy.rules[RENEW] = slow(renewals)
+    with baton.Client(proxy.endpoint, ttl=9, close_timeout=0) as client:
+        acquired(client, name)
+        eventually(lambda: len(renewals) > 2)
+        proxy.rules[ACQUIRE] = slow(acquisitions)
+        acquired(client, f"{name}-other")
+    assert len(acquisitions) == 1
 
 
 def test_late_refusal_ends_a_suspension(

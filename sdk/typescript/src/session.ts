@@ -425,6 +425,7 @@ export class Session {
       const renewal = await this.#sendRenewal({ signals: [this.ended] });
       sent = renewal.sent;
       if (this.isLost()) return;
+      this.#transport.slowdown = sent.elapsed() > ATTEMPT_TIMEOUT ? 2 : 1;
       this.#extend(renewal);
       if (this.phase() === "suspended" && this.remaining() > 0) {
         // The holds stay suspended until they are confirmed.
@@ -437,6 +438,7 @@ export class Session {
       this.#renewed = new Deferred();
       this.#owner.onChange();
     });
+    this.#transport.slowdown = 1;
   }
 
   /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. Never rejects. */

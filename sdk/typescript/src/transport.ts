@@ -122,6 +122,8 @@ class Call {
   failures = 0;
   /** Whether the current attempt is steady. */
   isSteady = false;
+  /** The transport's `slowdown` when the current attempt began. */
+  slowdown = 1;
   mayHaveEffect = false;
   lastReason: string | undefined;
   /** Receives the outcome of a steady attempt that has stayed open after its timeout. */
@@ -141,7 +143,7 @@ class Call {
 
   /** Timeout of an attempt before any growth. */
   get attemptTimeout(): number {
-    return this.options.renewalTimeout ?? ATTEMPT_TIMEOUT;
+    return this.options.renewalTimeout ?? ATTEMPT_TIMEOUT * this.slowdown;
   }
 
   remaining(): number {
@@ -194,6 +196,8 @@ const LOGIN_PATH = "/v3/auth/authenticate";
 const RENEWAL_PATHS = ["/v1/session/renew", "/v1/shards/sync"];
 
 export class Transport {
+  /** Factor for attempt timeouts, so that calls on a slow cluster do not close the watch. */
+  slowdown = 1;
   readonly #settings: Settings;
   readonly #endpoints: Endpoint[];
   readonly #slots = new Slots(POOL_SIZE);
@@ -520,6 +524,7 @@ export class Transport {
     const { requestId, fencingToken, renewalTimeout, wait = 0, isTimed } = call.options;
     const route = this.#route;
     const token = this.#tokenFor(call.path);
+    call.slowdown = this.slowdown;
     if (requestId !== undefined) headers["Grpc-Metadata-Baton-Request-Id"] = requestId;
     if (fencingToken !== undefined) headers["Grpc-Metadata-Baton-Fencing-Token"] = fencingToken.toString();
     if (renewalTimeout !== undefined) headers["Grpc-Metadata-Baton-Attempt-Timeout"] = `${String(Math.round(renewalTimeout))}m`;
@@ -681,7 +686,7 @@ export class Transport {
         address,
         wasServed: this.#wasServed,
         dialTimeout: Math.min(this.#settings.dialTimeout, ATTEMPT_TIMEOUT),
-        responseTimeout: ATTEMPT_TIMEOUT,
+        responseTimeout: ATTEMPT_TIMEOUT * this.slowdown,
         deadline: Infinity,
         signals: [this.closed],
       });

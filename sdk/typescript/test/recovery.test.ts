@@ -150,6 +150,24 @@ test("a late renewal of a live session doubles the next one's timeout", async (t
   assert.deepEqual(timeouts.slice(0, 3), ["1000m", "1000m", "2000m"]);
 });
 
+test("a slow renewal doubles the timeout of other calls", async (t) => {
+  const [client, proxy] = await proxied(t, { ttl: 9000 });
+  let [renewals, acquisitions] = [0, 0];
+  await client.health({ timeout: Infinity });
+  const respond = late();
+  proxy.faults.set(RENEW, (call) => {
+    renewals++;
+    respond(call);
+  });
+  await until(() => renewals > 2);
+  proxy.faults.set("/v1/session/acquire", (call) => {
+    acquisitions++;
+    setTimeout(() => call.forward(), 1700);
+  });
+  await (await client.locks.acquire(unique())).release();
+  assert.equal(acquisitions, 1);
+});
+
 test("a late refusal ends a suspension", async (t) => {
   const [client, proxy] = await proxied(t);
   await client.health({ timeout: Infinity });

@@ -326,6 +326,8 @@ class Session:
                 continue
             self._extend(request.sent, response)
             due, took = request.sent + self._interval, now() - request.sent
+            self._transport.is_slow = took > ATTEMPT_TIMEOUT
+        self._transport.is_slow = False
         await self.ended.wait()
         if self._ended_with_only_claims:
             await self._renew_for_handlers()

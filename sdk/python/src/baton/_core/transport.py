@@ -210,6 +210,8 @@ class Transport:
 
     def __init__(self, config: Config) -> None:
         self._config = config
+        # Whether the session's latest renewal took longer than ATTEMPT_TIMEOUT.
+        self.is_slow = False
         self._dialer = Dialer(config)
         self._short, self._long, self._urgent = Pool(_POOL_SIZE), Pool(math.inf), Pool(math.inf)
         self._batchers = {(path, steady): Batcher() for path in batch.PATHS for steady in (False, True)}
@@ -272,6 +274,7 @@ class Transport:
         pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
         pool.calls += 1
         attempts: _Attempts = {}
+        usual_timeout = request.attempt_timeout
         try:
             return await self._retry(request, pool, attempts)
         except Interrupted:
@@ -286,6 +289,7 @@ class Transport:
                 raise OutcomeUnknown(message, error.reason) from None
             raise
         finally:
+            request.attempt_timeout = usual_timeout
             pool.calls -= 1
             if cancelled := [task for task in attempts if task.cancel()]:
                 await asyncio.wait(cancelled)
@@ -298,6 +302,7 @@ class Transport:
         tried: set[Endpoint] = set()
         hopeless: set[Endpoint] = set()
         rounds, reason = 0, ""
+        adapts = request.attempt_timeout == ATTEMPT_TIMEOUT and request.path not in _RENEWALS
         while True:
             if any(map(Signal.is_set, stops)):
                 raise Interrupted
@@ -309,6 +314,9 @@ class Transport:
             if token is None and (token := await race(self._authorize(request), math.inf, *stops)) is None:
                 break
             endpoint, left = endpoints[self._index], self._left
+            if adapts:
+                # Otherwise every call would fail over, which keeps the watch closed.
+                request.attempt_timeout = ATTEMPT_TIMEOUT * (2 if self.is_slow else 1)
             try:
                 send = functools.partial(self._overlap, attempts) if request.steady else self._attempt_in_turn
                 response = await send(request, token, pool, endpoint, left)
@@ -460,6 +468,7 @@ class Transport:
 
     async def _send_batch(self, full: Batch, token: str, endpoint: Endpoint, left: Signal) -> Json:
         request = full.request = Request("", {}, timeouts=max(call.timeouts for call in full.calls))
+        request.attempt_timeout = max(call.attempt_timeout for call in full.calls)
         request.on_send = lambda: full.encode(request)
         for call in full.calls:
             self._short.dequeue(call)

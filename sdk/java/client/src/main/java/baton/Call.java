@@ -44,6 +44,8 @@ final class Call {
     boolean optional;
     /** Factor for the timeouts of the next attempt, which grows so that a slow cluster still succeeds. */
     int patience = 1;
+    /** Whether the cluster was {@link Transport#slow} when the current attempt began. */
+    boolean slow;
     /** Starts each attempt after the first timeout, but leaves the earlier ones open. */
     boolean steady;
     /** The open attempts of a steady call, oldest first. */
@@ -120,7 +122,7 @@ final class Call {
 
     /** Returns the timeout of the first attempts. */
     long firstTimeout() {
-        return attemptTimeout == 0 ? Http.ATTEMPT_TIMEOUT : attemptTimeout;
+        return attemptTimeout == 0 ? Http.ATTEMPT_TIMEOUT * (slow ? 2 : 1) : attemptTimeout;
     }
 
     /** Returns a copy for one attempt, and drops the oldest copies beyond {@code limit}. */
@@ -133,6 +135,7 @@ final class Call {
         fork.fencingToken = fencingToken;
         fork.attemptTimeout = attemptTimeout;
         fork.patience = limit;
+        fork.slow = slow;
         fork.onSend = onSend;
         fork.connecting = connecting;
         fork.uncertain = uncertain;

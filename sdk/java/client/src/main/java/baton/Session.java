@@ -230,6 +230,7 @@ final class Session {
             try {
                 Json renewed = run(call);
                 took = Clock.now() - call.sentAt;
+                transport.slow = took > Http.ATTEMPT_TIMEOUT;
                 extend(call.sentAt, renewed);
                 states.update();
                 due = call.sentAt + renewalInterval;
@@ -238,6 +239,7 @@ final class Session {
                 due = Clock.after(isLive() ? ttl / 10 : Math.min(ttl / 10, Task.RETRY_PAUSE));
             }
         }
+        transport.slow = false;
         // The thread that ended the session may have failed halfway, and this thread is supervised.
         signalLoss();
         renewForHandlers();

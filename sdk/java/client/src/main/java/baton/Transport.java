@@ -52,6 +52,9 @@ final class Transport {
     /** The client returns to its preferred endpoint after one to three times this long without a failover. */
     private static final long FAILBACK_DELAY = Clock.millis(15_000);
 
+    /** Whether renewals outlast the usual timeout. Calls then wait longer, to keep the watch. */
+    volatile boolean slow;
+
     private final Settings settings;
     private final Threads threads;
     /** The endpoints in this client's order of preference. */
@@ -159,6 +162,7 @@ final class Transport {
     /** Makes one attempt at the current endpoint, after logging in if necessary. */
     private Outcome send(Call call, Consumer<Outcome> onLate) throws InterruptedException {
         call.beginAttempt();
+        call.slow = slow;
         long position = failovers.get();
         Endpoint endpoint = endpointAt(position);
         String token = null;
@@ -475,7 +479,7 @@ final class Transport {
                 if (!timedOut || Clock.until(call.deadline) > 0 || failures < size) {
                     lastFailures.put(endpoint, failure);
                 }
-                failOver = true;
+                failOver = !(slow && timedOut && Clock.until(call.deadline) <= 0);
             } else if (outcome.error() instanceof BatonException e) {
                 call.onBreak.accept(e.getMessage());
                 failOver = classify(e, endpoint, outcome.token());

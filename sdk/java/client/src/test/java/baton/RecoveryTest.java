@@ -23,6 +23,7 @@ import java.util.concurrent.CompletionException;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 import java.util.stream.Stream;
@@ -186,6 +187,19 @@ class RecoveryTest {
                 .toList();
         assertEquals(List.of("1200m", "1200m", "2400m"), timeouts.subList(0, 3));
         hold.check();
+    }
+
+    @Test
+    void aSlowRenewalDoublesTheTimeoutOfOtherCalls() throws Exception {
+        cluster.respond("session/open", MockCluster.session(9000, "1"));
+        client.lock("a").acquire();
+        cluster.respond("session/renew", late(MockCluster.session(9000, "1")));
+        cluster.awaitRequests("session/renew", 3);
+        cluster.respond("session/acquire", request -> new CompletableFuture<String>()
+                .completeOnTimeout(HELD, 1700, TimeUnit.MILLISECONDS)
+                .join());
+        client.lock("b").acquire();
+        assertEquals(List.of(1L, 2L), cluster.ids("acquire"));
     }
 
     @Test
