@@ -316,6 +316,9 @@ impl Router {
                     Ok(stream) if route == Route::Offer && !is_for_leader(purpose) => {
                         return Ok(until(stream, until_reachable_again(is_reachable.clone())));
                     }
+                    Ok(stream) if route == Route::Offer => {
+                        return Ok(until(stream, until_connection_fails(is_reachable.clone())));
+                    }
                     Ok(stream) => return Ok(stream),
                     Err(error) if route == Route::Direct => failed = error,
                     Err(_) => {}
@@ -596,6 +599,13 @@ async fn until_unreachable(mut is_reachable: watch::Receiver<bool>) {
     }
 }
 
+/// Resolves when an outbound connection that has worked fails. After a partition, the inbound one
+/// is dead too, but its keepalive takes much longer because it must allow for a snapshot.
+async fn until_connection_fails(is_reachable: watch::Receiver<bool>) {
+    until_reachable(is_reachable.clone()).await;
+    until_unreachable(is_reachable).await;
+}
+
 /// Resolves once the direct route works, but not before `time_min` has passed.
 async fn until_relay_unneeded(is_reachable: watch::Receiver<bool>, time_min: Duration) {
     tokio::time::sleep(time_min).await;
@@ -739,6 +749,16 @@ mod tests {
         };
         let (opened, mut used) = tokio::join!(router.open(3, Purpose::Calls), late);
         assert!(opened.is_ok() && used.recv().await.is_some());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn calls_leave_the_leaders_connection_when_the_outbound_one_fails() {
+        let router = Router::new(Arc::new(Refusing), 1, 2, 0, Duration::from_secs(1));
+        let _used = offer(&router);
+        let mut stream = router.open(3, Purpose::Calls).await.unwrap();
+        assert!(stream.rx.next().now_or_never().is_none());
+        router.with(3, |peer| peer.set_reachable(false));
+        assert!(stream.rx.next().now_or_never().is_some());
     }
 
     #[tokio::test(start_paused = true)]
