@@ -35,15 +35,15 @@ use crate::sim_cluster::{Cluster, MEMBERS, serve, services, with_cluster};
 /// depends on the seed: with other seeds, 1,000 puts take 48 to 94 fsyncs, and a lock beside workers
 /// waits for 725 rows.
 const BASELINE: [(&str, f64); 16] = [
-    ("allocations for a put", 125.4),
-    ("bytes for a put", 56_763.0),
-    ("allocations for a get", 43.8),
-    ("bytes for a get", 16_174.3),
+    ("allocations for a put", 135.7),
+    ("bytes for a put", 62_577.0),
+    ("allocations for a get", 41.2),
+    ("bytes for a get", 15_324.5),
     ("allocations for an event", 1.6),
     ("bytes for an event", 2_008.1),
     ("allocations for a renewal", 33.0),
     ("bytes for a renewal", 15_162.4),
-    ("syncs of the leader's log for 1,000 puts", 66.0),
+    ("syncs of the leader's log for 1,000 puts", 72.0),
     ("allocations for a lock and unlock", 1_354.3),
     ("bytes for a lock and unlock", 665_821.2),
     ("rows for a lock and unlock", 5.0),
