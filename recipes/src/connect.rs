@@ -38,14 +38,16 @@ const DEFAULT_COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum length of an unreadable path in an error. The shortest PEM key has 160 bytes in base64.
 const SHOWN_PATH_MAX: usize = 150;
 
-/// Returns a session manager for the cluster that the [environment](SessionBuilder::from_env)
-/// describes. Sends no request, so a service can start during an outage.
+/// Returns a handle to the cluster that the [environment](SessionBuilder::from_env) describes.
+/// Sends no request, so a service can start during an outage.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), baton_recipes::Error> {
-/// let sessions = baton_recipes::connect()?;
-/// let lock = sessions.session().await?.mutex("billing");
-/// lock.run(|held| async move { println!("token {}", held.token()) }).await
+/// let baton = baton_recipes::connect()?;
+/// baton.mutex("billing").with(async |held| {
+///     println!("token {}", held.token());
+///     Ok(())
+/// }).await
 /// # }
 /// ```
 ///

@@ -16,8 +16,9 @@ use tokio::time::{Instant, sleep_until};
 use crate::contention::Contention;
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
+use crate::session::{Binding, Shared};
 use crate::task::run_detached;
-use crate::{Error, Session};
+use crate::{Error, Session, SessionManager};
 
 /// How long an addition with an unknown outcome is retried. A busy cluster may forget its request ID after a minute, and would then
 /// apply a retry again.
@@ -33,7 +34,7 @@ pub struct Counter {
 
 #[derive(Debug)]
 struct Inner {
-    session: Session,
+    binding: Binding,
     name: String,
     key: Bytes,
     /// Serializes this process's compare-and-swaps, so that only other processes can cause a conflict.
@@ -41,22 +42,13 @@ struct Inner {
     lanes: Lanes,
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the counter with this name. A new counter starts at 0.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn counter(&self, name: impl AsRef<str>) -> Result<Counter, Error> {
-        check_segment("counter name", name.as_ref())?;
-        Ok(Counter {
-            inner: Arc::new(Inner {
-                session: self.clone(),
-                name: name.as_ref().to_owned(),
-                key: counter::key(name.as_ref()),
-                turn: Mutex::new(()),
-                lanes: Lanes::default(),
-            }),
-        })
+        Binding::from(self).counter(name)
     }
 
     /// Returns the sequence with this name, which reserves `block` IDs from the server at a time. With a block size of 1, IDs
@@ -66,6 +58,43 @@ impl Session {
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`, or `block` is 0.
     pub fn sequence(&self, name: impl AsRef<str>, block: u32) -> Result<Sequence, Error> {
+        Binding::from(self).sequence(name, block)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::counter`], but the result ends with this session.
+    ///
+    /// # Errors
+    /// As [`SessionManager::counter`].
+    pub fn counter(&self, name: impl AsRef<str>) -> Result<Counter, Error> {
+        Binding::from(self).counter(name)
+    }
+
+    /// Like [`SessionManager::sequence`], but the result ends with this session.
+    ///
+    /// # Errors
+    /// As [`SessionManager::sequence`].
+    pub fn sequence(&self, name: impl AsRef<str>, block: u32) -> Result<Sequence, Error> {
+        Binding::from(self).sequence(name, block)
+    }
+}
+
+impl Binding {
+    fn counter(self, name: impl AsRef<str>) -> Result<Counter, Error> {
+        check_segment("counter name", name.as_ref())?;
+        Ok(Counter {
+            inner: Arc::new(Inner {
+                binding: self,
+                name: name.as_ref().to_owned(),
+                key: counter::key(name.as_ref()),
+                turn: Mutex::new(()),
+                lanes: Lanes::default(),
+            }),
+        })
+    }
+
+    fn sequence(self, name: impl AsRef<str>, block: u32) -> Result<Sequence, Error> {
         if block == 0 {
             return Err(Error::Invalid(
                 "sequence batch size must be at least 1, got 0".to_owned(),
@@ -87,7 +116,7 @@ impl Counter {
     pub async fn get(&self) -> Result<i64, Error> {
         let response = self
             .inner
-            .session
+            .binding
             .client()
             .get(Get::key(&self.inner.key))
             .await?;
@@ -122,22 +151,23 @@ impl Inner {
     }
 
     async fn add(&self, much: i64) -> Result<i64, Error> {
-        let session = self.session.shared();
+        let session = self.binding.session().await?;
+        let session = &**session.shared();
         let probe = || async { Ok(session.client.has_counter_additions().await) };
         // The RPC treats adding 0 as a read, which would not create the key.
         if much != 0
             && session.retry("probe for the counter RPC", probe).await?
-            && let Some(sum) = self.add_on_server(much).await?
+            && let Some(sum) = self.add_on_server(session, much).await?
         {
             return Ok(sum);
         }
-        self.compare_and_swap(much).await
+        self.compare_and_swap(session, much).await
     }
 
     /// Adds in one commit. Returns `None` if the call had no effect and the compare-and-swap must decide, so that the accepted names
     /// and the errors are the same on every server.
-    async fn add_on_server(&self, much: i64) -> Result<Option<i64>, Error> {
-        let (session, id) = (self.session.shared(), RequestId::random());
+    async fn add_on_server(&self, session: &Shared, much: i64) -> Result<Option<i64>, Error> {
+        let id = RequestId::random();
         let request = v1::CountRequest {
             counter: self.name.clone(),
             add: much,
@@ -176,9 +206,8 @@ impl Inner {
         }
     }
 
-    async fn compare_and_swap(&self, much: i64) -> Result<i64, Error> {
+    async fn compare_and_swap(&self, session: &Shared, much: i64) -> Result<i64, Error> {
         let _turn = self.turn.lock().await;
-        let session = self.session.shared();
         let read = || session.client.get(Get::key(&self.key));
         let mut contention = Contention::new();
         let mut found = session.retry("read counter", read).await?.kvs.pop();

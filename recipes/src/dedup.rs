@@ -14,7 +14,7 @@ use parking_lot::Mutex as Lock;
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient};
 use crate::session::Shared;
-use crate::{Error, LossReason};
+use crate::{Error, LossReason, SessionId};
 
 /// The outcome of a deduplicated transaction.
 #[derive(Clone, Debug, PartialEq)]
@@ -29,7 +29,7 @@ pub(crate) enum TxnOutcome {
 const DONE: &str = "done";
 const NOT_DONE: &str = "not done";
 
-/// A recipe's pool of lanes in one session. It grows to the peak number of concurrent transactions.
+/// A recipe's pool of lanes. It grows to the peak number of concurrent transactions.
 #[derive(Debug, Default)]
 pub(crate) struct Lanes {
     idle: Lock<Vec<Lane>>,
@@ -37,6 +37,7 @@ pub(crate) struct Lanes {
 
 #[derive(Debug)]
 struct Lane {
+    session: SessionId,
     key: String,
     /// Number of transactions that ran on the lane, which equals its key's version.
     used: i64,
@@ -45,6 +46,7 @@ struct Lane {
 impl Lane {
     fn new(session: &Shared) -> Self {
         Self {
+            session: session.id,
             // Random, because a process that resumes a session must not reuse lanes that may have a transaction in flight.
             key: keys::lane(session.id.lease(), chance()),
             used: 0,
@@ -84,7 +86,10 @@ impl Lanes {
         txn: Txn,
         must_be_known: bool,
     ) -> Result<(TxnOutcome, Option<pb::TxnResponse>), Error> {
-        let mut lane = self.idle.lock().pop().unwrap_or_else(|| Lane::new(session));
+        // The keys of an earlier session's lanes have expired with it.
+        let idle =
+            std::iter::from_fn(|| self.idle.lock().pop()).find(|it| it.session == session.id);
+        let mut lane = idle.unwrap_or_else(|| Lane::new(session));
         let result = lane.run(session, txn, must_be_known).await;
         // After an unknown outcome the lane's version is uncertain, so the lane cannot be reused.
         let is_known = result

@@ -12,15 +12,16 @@ use baton_recipes_core::double_barrier::{EnterStep, Layout, LeaveStep, State, Un
 use parking_lot::Mutex as Lock;
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::deadline::{ALLOWANCE, within};
+use crate::deadline::{ALLOWANCE, Deadline, within};
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
+use crate::session::Binding;
 use crate::session::Shared;
 use crate::session::{Period, Running};
 use crate::task::run_detached;
-use crate::{Error, Lost, Session};
+use crate::{Error, Lost, Session, SessionManager};
 
 /// A barrier that synchronizes the start and the end of a computation: members enter once all have arrived, and continue once all
 /// have left.
@@ -34,17 +35,22 @@ use crate::{Error, Lost, Session};
 /// Cheap to clone. A session is one member at a time: while it is inside, a second [`enter`](Self::enter) waits.
 #[derive(Clone)]
 pub struct DoubleBarrier {
-    inner: Arc<Inner>,
+    binding: Binding,
+    name: String,
+    members: Members,
+    me: String,
+    lanes: Arc<Lanes>,
     lists_members: bool,
 }
 
+/// The state of one call that enters the barrier.
 struct Inner {
     session: Session,
     name: String,
     layout: Layout,
     members: Members,
     me: String,
-    lanes: Lanes,
+    lanes: Arc<Lanes>,
     /// The last state read, for reporting missing members if the server does not respond.
     last: Lock<State>,
 }
@@ -52,8 +58,8 @@ struct Inner {
 impl fmt::Debug for DoubleBarrier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("DoubleBarrier")
-            .field("name", &self.inner.name)
-            .field("me", &self.inner.me)
+            .field("name", &self.name)
+            .field("me", &self.me)
             .finish_non_exhaustive()
     }
 }
@@ -184,7 +190,7 @@ fn missing(absent: &[String], here: usize, size: usize) -> String {
     }
 }
 
-impl Session {
+impl SessionManager {
     /// Returns a barrier that `members` enter and leave together. `me` is this member's name, which must be unique and stable
     /// across restarts.
     ///
@@ -197,19 +203,41 @@ impl Session {
         members: impl Into<Members>,
         me: impl Into<String>,
     ) -> Result<DoubleBarrier, Error> {
+        Binding::from(self).double_barrier(name, members, me)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::double_barrier`], but the result ends with this session.
+    ///
+    /// # Errors
+    /// As [`SessionManager::double_barrier`].
+    pub fn double_barrier(
+        &self,
+        name: impl Into<String>,
+        members: impl Into<Members>,
+        me: impl Into<String>,
+    ) -> Result<DoubleBarrier, Error> {
+        Binding::from(self).double_barrier(name, members, me)
+    }
+}
+
+impl Binding {
+    fn double_barrier(
+        self,
+        name: impl Into<String>,
+        members: impl Into<Members>,
+        me: impl Into<String>,
+    ) -> Result<DoubleBarrier, Error> {
         let (name, members, me) = (name.into(), members.into(), me.into());
         check_segment("double barrier name", &name)?;
         members.check(&me)?;
         Ok(DoubleBarrier {
-            inner: Arc::new(Inner {
-                session: self.clone(),
-                layout: Layout::new(&name),
-                name,
-                members,
-                me,
-                lanes: Lanes::default(),
-                last: Lock::default(),
-            }),
+            binding: self,
+            name,
+            members,
+            me,
+            lanes: Arc::default(),
             lists_members: true,
         })
     }
@@ -231,7 +259,22 @@ impl DoubleBarrier {
     /// # Errors
     /// See [`EnterError`]. While the server is unreachable, the call keeps waiting for as long as the session lives.
     pub async fn enter(&self) -> Result<Inside, EnterError> {
-        let inner = &self.inner;
+        self.enter_with(&self.bind().await?).await
+    }
+
+    async fn bind(&self) -> Result<Arc<Inner>, Error> {
+        Ok(Arc::new(Inner {
+            session: self.binding.session().await?,
+            name: self.name.clone(),
+            layout: Layout::new(&self.name),
+            members: self.members.clone(),
+            me: self.me.clone(),
+            lanes: self.lanes.clone(),
+            last: Lock::default(),
+        }))
+    }
+
+    async fn enter_with(&self, inner: &Arc<Inner>) -> Result<Inside, EnterError> {
         let (session, size) = (inner.session.shared(), inner.members.size());
         let mut key = MemberKey::new(inner.clone()).await?;
         let mut backoff = Backoff::new();
@@ -273,10 +316,10 @@ impl DoubleBarrier {
                 }
                 EnterStep::Entered => {
                     key.entered = Some(state.generation_revision);
-                    let shutdown = &self.inner.session.shared().shutdown;
+                    let shutdown = &session.shutdown;
                     return Ok(Inside {
-                        _in_use: shutdown.register_guard(self.inner.name.as_str().into(), None),
-                        period: self.inner.session.shared().period(),
+                        _in_use: shutdown.register_guard(self.name.as_str().into(), None),
+                        period: session.period(),
                         key,
                         generation: state.generation,
                         roster: state
@@ -307,10 +350,13 @@ impl DoubleBarrier {
     /// # Errors
     /// The same as [`enter`](Self::enter), and [`EnterError::TimedOut`].
     pub async fn enter_within(&self, limit: Duration) -> Result<Inside, EnterError> {
-        if let Ok(entered) = tokio::time::timeout(limit, self.enter()).await {
-            return entered;
+        let deadline = Some(Deadline::after(limit));
+        let inner = &Deadline::bound(deadline, self.binding.client(), self.bind()).await?;
+        tokio::select! {
+            biased;
+            entered = self.enter_with(inner) => return entered,
+            _ = Deadline::passed(deadline) => {}
         }
-        let inner = &self.inner;
         // Waiters do not watch every arrival, and in an outage they see none.
         within(ALLOWANCE, inner.session.client(), inner.read_all()).await?;
         let mut here: Vec<String> = {
@@ -373,7 +419,7 @@ impl Inside {
 
     /// Resolves when the session has ended. The other members then count this member as having left.
     pub fn lost(&self) -> Lost {
-        self.period.lost()
+        self.period.lost_by_deadline()
     }
 
     /// Leaves the barrier, and waits until all other members have left or died.

@@ -1,5 +1,7 @@
 //! The error type of all recipes.
 
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use crate::{Fence, LossReason, SessionId};
@@ -163,6 +165,43 @@ pub enum Error {
         /// Name of the semaphore.
         name: String,
     },
+    /// The application's block or leader callback failed. [`downcast`](Self::downcast) returns the
+    /// original error.
+    #[error(transparent)]
+    Application(ApplicationError),
+}
+
+/// The error of a block or a leader callback. It has the message and the causes of the original.
+#[derive(Clone)]
+pub struct ApplicationError(Arc<anyhow::Error>);
+
+impl ApplicationError {
+    /// Returns the original error if it has the type `E`.
+    pub fn downcast_ref<E: fmt::Display + fmt::Debug + Send + Sync + 'static>(&self) -> Option<&E> {
+        self.0.downcast_ref()
+    }
+
+    pub(crate) fn chain(&self) -> anyhow::Chain<'_> {
+        self.0.chain()
+    }
+}
+
+impl fmt::Debug for ApplicationError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(&self.0, f)
+    }
+}
+
+impl fmt::Display for ApplicationError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.0, f)
+    }
+}
+
+impl std::error::Error for ApplicationError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        self.0.source()
+    }
 }
 
 impl From<shards::Invalid> for Error {
@@ -172,6 +211,48 @@ impl From<shards::Invalid> for Error {
 }
 
 impl Error {
+    /// Converts the error of an application's closure. Baton's own errors keep their variants.
+    pub(crate) fn of_application(error: anyhow::Error) -> Self {
+        // Not `anyhow::Error::downcast`, which would discard a context.
+        let outermost: &(dyn std::error::Error + 'static) = error.as_ref();
+        if let Some(own) = outermost.downcast_ref::<Self>() {
+            return own.clone();
+        }
+        match outermost.downcast_ref::<baton_client::Error>() {
+            Some(own) => own.clone().into(),
+            None => Self::Application(ApplicationError(Arc::new(error))),
+        }
+    }
+
+    /// Returns the application's own error, if a block or a leader callback failed with an `E`.
+    ///
+    /// ```
+    /// #[derive(Debug, thiserror::Error)]
+    /// enum AppError {
+    ///     #[error("out of stock")]
+    ///     OutOfStock,
+    ///     #[error(transparent)]
+    ///     Baton(baton_recipes::Error),
+    /// }
+    ///
+    /// // With this conversion, `?` passes an `AppError` through a block unchanged.
+    /// impl From<baton_recipes::Error> for AppError {
+    ///     fn from(error: baton_recipes::Error) -> Self {
+    ///         error.downcast().unwrap_or_else(Self::Baton)
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// Returns `self` if it is another error, or if a clone of it exists.
+    pub fn downcast<E: fmt::Display + fmt::Debug + Send + Sync + 'static>(self) -> Result<E, Self> {
+        let Self::Application(ApplicationError(shared)) = self else {
+            return Err(self);
+        };
+        let original = Arc::try_unwrap(shared).and_then(|it| it.downcast().map_err(Arc::new));
+        original.map_err(|shared| Self::Application(ApplicationError(shared)))
+    }
+
     /// Returns whether the request took effect. A failed lock request or campaign cleans up after itself, so only writes can have
     /// an unknown outcome.
     pub fn outcome(&self) -> Outcome {
@@ -179,7 +260,7 @@ impl Error {
             Self::Client(error) => error.outcome(),
             // Repeating the whole call would push duplicates.
             Self::PartlyPushed { .. } => Outcome::Unknown,
-            Self::PartlyApplied { .. } => Outcome::Unknown,
+            Self::PartlyApplied { .. } | Self::Application(_) => Outcome::Unknown,
             _ => Outcome::NotDone,
         }
     }

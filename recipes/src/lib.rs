@@ -66,6 +66,7 @@ mod error;
 mod fence;
 mod freshness;
 mod group;
+mod handle;
 mod hold;
 mod labels;
 mod latch;
@@ -93,7 +94,10 @@ mod transactions;
 mod wall_clock;
 mod writes;
 
-pub use baton_client::BootInstant;
+pub use anyhow;
+pub use baton_client as client;
+pub use baton_client::{BootInstant, Client, Compare, Delete, Get, Op, Outcome, Put, Txn};
+pub use bytes::Bytes;
 
 pub use barrier::Barrier;
 pub use cache::{Cache, Change, Changes, KeyChange, Snapshot};
@@ -106,7 +110,7 @@ pub use double_barrier::{DoubleBarrier, EnterError, Inside, Members};
 pub use election::{
     Candidate, Election, Leader, LeaderEvent, LeaderLatch, LeaderObserver, Leadership,
 };
-pub use error::Error;
+pub use error::{ApplicationError, Error};
 pub use fence::{Fence, Token};
 pub use group::{Group, GroupMembers, MemberEvent, Membership};
 pub use hold::{Acquire, Grant, Hold, Position};
@@ -115,7 +119,7 @@ pub use multi_lock::{MultiGuard, MultiLock};
 pub use mutex::{LockInfo, Mutex, MutexGuard, Waiter};
 pub use name::{Name, name};
 pub use presence::Listing;
-pub use queue::{ActiveJob, Handling, Settled, Stop, Verdict, Worker};
+pub use queue::{ActiveJob, Handling, JobHandler, Settled, Stop, Verdict, Worker};
 pub use queue::{BulkChange, JobInfo, JobPage, JobQuery, JobState, QueuePolicy, QueueStatus};
 pub use queue::{
     ClaimInfo, DeadJob, Failed, Job, JobId, NewJob, Pushed, Queue, QueueCounts, QueueInfo,
@@ -132,7 +136,7 @@ pub use service::{
     Status,
 };
 pub use session::{
-    LossReason, Lost, Session, SessionBuilder, SessionId, SessionManager, SessionState,
+    Baton, LossReason, Lost, Session, SessionBuilder, SessionId, SessionManager, SessionState,
 };
 pub use shards::{
     OwnershipState, Shard, ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardRouter,

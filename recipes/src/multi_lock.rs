@@ -6,7 +6,8 @@ use std::ops::Deref;
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
 
 use crate::hold::{Hold, Kind, resume_method};
-use crate::{Acquire, Error, Grant, Name, Session};
+use crate::session::Binding;
+use crate::{Acquire, Error, Grant, Name, Session, SessionManager};
 
 /// Several locks that are held together: all of them, or none. Cheap to clone.
 ///
@@ -14,16 +15,29 @@ use crate::{Acquire, Error, Grant, Name, Session};
 /// names. A session that holds one lock and then waits for another can still deadlock.
 #[derive(Clone, Debug)]
 pub struct MultiLock {
-    session: Session,
+    binding: Binding,
     names: Vec<Name>,
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the locks with these names, to be held together. An invalid name is reported by the first request.
     pub fn multi_lock<N: Into<Name>>(&self, names: impl IntoIterator<Item = N>) -> MultiLock {
+        Binding::from(self).multi_lock(names)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::multi_lock`], but the result ends with this session.
+    pub fn multi_lock<N: Into<Name>>(&self, names: impl IntoIterator<Item = N>) -> MultiLock {
+        Binding::from(self).multi_lock(names)
+    }
+}
+
+impl Binding {
+    fn multi_lock<N: Into<Name>>(self, names: impl IntoIterator<Item = N>) -> MultiLock {
         let names: BTreeSet<Name> = names.into_iter().map(Into::into).collect();
         MultiLock {
-            session: self.clone(),
+            binding: self,
             names: names.into_iter().collect(),
         }
     }
@@ -46,7 +60,7 @@ impl MultiLock {
     /// As [`Mutex::lock`](crate::Mutex::lock), and [`Error::Invalid`] for no names or more than
     /// [`MAX`](Self::MAX).
     pub fn lock(&self) -> Acquire<MultiGuard> {
-        Acquire::all(&self.session, self.names.clone(), Kind::MultiLock)
+        Acquire::all(self.binding.clone(), self.names.clone(), Kind::MultiLock)
     }
 
     /// Acquires all the locks with a single request if none has a holder or a waiter.

@@ -11,7 +11,8 @@ use bytes::Bytes;
 use crate::hold::{Hold, Kind, resume_method};
 use crate::labels::is_denied;
 use crate::response::revision;
-use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, Token};
+use crate::session::Binding;
+use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, SessionManager, Token};
 
 /// A fair lock, shared with every client that uses etcd's key layout. Cheap to clone.
 ///
@@ -20,16 +21,29 @@ use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, Token};
 /// when it resumes, so [fence](Grant::put) every write that matters.
 #[derive(Clone, Debug)]
 pub struct Mutex {
-    session: Session,
+    binding: Binding,
     name: Name,
     max_hold: Option<Duration>,
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the lock with this name. An invalid name is reported by the first request.
     pub fn mutex(&self, name: impl Into<Name>) -> Mutex {
+        Binding::from(self).mutex(name)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::mutex`], but the result ends with this session.
+    pub fn mutex(&self, name: impl Into<Name>) -> Mutex {
+        Binding::from(self).mutex(name)
+    }
+}
+
+impl Binding {
+    fn mutex(self, name: impl Into<Name>) -> Mutex {
         Mutex {
-            session: self.clone(),
+            binding: self,
             name: name.into(),
             max_hold: None,
         }
@@ -37,7 +51,7 @@ impl Session {
 }
 
 impl Mutex {
-    /// Sets the [maximum hold time](Acquire::max_hold) of every acquisition through this handle, including [`run`](Self::run).
+    /// Sets the [maximum hold time](Acquire::max_hold) of every acquisition through this handle, including [`with`](Self::with).
     #[must_use]
     pub fn max_hold(mut self, time: Duration) -> Self {
         self.max_hold = Some(time);
@@ -49,18 +63,19 @@ impl Mutex {
         &self.name
     }
 
-    /// Waits until this session holds the lock. If the server can't be reached, it keeps waiting for as long as the
-    /// session lives.
+    /// Waits for the lock. If the session expires during the wait, the lock of a
+    /// [handle](SessionManager) joins the queue again with the next session.
     ///
     /// Cancel safe: dropping the future, for example on a timeout, leaves no key behind.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ends or the key is removed during the wait; [`Error::TimedOut`];
-    /// [`Error::Deadlock`] if the wait closes a cycle of [`run`](Self::run) blocks;
-    /// [`Error::Invalid`] for an invalid name; [`Error::Client`] if the server rejects the request.
+    /// [`Error::Lost`] at a shutdown, or if the key is removed or an enclosing hold is lost during
+    /// the wait; [`Error::TimedOut`]; [`Error::Deadlock`] if the wait closes a cycle of
+    /// [`with`](Self::with) blocks; [`Error::Invalid`] for an invalid name; [`Error::Client`] if the
+    /// server rejects the request, or no session can be opened.
     /// No key is left behind in any of these cases.
     pub fn lock(&self) -> Acquire<MutexGuard> {
-        Acquire::new(&self.session, &self.name, Kind::Mutex).max_hold(self.max_hold)
+        Acquire::new(self.binding.clone(), &self.name, Kind::Mutex).max_hold(self.max_hold)
     }
 
     /// Acquires the lock if it has no holder and no waiter, with a single request that never waits
@@ -76,13 +91,23 @@ impl Mutex {
     }
 
     /// Waits for the lock, runs `body` while holding it, and releases it. If the lock is lost, `body` is dropped at
-    /// whatever point it has reached. For a timeout, use [`Acquire::run`].
+    /// whatever point it has reached. For a timeout, use [`Acquire::with`].
     ///
     /// You can drop the future at any time: that drops `body`, and releases the lock in the background.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the lock was lost before `body` had finished or the release finds it gone, and the same as
-    /// [`lock`](Self::lock). A release that could not be confirmed is not an error, because `body` has finished.
+    /// As [`Acquire::with`] and [`lock`](Self::lock).
+    pub async fn with<F, T>(&self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = anyhow::Result<T>>,
+    {
+        self.lock().with(body).await
+    }
+
+    /// Like [`with`](Self::with), but returns any output of `body` unchanged.
+    ///
+    /// # Errors
+    /// As [`Acquire::run`].
     pub async fn run<F, T>(&self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
     where
         F: Future<Output = T>,
@@ -98,7 +123,7 @@ impl Mutex {
     /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no response.
     pub async fn inspect(&self) -> Result<LockInfo, Error> {
         self.name.check()?;
-        LockInfo::read(self.session.client(), &self.name).await
+        LockInfo::read(self.binding.client(), &self.name).await
     }
 
     /// Asks the holder to release the lock. The request is advisory: see [`Grant::on_revocation`]. Returns the token of the
@@ -111,7 +136,7 @@ impl Mutex {
     /// ask.
     pub async fn request_release(&self, why: &str) -> Result<Option<Token>, Error> {
         self.name.check()?;
-        let client = self.session.client();
+        let client = self.binding.client();
         loop {
             let first = Get::prefix(self.name.prefix()).first_created();
             let Some(holder) = client.get(first).await?.kvs.pop() else {
@@ -143,7 +168,7 @@ impl Mutex {
     /// [`Error::NoSuchHold`] if no holder or waiter has this token, [`Error::Invalid`] for an invalid name, [`Error::Client`] if
     /// there is no response or the outcome is unknown.
     pub async fn force_release(&self, expect: Token) -> Result<i64, Error> {
-        LockInfo::force_release(self.session.client(), &self.name, expect).await
+        LockInfo::force_release(self.binding.client(), &self.name, expect).await
     }
 }
 

@@ -47,14 +47,53 @@ pub(crate) fn is_transient(error: &ClientError) -> bool {
     }
 }
 
-/// Whether work that ended with this error may succeed with a live session, once the cluster is reachable.
-pub(crate) fn is_outage(error: &Error) -> bool {
+/// Whether the error says that its session has expired, was suspended or was revoked.
+pub(crate) fn is_session_loss(error: &Error) -> bool {
     match error {
         Error::Lost(reason) => reason.is_unconfirmed() || *reason == LossReason::Revoked,
-        Error::Client(error) => {
-            is_transient(error) || error.refusal().is_some_and(|it| it.is_lease_not_found())
-        }
+        Error::Client(error) => error.refusal().is_some_and(|it| it.is_lease_not_found()),
         _ => false,
+    }
+}
+
+/// Whether work that ended with this error may succeed with a live session, once the cluster is reachable.
+pub(crate) fn is_outage(error: &Error) -> bool {
+    is_session_loss(error) || matches!(error, Error::Client(error) if is_transient(error))
+}
+
+/// Like [`is_outage`], but also examines the causes of an application's error.
+pub(crate) fn is_caused_by_outage(error: &Error) -> bool {
+    let is_cause = |cause: &(dyn std::error::Error + 'static)| {
+        cause.downcast_ref().is_some_and(is_caused_by_outage)
+            || cause.downcast_ref().is_some_and(is_transient)
+    };
+    match error {
+        Error::Application(error) => error.chain().any(is_cause),
+        Error::PartlyPushed { source, .. } | Error::PartlyApplied { source, .. } => {
+            is_caused_by_outage(source)
+        }
+        error => is_outage(error),
+    }
+}
+
+impl Error {
+    /// Whether the same call on a [handle](crate::Baton) may succeed later: the cluster was
+    /// unreachable, the session or the hold was lost, or the resource was busy or full. Check
+    /// [`outcome`](Self::outcome) before you retry a write.
+    ///
+    /// An [application's error](Self::Application) is transient if an outage of Baton caused it.
+    #[doc(alias = "is_retryable")]
+    pub fn is_transient(&self) -> bool {
+        match self {
+            Self::Lost(reason) => !matches!(reason, LossReason::Closed | LossReason::Released),
+            Self::TimedOut(_) | Self::Stale { .. } | Self::Full { .. } | Self::Contended { .. } => {
+                true
+            }
+            Self::PartlyPushed { source, .. } | Self::PartlyApplied { source, .. } => {
+                source.is_transient()
+            }
+            error => is_caused_by_outage(error),
+        }
     }
 }
 

@@ -12,28 +12,45 @@ use crate::deadline::Deadline;
 use crate::hold::Kind;
 use crate::name::check_segment;
 use crate::retry::is_transient;
-use crate::{Acquire, Error, Grant, MutexGuard, Name, Session};
+use crate::session::Binding;
+use crate::{Acquire, Error, Grant, MutexGuard, Name, Session, SessionManager};
 
 /// A one-time task, such as a migration. The first caller runs it; the other callers wait and receive its result.
 ///
 /// Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct RunOnce {
-    session: Session,
+    binding: Binding,
     name: String,
     timeout: Option<Duration>,
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the one-time task with this name.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn run_once(&self, name: impl Into<String>) -> Result<RunOnce, Error> {
+        Binding::from(self).run_once(name)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::run_once`], but the result ends with this session.
+    ///
+    /// # Errors
+    /// As [`SessionManager::run_once`].
+    pub fn run_once(&self, name: impl Into<String>) -> Result<RunOnce, Error> {
+        Binding::from(self).run_once(name)
+    }
+}
+
+impl Binding {
+    fn run_once(self, name: impl Into<String>) -> Result<RunOnce, Error> {
         let name = name.into();
         check_segment("task name", &name)?;
         Ok(RunOnce {
-            session: self.clone(),
+            binding: self,
             name,
             timeout: None,
         })
@@ -60,7 +77,7 @@ impl RunOnce {
     /// # Errors
     /// [`Error::Client`] if there is no response.
     pub async fn result(&self) -> Result<Option<Bytes>, Error> {
-        let client = self.session.client();
+        let client = self.binding.client();
         let found = client
             .get(Get::key(run_once::result_key(&self.name)))
             .await?
@@ -89,7 +106,7 @@ impl RunOnce {
     {
         let deadline = self.timeout.map(Deadline::after);
         if let Some(result) =
-            Deadline::bound(deadline, self.session.client(), self.result()).await?
+            Deadline::bound(deadline, self.binding.client(), self.result()).await?
         {
             return Ok(result);
         }
@@ -122,7 +139,7 @@ impl RunOnce {
     }
 
     fn acquire(&self) -> Acquire<MutexGuard> {
-        Acquire::new(&self.session, &self.lock(), Kind::Once)
+        Acquire::new(self.binding.clone(), &self.lock(), Kind::Once)
     }
 
     /// Runs `work` under the task's lock and stores its result.
@@ -139,14 +156,14 @@ impl RunOnce {
     {
         let _running = turn.begin_work()?;
         let completed = self.completed_during_wait(&turn);
-        if let Some(result) = Deadline::bound(deadline, self.session.client(), completed).await? {
+        if let Some(result) = Deadline::bound(deadline, self.binding.client(), completed).await? {
             return Ok(result);
         }
         let result = turn
             .enclose(Vec::new(), work(turn.grant().clone()))
             .await??;
         let result = Bytes::copy_from_slice(result.as_ref());
-        let session = self.session.shared();
+        let session = turn.session().shared();
         let key = run_once::result_key(&self.name);
         // Only the lock holder writes the result, so the put is safe to retry.
         let keep = || async {
@@ -183,7 +200,7 @@ impl RunOnce {
         lock: &Name,
         enqueued: i64,
     ) -> Result<Option<Bytes>, WatchError> {
-        let client = self.session.client();
+        let client = self.binding.client();
         let key = run_once::result_key(&self.name);
         // The result's key sorts after the wait queue.
         let (start, end) = (lock.prefix(), format!("{key}\0"));
@@ -220,7 +237,7 @@ impl RunOnce {
     /// See [`Error`]. If the outcome is unknown or the future was dropped early, retry the call.
     pub async fn forget(&self) -> Result<(), Error> {
         let result = Delete::key(run_once::result_key(&self.name));
-        self.session.client().delete(result).await?;
+        self.binding.client().delete(result).await?;
         Ok(())
     }
 }

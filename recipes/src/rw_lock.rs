@@ -7,7 +7,8 @@ use baton_recipes_core::wait_queue::{keys, txn};
 
 use crate::hold::{Entry, Hold, Kind, resume_method};
 use crate::mutex::LockInfo;
-use crate::{Acquire, Error, Grant, Name, Session};
+use crate::session::Binding;
+use crate::{Acquire, Error, Grant, Name, Session, SessionManager};
 
 /// A fair read-write lock: one writer, or any number of readers. Cheap to clone.
 ///
@@ -17,15 +18,28 @@ use crate::{Acquire, Error, Grant, Name, Session};
 /// lock deadlocks with itself. Use [`ReadGuard::try_upgrade`].
 #[derive(Clone, Debug)]
 pub struct RwLock {
-    session: Session,
+    binding: Binding,
     name: Name,
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the read-write lock with this name. An invalid name is reported by the first request.
     pub fn rw_lock(&self, name: impl Into<Name>) -> RwLock {
+        Binding::from(self).rw_lock(name)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::rw_lock`], but the result ends with this session.
+    pub fn rw_lock(&self, name: impl Into<Name>) -> RwLock {
+        Binding::from(self).rw_lock(name)
+    }
+}
+
+impl Binding {
+    fn rw_lock(self, name: impl Into<Name>) -> RwLock {
         RwLock {
-            session: self.clone(),
+            binding: self,
             name: name.into(),
         }
     }
@@ -44,7 +58,7 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn read(&self) -> Acquire<ReadGuard> {
-        Acquire::new(&self.session, &self.name, Kind::Read)
+        Acquire::new(self.binding.clone(), &self.name, Kind::Read)
     }
 
     /// Acquires the exclusive lock, waiting for all earlier readers and writers.
@@ -54,7 +68,7 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::lock`](crate::Mutex::lock).
     pub fn write(&self) -> Acquire<WriteGuard> {
-        Acquire::new(&self.session, &self.name, Kind::Write)
+        Acquire::new(self.binding.clone(), &self.name, Kind::Write)
     }
 
     /// Acquires a shared lock if no writer holds or waits.
@@ -84,7 +98,7 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::inspect`](crate::Mutex::inspect).
     pub async fn inspect(&self) -> Result<LockInfo, Error> {
-        LockInfo::read(self.session.client(), &self.name).await
+        LockInfo::read(self.binding.client(), &self.name).await
     }
 }
 

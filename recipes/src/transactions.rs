@@ -15,7 +15,8 @@ use parking_lot::Mutex as Lock;
 
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::response::revision;
-use crate::{Error, Session};
+use crate::session::Binding;
+use crate::{Error, Session, SessionManager};
 
 /// Initial upper bound of the jittered backoff between attempts. The bound doubles after each attempt.
 const PAUSE_FIRST: Duration = Duration::from_millis(2);
@@ -23,10 +24,10 @@ const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// A runner of optimistic read-modify-write transactions. See [`run`](Self::run).
 ///
-/// Cheap to clone. Reuse one runner for all transactions of a session.
+/// Cheap to clone. Reuse one runner for all transactions.
 #[derive(Clone)]
 pub struct Transactions {
-    session: Session,
+    binding: Binding,
     lanes: Arc<Lanes>,
     tries: u32,
 }
@@ -34,17 +35,30 @@ pub struct Transactions {
 impl std::fmt::Debug for Transactions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Transactions")
-            .field("session", &self.session)
+            .field("session", &self.binding)
             .field("tries", &self.tries)
             .finish_non_exhaustive()
     }
 }
 
-impl Session {
+impl SessionManager {
     /// Returns a runner of optimistic read-modify-write transactions.
     pub fn transactions(&self) -> Transactions {
+        Binding::from(self).transactions()
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::transactions`], but the result ends with this session.
+    pub fn transactions(&self) -> Transactions {
+        Binding::from(self).transactions()
+    }
+}
+
+impl Binding {
+    fn transactions(self) -> Transactions {
         Transactions {
-            session: self.clone(),
+            binding: self,
             lanes: Arc::default(),
             tries: 50,
         }
@@ -68,8 +82,8 @@ impl Transactions {
     /// If the future is dropped during the commit, the outcome is unknown.
     ///
     /// ```no_run
-    /// # async fn example(session: baton_recipes::Session) -> Result<(), baton_recipes::Error> {
-    /// let transactions = session.transactions();
+    /// # async fn example(baton: baton_recipes::Baton) -> Result<(), baton_recipes::Error> {
+    /// let transactions = baton.transactions();
     /// let count = transactions.run(|txn| async move {
     ///     let count = txn.get("visits").await?;
     ///     let count = count.and_then(|it| std::str::from_utf8(&it).ok()?.parse().ok()).unwrap_or(0);
@@ -92,7 +106,7 @@ impl Transactions {
     {
         let mut longest = PAUSE_FIRST;
         for _ in 0..self.tries {
-            let transaction = Transaction::new(self.session.client());
+            let transaction = Transaction::new(self.binding.client());
             let result = work(transaction.clone()).await;
             let steps = std::mem::take(&mut *transaction.steps.lock());
             if !steps.is_outdated {
@@ -128,7 +142,8 @@ impl Transactions {
                 None => Op::from(Delete::key(key)),
             });
         }
-        let done = self.lanes.run(self.session.shared(), txn, false).await?;
+        let session = self.binding.session().await?;
+        let done = self.lanes.run(session.shared(), txn, false).await?;
         Ok(matches!(done, TxnOutcome::Done(_)))
     }
 }

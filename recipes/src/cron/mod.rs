@@ -22,8 +22,9 @@ pub use self::notice::CronNotice;
 pub use self::schedule::{Missed, Schedule};
 use crate::labels::Labels;
 use crate::response::reads;
+use crate::session::{Binding, Shared};
 use crate::wall_clock::{now, system_time};
-use crate::{Error, Grant, Mutex, MutexGuard, Name, Session, Waiter};
+use crate::{Error, Grant, MutexGuard, Name, Session, SessionManager, Waiter};
 
 /// Bounds each sleep, because the wall clock can jump.
 const SLEEP_MAX: Duration = Duration::from_secs(30);
@@ -36,12 +37,12 @@ const REASON_MAX: usize = 1000;
 
 /// A singleton cron job: each scheduled run starts in only one of the processes that wait for it.
 ///
-/// Runs start at most once: a run is not restarted if its process dies. A run holds the [lock](Mutex) with the same name, so runs
+/// Runs start at most once: a run is not restarted if its process dies. A run holds the [lock](crate::Mutex) with the same name, so runs
 /// do not overlap, and any client can inspect that lock to find the running process, or hold it to block runs.
 #[derive(Clone)]
 pub struct Cron {
-    mutex: Mutex,
-    session: Session,
+    name: Name,
+    binding: Binding,
     schedule: Schedule,
     missed: Missed,
     notices: Arc<parking_lot::Mutex<Notices>>,
@@ -58,20 +59,33 @@ struct Notices {
 impl fmt::Debug for Cron {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cron")
-            .field("name", self.mutex.name())
+            .field("name", &self.name)
             .field("schedule", &self.schedule.0.text())
             .field("missed", &self.missed)
             .finish_non_exhaustive()
     }
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the cron job with this name and schedule. All processes must use the same schedule. The job's history starts when
     /// the first process waits for it: earlier occurrences do not count as missed.
     pub fn cron(&self, name: impl Into<Name>, schedule: Schedule) -> Cron {
+        Binding::from(self).cron(name, schedule)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::cron`], but the result ends with this session.
+    pub fn cron(&self, name: impl Into<Name>, schedule: Schedule) -> Cron {
+        Binding::from(self).cron(name, schedule)
+    }
+}
+
+impl Binding {
+    fn cron(self, name: impl Into<Name>, schedule: Schedule) -> Cron {
         Cron {
-            mutex: self.mutex(name),
-            session: self.clone(),
+            name: name.into(),
+            binding: self,
             schedule,
             missed: Missed::default(),
             notices: Arc::default(),
@@ -98,28 +112,36 @@ impl Cron {
     }
 
     /// Waits until a run is due and this process has claimed it. Do the work, then [finish](CronRun::finish) the run.
+    /// The job of a [handle](SessionManager) waits through any outage.
     ///
     /// The future can be dropped at any time. If it is dropped while it records the start of a run, that run may be skipped.
     ///
     /// # Errors
-    /// The same as [`Mutex::lock`]; an invalid name or a missing permission fails at once, even if no run is due.
+    /// The same as [`Mutex::lock`](crate::Mutex::lock); an invalid name or a missing permission fails at once, even if no run is due.
     /// [`Error::Invalid`] if the schedule matches no future time. After an error with an unknown outcome, the run that was due
     /// may be skipped by all processes.
     pub async fn next(&self) -> Result<CronRun, Error> {
-        self.may_record.get_or_try_init(|| self.register()).await?;
+        self.binding.persist(|session| self.next_in(session)).await
+    }
+
+    async fn next_in(&self, session: Session) -> Result<CronRun, Error> {
+        let (mutex, session) = (session.mutex(self.name.clone()), &**session.shared());
+        self.may_record
+            .get_or_try_init(|| self.register(session))
+            .await?;
         loop {
-            let (next, is_due) = self.next_run().await?;
+            let (next, is_due) = self.next_run(session).await?;
             if !is_due {
-                self.sleep_until(next).await?;
+                Self::sleep_until(session, next).await?;
                 continue;
             }
             let guard = tokio::select! {
                 biased;
-                guard = self.mutex.lock().into_future() => guard?,
-                error = self.report_holders() => return Err(error),
+                guard = mutex.lock().into_future() => guard?,
+                error = self.report_holders(session) => return Err(error),
             };
             // Another process may have started the run during the wait for the lock.
-            let (time, true) = self.next_run().await? else {
+            let (time, true) = self.next_run(session).await? else {
                 guard.release().await?;
                 continue;
             };
@@ -139,7 +161,7 @@ impl Cron {
     }
 
     fn name(&self) -> &str {
-        self.mutex.name().as_str()
+        self.name.as_str()
     }
 
     fn key(&self) -> Bytes {
@@ -147,20 +169,18 @@ impl Cron {
     }
 
     /// Checks that the job can run, and records its schedule. Returns whether the user may write the record.
-    async fn register(&self) -> Result<bool, Error> {
-        self.mutex.name().check()?;
-        let request = cron::check_permissions(self.name(), self.session.id().lease());
+    async fn register(&self, session: &Shared) -> Result<bool, Error> {
+        self.name.check()?;
+        let request = cron::check_permissions(self.name(), session.id.lease());
         // A full store may have room by the time of the first run.
-        if let Err(error) = self
-            .session
-            .shared()
+        if let Err(error) = session
             .retry_txn("check permissions", &Txn { request })
             .await
             && is_denied(&error)
         {
             return Err(error);
         }
-        let started = self.started().await?;
+        let started = self.started(session).await?;
         if let Some(holder) = self
             .holder()
             .await
@@ -173,7 +193,7 @@ impl Cron {
     }
 
     async fn record_schedule(&self, started: u64) -> Result<(), Error> {
-        let (client, key) = (self.session.client(), cron::record_key(self.name()));
+        let (client, key) = (self.binding.client(), cron::record_key(self.name()));
         let stored = client
             .get(Get::key(&key))
             .await?
@@ -196,14 +216,14 @@ impl Cron {
     /// Reads the results of earlier runs. Best effort, like the record.
     async fn tally(&self) -> Tally {
         let record = Get::key(cron::record_key(self.name()));
-        let read = timeout(RECORD_TIMEOUT, self.session.client().get(record)).await;
+        let read = timeout(RECORD_TIMEOUT, self.binding.client().get(record)).await;
         let stored = read.ok().and_then(|read| read.ok()?.kvs.pop());
         Record::decode(&stored.unwrap_or_default().value).tally
     }
 
     /// Returns the scheduled time of the next run, and whether it is due.
-    async fn next_run(&self) -> Result<(u64, bool), Error> {
-        let (timetable, mut last) = (&self.schedule.0, self.started().await?);
+    async fn next_run(&self, session: &Shared) -> Result<(u64, bool), Error> {
+        let (timetable, mut last) = (&self.schedule.0, self.started(session).await?);
         let now = now().as_secs();
         if let Some(problem) = cron::ahead_of_clock(last, now) {
             let key = String::from_utf8_lossy(&self.key()).into_owned();
@@ -225,16 +245,15 @@ impl Cron {
     }
 
     /// Returns the scheduled time of the last run that started or, before the first run, the time when the job was initialized.
-    async fn started(&self) -> Result<u64, Error> {
-        let shared = self.session.shared();
+    async fn started(&self, session: &Shared) -> Result<u64, Error> {
         let key = self.key();
         let txn = Txn {
             request: cron::initialize(&key, now().as_secs()),
         };
-        let read = || shared.client.get(Get::key(&key));
-        let mut found = shared.retry("read last run time", read).await?.kvs;
+        let read = || session.client.get(Get::key(&key));
+        let mut found = session.retry("read last run time", read).await?.kvs;
         if found.is_empty() {
-            let response = shared.retry_txn("initialize schedule", &txn).await?;
+            let response = session.retry_txn("initialize schedule", &txn).await?;
             found = (0..2)
                 .flat_map(|index| pairs(&response, index).to_vec())
                 .collect();
@@ -248,19 +267,19 @@ impl Cron {
     }
 
     /// Reports who holds the lock, for as long as it is polled.
-    async fn report_holders(&self) -> Error {
+    async fn report_holders(&self, session: &Shared) -> Error {
         let mut pause = BLOCKED_AFTER;
         loop {
             sleep(pause).await;
             pause = (pause * 2).min(SLEEP_MAX);
             // If another process has started the run, nothing is held up until the next one is due.
-            let next = match self.started().await {
+            let next = match self.started(session).await {
                 Ok(started) => self.schedule.0.after(started),
                 Err(error) => return error,
             };
             if next.is_some_and(|next| next <= now().as_secs())
                 && let Some(holder) = self.holder().await
-                && holder.session != Some(self.session.id())
+                && holder.session != Some(session.id)
             {
                 self.notify(CronNotice::Blocked(holder));
             }
@@ -268,15 +287,15 @@ impl Cron {
     }
 
     async fn holder(&self) -> Option<Waiter> {
-        let first = Get::prefix(self.mutex.name().prefix()).first_created();
-        let (response, labels) = Labels::read_with(self.session.client(), Txn::new().then(first))
+        let first = Get::prefix(self.name.prefix()).first_created();
+        let (response, labels) = Labels::read_with(self.binding.client(), Txn::new().then(first))
             .await
             .ok()?;
         let found = reads(response).next()?.pop()?;
         let label = labels.label(found.lease);
         Some(Waiter {
             label,
-            ..Waiter::of(self.mutex.name(), found).ok()?
+            ..Waiter::of(&self.name, found).ok()?
         })
     }
 
@@ -291,12 +310,12 @@ impl Cron {
         }
     }
 
-    async fn sleep_until(&self, time: u64) -> Result<(), Error> {
+    async fn sleep_until(session: &Shared, time: u64) -> Result<(), Error> {
         let left = Duration::from_secs(time).saturating_sub(now());
         tokio::select! {
             biased;
-            reason = self.session.shared().lost() => Err(Error::Lost(reason)),
-            () = self.session.shared().shutdown.closing() => Err(Error::Lost(crate::LossReason::Closed)),
+            reason = session.lost() => Err(Error::Lost(reason)),
+            () = session.shutdown.closing() => Err(Error::Lost(crate::LossReason::Closed)),
             () = sleep(left.min(SLEEP_MAX)) => Ok(()),
         }
     }
@@ -306,7 +325,7 @@ fn is_denied(error: &Error) -> bool {
     matches!(error, Error::Client(error) if error.refusal().is_some_and(Refusal::is_permission_denied))
 }
 
-/// A run that this process has claimed. It holds the [lock](Mutex) with the job's name: [`lost`](Grant::lost) resolves when the
+/// A run that this process has claimed. It holds the [lock](crate::Mutex) with the job's name: [`lost`](Grant::lost) resolves when the
 /// work must stop, and [`put`](Grant::put) writes only while the run holds the lock. Dropping it ends the run in the background,
 /// with an unknown result.
 #[derive(Debug)]

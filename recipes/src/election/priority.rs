@@ -1,5 +1,7 @@
 //! Campaigning with a priority, and leadership handover. The rules are in [`baton_recipes_core::wait_queue::election`].
 
+use std::sync::Arc;
+
 use baton_client::pb::range_request::{SortOrder, SortTarget};
 use baton_client::{Compare, Get, Txn, Watch, WatchError};
 use baton_recipes_core::wait_queue::{Position, election, if_free, keys, status};
@@ -37,35 +39,26 @@ impl Acquire<Leadership> {
     /// Campaigns [with a priority](Election::campaign_with_priority). Such a candidate has no
     /// position, so [`on_enqueued`](Self::on_enqueued) is not called.
     pub fn priority(self, priority: u16) -> Self {
-        self.by(Box::new(
-            move |Request {
-                      session,
-                      name,
-                      value,
-                      max_hold,
-                      deadline,
-                      is_try,
-                  }| {
-                let election = Election {
-                    session,
-                    name,
-                    max_hold,
-                };
-                Box::pin(async move {
-                    match is_try {
-                        true => election.try_with_priority(&value, priority).await,
-                        false => election
-                            .wait_with_priority(&value, priority, deadline)
-                            .await
-                            .map(Some),
-                    }
-                })
-            },
-        ))
+        self.by(Arc::new(move |request| {
+            Box::pin(async move {
+                let campaign = Campaign { request, priority };
+                match campaign.request.is_try {
+                    true => campaign.try_lead().await,
+                    false => campaign.wait().await.map(Some),
+                }
+            })
+        }))
     }
 }
 
 impl Election {
+    /// Gives every campaign through this handle a [priority](Self::campaign_with_priority).
+    #[must_use]
+    pub fn priority(mut self, priority: u16) -> Self {
+        self.priority = Some(priority);
+        self
+    }
+
     /// Joins the election with a priority and waits until this candidate leads. Priority 0 goes first and 65535 last, in FIFO
     /// order within a priority. Candidates [without a priority](Self::campaign) go before all of these. Observers see `value`.
     ///
@@ -84,26 +77,68 @@ impl Election {
         self.campaign(value).priority(priority).await
     }
 
-    /// Leads if there is no leader and no candidate with at least this priority.
-    async fn try_with_priority(&self, value: &[u8], priority: u16) -> Result<Option<Hold>, Error> {
-        let position = Position::candidate(self.name.as_str(), priority, self.session.id().lease());
-        let is_best = if_free(&position)
-            .into_iter()
-            .map(|compare| Compare { compare });
-        self.campaign(value)
-            .attempt(Entry::If(is_best.collect()))
+    /// Returns the candidates with a priority, in the order in which they will lead.
+    ///
+    /// Cancel safe: this only reads.
+    ///
+    /// # Errors
+    /// As [`leader`](Self::leader).
+    pub async fn successors(&self) -> Result<Vec<Candidate>, Error> {
+        self.name().check()?;
+        let txn = Txn::new().then(get_candidates(self.name.as_str()));
+        let (response, labels) = Labels::read_with(self.binding.client(), txn).await?;
+        let waiting = status::succession(reads(response).next().unwrap_or_default());
+        let waiting = waiting.into_iter().map(|(priority, pair)| Candidate {
+            session: SessionId::from_lease(pair.lease),
+            priority,
+            label: labels.label(pair.lease),
+            value: pair.value,
+        });
+        Ok(waiting.collect())
+    }
+}
+
+/// One campaign with a priority, in one session.
+struct Campaign {
+    request: Request,
+    priority: u16,
+}
+
+impl Campaign {
+    async fn lead_if(&self, conditions: Vec<Compare>) -> Result<Option<Hold>, Error> {
+        let Request {
+            session,
+            name,
+            value,
+            max_hold,
+            ..
+        } = &self.request;
+        let acquire = Acquire::<Hold>::new(session, name, Kind::Election);
+        let acquire = acquire.value(value).max_hold(*max_hold);
+        acquire
+            .attempt(session.clone(), Entry::If(conditions))
             .await
     }
 
-    async fn wait_with_priority(
-        &self,
-        value: &[u8],
-        priority: u16,
-        deadline: Option<Deadline>,
-    ) -> Result<Hold, Error> {
-        let kind = Kind::Candidate { priority };
-        let candidacy = Acquire::<Hold>::new(&self.session, self.name(), kind);
-        let mut candidacy = candidacy.value(value).await?;
+    /// Leads if there is no leader and no candidate with at least this priority.
+    async fn try_lead(&self) -> Result<Option<Hold>, Error> {
+        let position = Position::candidate(
+            self.request.name.as_str(),
+            self.priority,
+            self.request.session.id().lease(),
+        );
+        let is_best = if_free(&position)
+            .into_iter()
+            .map(|compare| Compare { compare });
+        self.lead_if(is_best.collect()).await
+    }
+
+    async fn wait(&self) -> Result<Hold, Error> {
+        let kind = Kind::Candidate {
+            priority: self.priority,
+        };
+        let candidacy = Acquire::<Hold>::new(&self.request.session, &self.request.name, kind);
+        let mut candidacy = candidacy.value(&self.request.value).await?;
         let fence = candidacy.grant.fence().clone();
         // The candidacy is a position in a queue, which a suspension does not cost.
         let lost = async {
@@ -116,31 +151,27 @@ impl Election {
         };
         let led = tokio::select! {
             biased;
-            led = self.lead_in_turn(value, &fence, deadline) => led,
+            led = self.lead_in_turn(&fence) => led,
             error = lost => return Err(error),
-            error = foreign_keys::until_collision(self.session.shared(), self.name()) => return Err(error),
+            error = foreign_keys::until_collision(self.request.session.shared(), &self.request.name) => return Err(error),
         };
         // A wait in an outage also reaches its timeout, so the cluster must have responded since.
         if let Err(Error::TimedOut(_)) = led {
-            self.session.shared().live().await?;
+            self.request.session.shared().live().await?;
             candidacy.release().await?;
         }
         let leadership = led?;
         // The leader need not wait for its candidacy to be deleted.
-        self.session.shared().spawn(async move {
+        self.request.session.shared().spawn(async move {
             let _ = candidacy.release().await;
         });
         Ok(leadership)
     }
 
-    async fn lead_in_turn(
-        &self,
-        value: &[u8],
-        candidacy: &Fence,
-        deadline: Option<Deadline>,
-    ) -> Result<Hold, Error> {
+    async fn lead_in_turn(&self, candidacy: &Fence) -> Result<Hold, Error> {
         let key = Bytes::from(candidacy.key.clone());
-        let is_best = election::if_best(self.name.as_str(), &key, candidacy.token.revision());
+        let is_best =
+            election::if_best(self.request.name.as_str(), &key, candidacy.token.revision());
         let is_best: Vec<_> = is_best
             .into_iter()
             .map(|compare| Compare { compare })
@@ -148,8 +179,7 @@ impl Election {
         let mut backoff = Backoff::new();
         loop {
             // After a handover, this finds and resumes the leader's key.
-            let attempt = self.campaign(value).attempt(Entry::If(is_best.clone()));
-            match attempt.await {
+            match self.lead_if(is_best.clone()).await {
                 Ok(Some(hold)) => return Ok(hold),
                 Ok(None) => {}
                 // An outage must not cost the candidacy.
@@ -158,14 +188,14 @@ impl Election {
             }
             let waited = tokio::select! {
                 biased;
-                error = Deadline::passed(deadline) => return Err(error),
+                error = Deadline::passed(self.request.deadline) => return Err(error),
                 waited = self.wait_for_blocker(candidacy) => waited,
             };
             match waited {
                 Ok(true) => backoff = Backoff::new(),
                 Ok(false) => backoff.pause().await,
                 Err(error) if is_transient_watch(&error) => {
-                    tracing::debug!(name = %self.name(), "reading the leader again: {error}");
+                    tracing::debug!(name = %self.request.name, "reading the leader again: {error}");
                     backoff.pause().await;
                 }
                 Err(error) => return Err(watch_failure(error).into()),
@@ -175,13 +205,13 @@ impl Election {
 
     /// Waits until the candidate's blocker is deleted or the leader hands over to it. Returns false if there is no blocker.
     async fn wait_for_blocker(&self, candidacy: &Fence) -> Result<bool, WatchError> {
-        let client = self.session.client();
-        let own = self.name.waiter(self.session.id());
-        let all = get_candidates(self.name.as_str()).request.key;
+        let client = self.request.session.client();
+        let own = self.request.name.waiter(self.request.session.id());
+        let all = get_candidates(self.request.name.as_str()).request.key;
         let (start, end) = election::same_priority(candidacy.key.as_bytes());
         let better = Get::range(all, &start).sort(SortTarget::Key, SortOrder::Descend);
         let older = Get::range(start, end).max_create_revision(candidacy.token.revision() - 1);
-        let queue = Get::prefix(self.name.prefix()).last_created();
+        let queue = Get::prefix(self.request.name.prefix()).last_created();
         let txn = Txn::new()
             .then(Get::key(&own).keys_only())
             .then(better.limit(1).keys_only())
@@ -212,26 +242,6 @@ impl Election {
                 return Ok(true);
             }
         }
-    }
-
-    /// Returns the candidates with a priority, in the order in which they will lead.
-    ///
-    /// Cancel safe: this only reads.
-    ///
-    /// # Errors
-    /// As [`leader`](Self::leader).
-    pub async fn successors(&self) -> Result<Vec<Candidate>, Error> {
-        self.name().check()?;
-        let txn = Txn::new().then(get_candidates(self.name.as_str()));
-        let (response, labels) = Labels::read_with(self.session.client(), txn).await?;
-        let waiting = status::succession(reads(response).next().unwrap_or_default());
-        let waiting = waiting.into_iter().map(|(priority, pair)| Candidate {
-            session: SessionId::from_lease(pair.lease),
-            priority,
-            label: labels.label(pair.lease),
-            value: pair.value,
-        });
-        Ok(waiting.collect())
     }
 }
 

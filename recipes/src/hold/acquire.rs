@@ -2,11 +2,13 @@
 
 use std::marker::PhantomData;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::BootInstant;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::Span;
@@ -18,7 +20,7 @@ use super::owner::Hold;
 use super::reservation::Reservation;
 use super::waiter::Entry;
 use crate::deadline::{Deadline, within};
-use crate::session::Enclosing;
+use crate::session::{Binding, Enclosing};
 use crate::telemetry::Stage;
 use crate::{Error, LossReason, Name, Session};
 
@@ -30,7 +32,7 @@ use crate::{Error, LossReason, Name, Session};
 /// Cancel safe: dropping it, for example on a timeout, leaves no key behind. The cleanup runs in the background.
 #[must_use = "does nothing unless awaited"]
 pub struct Acquire<G> {
-    session: Session,
+    binding: Binding,
     /// Sorted, without duplicates.
     names: Vec<Name>,
     kind: Kind,
@@ -39,7 +41,8 @@ pub struct Acquire<G> {
     /// The end of the timeout, once that has started.
     deadline: Option<Deadline>,
     max_hold: Option<Duration>,
-    on_enqueued: Option<OnEnqueued>,
+    /// Shared with the attempts in later sessions.
+    on_enqueued: Option<Arc<Mutex<Option<OnEnqueued>>>>,
     over: Option<oneshot::Sender<()>>,
     /// Replaces the single attempt.
     procedure: Option<Procedure>,
@@ -56,7 +59,8 @@ pub(crate) struct Request {
     pub(crate) is_try: bool,
 }
 
-type Procedure = Box<dyn FnOnce(Request) -> BoxFuture<'static, Result<Option<Hold>, Error>> + Send>;
+type Procedure =
+    Arc<dyn Fn(Request) -> BoxFuture<'static, Result<Option<Hold>, Error>> + Send + Sync>;
 
 impl<G> std::fmt::Debug for Acquire<G> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -68,14 +72,14 @@ impl<G> std::fmt::Debug for Acquire<G> {
 }
 
 impl<G> Acquire<G> {
-    pub(crate) fn new(session: &Session, name: &Name, kind: Kind) -> Self {
-        Self::all(session, vec![name.clone()], kind)
+    pub(crate) fn new(binding: impl Into<Binding>, name: &Name, kind: Kind) -> Self {
+        Self::all(binding, vec![name.clone()], kind)
     }
 
     /// Requests all of `names` together. They must be sorted and free of duplicates.
-    pub(crate) fn all(session: &Session, names: Vec<Name>, kind: Kind) -> Self {
+    pub(crate) fn all(binding: impl Into<Binding>, names: Vec<Name>, kind: Kind) -> Self {
         Self {
-            session: session.clone(),
+            binding: binding.into(),
             names,
             kind,
             value: Bytes::new(),
@@ -91,15 +95,14 @@ impl<G> Acquire<G> {
 
     /// Stops waiting after this time, with [`Error::TimedOut`]. A timeout of zero tries once.
     ///
-    /// Requests get 1 s more, so a short timeout still acquires a free lock. If the cluster has not
+    /// The timeout includes opening a session. Requests get 1 s more, so a short timeout still acquires a free lock. If the cluster has not
     /// responded by then, the error is [`baton_client::Error::Unavailable`] instead.
     pub fn timeout(mut self, timeout: Duration) -> Self {
         (self.timeout, self.deadline) = (Some(timeout), None);
         self
     }
 
-    /// Like [`timeout`](Self::timeout), for a point in time that earlier steps can share, such as
-    /// [opening the session](crate::SessionManager::session_by).
+    /// Like [`timeout`](Self::timeout), for a point in time that several steps can share.
     pub fn deadline(self, deadline: impl Into<Instant>) -> Self {
         self.until(Some(Deadline::at(deadline.into())))
     }
@@ -125,7 +128,7 @@ impl<G> Acquire<G> {
 
     /// Calls this function after joining the server's queue, before waiting. Costs one read unless the request acquires at once.
     pub fn on_enqueued(mut self, callback: impl FnOnce(Position) + Send + 'static) -> Self {
-        self.on_enqueued = Some(Box::new(callback));
+        self.on_enqueued = Some(Arc::new(Mutex::new(Some(Box::new(callback)))));
         self
     }
 
@@ -156,10 +159,11 @@ impl<G> Acquire<G> {
     /// only the wait. If the hold is lost, `body` is dropped at whatever point it has reached.
     ///
     /// ```no_run
-    /// # async fn example(session: baton_recipes::Session) -> Result<(), baton_recipes::Error> {
-    /// let permit = session.semaphore("exports", 4)?.acquire();
+    /// # async fn example(baton: baton_recipes::Baton) -> Result<(), baton_recipes::Error> {
+    /// let permit = baton.semaphore("exports", 4)?.acquire();
     /// let permit = permit.timeout(std::time::Duration::from_secs(5));
-    /// permit.run(async |grant| println!("exporting with token {}", grant.token())).await
+    /// let report = permit.with(async |_| Ok(std::fs::read_to_string("report.csv")?)).await?;
+    /// # Ok(())
     /// # }
     /// ```
     ///
@@ -169,6 +173,20 @@ impl<G> Acquire<G> {
     /// [`Error::Lost`] if the hold was lost before `body` had finished or the release finds it
     /// gone, and the errors of the acquisition. A release that could not be confirmed is not an
     /// error, because `body` has finished.
+    ///
+    /// If `body` fails with an [`Error`], that error is returned. Any other error of `body` is
+    /// returned as [`Error::Application`].
+    pub async fn with<F, T>(self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = anyhow::Result<T>>,
+    {
+        self.run(body).await?.map_err(Error::of_application)
+    }
+
+    /// Like [`with`](Self::with), but returns any output of `body` unchanged.
+    ///
+    /// # Errors
+    /// As [`with`](Self::with), except for the errors of `body`.
     pub async fn run<F, T>(self, body: impl FnOnce(Grant) -> F) -> Result<T, Error>
     where
         F: Future<Output = T>,
@@ -222,28 +240,55 @@ impl<G> Acquire<G> {
 
     async fn hold_in_time(mut self, entry: Entry) -> Result<Option<Hold>, Error> {
         self.deadline = self.deadline.or_else(|| self.timeout.map(Deadline::after));
-        let (shared, deadline) = (self.session.shared().clone(), self.deadline);
-        if let Some(reason) = shared.lost().now() {
-            return Err(Error::Lost(reason));
-        }
+        let (binding, deadline) = (self.binding.clone(), self.deadline);
         let is_try = entry != Entry::Wait;
-        if !is_try && deadline.is_none() {
-            Enclosing::current().check_deadlock(shared.id, &self.names)?;
-        }
-        let is_candidate = self.is_candidate();
-        let hold = Box::pin(shared.acquire(is_candidate, self.attempt(entry)));
-        let client = &shared.client;
+        let hold = move |session| self.fork().hold_in(session, entry.clone());
+        let hold = Box::pin(binding.rejoin(hold));
+        let client = binding.client();
         match is_try && deadline.is_none() {
             true => within(client.request_timeout(), client, hold).await,
             false => Deadline::bound(deadline, client, hold).await,
         }
     }
 
+    /// Returns a copy for the attempt in one session.
+    fn fork(&mut self) -> Acquire<Hold> {
+        Acquire {
+            binding: self.binding.clone(),
+            names: self.names.clone(),
+            kind: self.kind,
+            value: self.value.clone(),
+            timeout: self.timeout,
+            deadline: self.deadline,
+            max_hold: self.max_hold,
+            on_enqueued: self.on_enqueued.clone(),
+            over: self.over.take(),
+            procedure: self.procedure.clone(),
+            guard: PhantomData,
+        }
+    }
+
+    async fn hold_in(self, session: Session, entry: Entry) -> Result<Option<Hold>, Error> {
+        let shared = session.shared().clone();
+        if let Some(reason) = shared.lost().now() {
+            return Err(Error::Lost(reason));
+        }
+        if entry == Entry::Wait && self.deadline.is_none() {
+            Enclosing::current().check_deadlock(shared.id, &self.names)?;
+        }
+        let is_candidate = self.is_candidate();
+        Box::pin(shared.acquire(is_candidate, self.attempt(session, entry))).await
+    }
+
     /// Like [`hold_if`](Self::hold_if), as one step of a [procedure](Self::by).
-    pub(crate) async fn attempt(self, entry: Entry) -> Result<Option<Hold>, Error> {
+    pub(crate) async fn attempt(
+        self,
+        session: Session,
+        entry: Entry,
+    ) -> Result<Option<Hold>, Error> {
         if let Some(procedure) = self.procedure {
             let request = Request {
-                session: self.session,
+                session,
                 name: self.names[0].clone(),
                 value: self.value,
                 max_hold: self.max_hold,
@@ -253,7 +298,7 @@ impl<G> Acquire<G> {
             return procedure(request).await;
         }
         let began = BootInstant::now();
-        let (shared, waits) = (self.session.shared(), entry == Entry::Wait);
+        let (shared, waits) = (session.shared(), entry == Entry::Wait);
         let reservation = tokio::select! {
             biased;
             reason = shared.lost() => return Err(Error::Lost(reason)),
@@ -272,7 +317,12 @@ impl<G> Acquire<G> {
             kind: self.kind,
             value: self.value,
             entry,
-            on_enqueued: self.on_enqueued,
+            on_enqueued: self.on_enqueued.map(|once| -> OnEnqueued {
+                Box::new(move |position| {
+                    let callback = once.lock().take();
+                    callback.into_iter().for_each(|callback| callback(position));
+                })
+            }),
             over: self.over,
             max_hold: self.max_hold,
             deadline: self.deadline,
@@ -281,7 +331,7 @@ impl<G> Acquire<G> {
             parent: Span::current(),
             enclosing: Enclosing::current(),
         };
-        Hold::start(&self.session, attempt, reservation).await
+        Hold::start(&session, attempt, reservation).await
     }
 }
 

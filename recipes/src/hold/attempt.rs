@@ -1,5 +1,6 @@
 //! The task behind a hold: it joins the queues, waits, serves the holder's commands and cleans up.
 
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,6 +72,8 @@ pub(super) enum Command {
     ReleaseFirst(Reply),
     /// Grant the hold again once the cluster has confirmed it. A loss is reported by its signal.
     Resume(Reply),
+    /// End the grant, and with it the tasks that it has spawned, and grant the same hold again.
+    Regrant(Reply),
     /// End the hold with this transaction. Its failure branch must read the holder's key and the key that would replace it.
     EndBy(Txn, oneshot::Sender<Result<Option<i64>, Error>>),
 }
@@ -123,7 +126,7 @@ impl Attempt {
             let collision = async {
                 match self.kind {
                     // These directories are reserved, so no name collides with them.
-                    Kind::Permits(_) | Kind::Queue => std::future::pending().await,
+                    Kind::Permits(_) | Kind::Queue => pending().await,
                     _ => {
                         let checks = self
                             .names
@@ -291,15 +294,20 @@ async fn serve_hold(
         loop {
             // The keys stay until the holder releases them, because its work may still be running.
             let forward_loss = async {
-                // A leader's work has no end of its own, so a shutdown tells it to stop.
-                let step_down = async {
-                    if terms.kind == Kind::Election {
-                        shared.shutdown.closing_with(true).await;
-                        tenure.step_down();
-                    }
-                };
-                join(async { signal(terms.enclosing.lost().await) }, step_down).await;
-                std::future::pending::<()>().await;
+                signal(terms.enclosing.lost().await);
+                pending::<()>().await;
+            };
+            // A leader's work has no end of its own, so a shutdown stops it.
+            let stepped_down = async {
+                shared.shutdown.closing_with(true).await;
+                tenure.step_down();
+                sleep(shared.leader_stop_timeout).await;
+                signal(LossReason::Closed);
+                sleep(shared.margin).await;
+                // A callback that blocks its thread has not been dropped yet.
+                if !shared.shutdown.forget_guard(token) {
+                    pending::<()>().await;
+                }
             };
             let overdue = async {
                 limit.passed(Duration::ZERO).await;
@@ -322,23 +330,29 @@ async fn serve_hold(
                     suspended_at = Some(BootInstant::now());
                     continue;
                 }
-                command = commands.recv() => command,
-                reason = waiter.hold_ends(&mut progress) => {
-                    signal(reason);
-                    record(&mut operation, tenure.loss());
-                    if limit.loss().is_none() {
-                        count_loss(reason);
+                event = next_event(&tenure.period, commands, waiter.hold_ends(&mut progress)) => match event {
+                    Ok(command) => command,
+                    Err(reason) => {
+                        signal(reason);
+                        record(&mut operation, tenure.loss());
+                        if limit.loss().is_none() {
+                            count_loss(reason);
+                        }
+                        match reason {
+                            LossReason::Removed => tracing::warn!(session = %shared.id, %token, "hold lost: {reason}"),
+                            LossReason::DeadlinePassed => Box::pin(work_stopped(shared, commands, limit)).await,
+                            _ => break 'hold,
+                        }
+                        // Even if a key is gone, a create still in flight could bring it back.
+                        let _ = waiter.leave(Some(token)).await;
+                        break 'hold;
                     }
-                    match reason {
-                        LossReason::Removed => tracing::warn!(session = %shared.id, %token, "hold lost: {reason}"),
-                        LossReason::DeadlinePassed => Box::pin(work_stopped(shared, commands, limit)).await,
-                        _ => break 'hold,
-                    }
-                    // Even if a key is gone, a create still in flight could bring it back.
+                },
+                () = overdue => {
                     let _ = waiter.leave(Some(token)).await;
                     break 'hold;
                 }
-                () = overdue => {
+                () = stepped_down, if terms.kind == Kind::Election => {
                     let _ = waiter.leave(Some(token)).await;
                     break 'hold;
                 }
@@ -420,11 +434,31 @@ async fn serve_hold(
                     (tenure, reply) = (Tenure::new(tenure.period.clone()), next);
                     break;
                 }
+                Some(Command::Regrant(next)) => {
+                    signal(LossReason::Released);
+                    (tenure, reply) = (Tenure::new(tenure.period.clone()), next);
+                    break;
+                }
                 Some(Command::Resume(caller)) => resuming = Some(caller),
             }
         }
     }
     record(&mut operation, tenure.loss());
+}
+
+/// Returns the holder's next command, or why the hold has ended. A passed deadline comes first,
+/// because the holder can see it and drop its guard before the keep-alive task has run.
+async fn next_event(
+    period: &Period,
+    commands: &mut mpsc::UnboundedReceiver<Command>,
+    hold_ends: impl Future<Output = LossReason>,
+) -> Result<Option<Command>, LossReason> {
+    tokio::select! {
+        biased;
+        reason @ LossReason::DeadlinePassed = period.lost() => Err(reason),
+        command = commands.recv() => Ok(command),
+        reason = hold_ends => Err(reason),
+    }
 }
 
 /// Ends the span and the metrics of a hold, unless they have ended.

@@ -13,7 +13,7 @@ use tokio::task::JoinHandle;
 use super::limit::Limit;
 use crate::response::revision;
 use crate::retry::Backoff;
-use crate::session::{Enclosing, Holder, Period, Running, Work};
+use crate::session::{Enclosing, Expiry, Holder, Period, Running, Work};
 use crate::{Error, Fence, LossReason, Lost, Name, Session, SessionId, Token};
 
 /// The signals that a hold's task sends to the holder.
@@ -38,11 +38,29 @@ struct GrantInner {
     /// One per name; never empty.
     fences: Vec<Fence>,
     signals: Signals,
-    limit: Limit,
+    deadlines: Arc<Deadlines>,
     /// Release requests up to this revision were meant for an earlier hold of the session.
     blocked_at: i64,
-    /// The work in which it was acquired.
+}
+
+/// Everything that ends a hold by the clock. Unlike a grant, it does not keep the session alive.
+struct Deadlines {
+    period: Arc<Period>,
+    limit: Limit,
+    /// The work in which the hold was acquired.
     enclosing: Enclosing,
+}
+
+impl Expiry for Deadlines {
+    fn remaining(&self) -> Duration {
+        let own = self.period.remaining().min(self.limit.remaining());
+        own.min(self.enclosing.remaining())
+    }
+
+    fn expire(&self) -> Option<LossReason> {
+        let own = self.limit.loss().or_else(|| self.period.expire());
+        own.or_else(|| self.enclosing.is_lost().then_some(LossReason::Enclosing))
+    }
 }
 
 impl Holder for GrantInner {
@@ -56,16 +74,19 @@ impl Holder for GrantInner {
 
     fn loss(&self) -> Option<LossReason> {
         let own = *self.signals.lost.borrow();
-        own.or_else(|| self.limit.loss())
+        own.or_else(|| self.deadlines.limit.loss())
             .or_else(|| self.signals.period.loss())
     }
 
     fn lost(&self) -> Lost {
-        Lost::new(self.signals.lost.clone())
+        Lost::new(self.signals.lost.clone()).or_at(self.deadlines.clone())
     }
 
     fn remaining(&self) -> Duration {
-        self.signals.period.remaining().min(self.limit.remaining())
+        self.signals
+            .period
+            .remaining()
+            .min(self.deadlines.limit.remaining())
     }
 }
 
@@ -92,10 +113,13 @@ impl Grant {
             session,
             names,
             fences,
+            deadlines: Arc::new(Deadlines {
+                period: signals.period.clone(),
+                limit,
+                enclosing,
+            }),
             signals,
-            limit,
             blocked_at,
-            enclosing,
         });
         Self { inner }
     }
@@ -109,7 +133,7 @@ impl Grant {
     }
 
     pub(super) fn enclosing(&self) -> &Enclosing {
-        &self.inner.enclosing
+        &self.inner.deadlines.enclosing
     }
 
     /// Returns the hold in a serializable form. For a multi-lock, this is the fence of the first name.
@@ -138,7 +162,7 @@ impl Grant {
     /// A [suspension](crate::SessionBuilder::grace) fires it too, and a leader also gets this
     /// signal when a [shutdown](Session::shutdown) begins. Cancel safe.
     pub fn lost(&self) -> Lost {
-        Lost::new(self.inner.signals.stop.clone())
+        Lost::new(self.inner.signals.stop.clone()).or_at(self.inner.deadlines.clone())
     }
 
     /// Whether this is still held, judging by the local clock and the renewals so far. Sends no request.
@@ -154,14 +178,15 @@ impl Grant {
     #[doc(alias = "time_left")]
     pub fn remaining(&self) -> Duration {
         if self.is_held() {
-            self.inner.remaining().min(self.enclosing().remaining())
+            self.inner.deadlines.remaining()
         } else {
             Duration::ZERO
         }
     }
 
     /// Spawns a task that runs `work` for as long as this is held. If the hold ends first, `work` is dropped at
-    /// whatever point it has reached. A [shutdown](Session::shutdown) alone does not drop it.
+    /// whatever point it has reached. A [shutdown](Session::shutdown) drops only a leader's task,
+    /// after the [stop timeout](crate::SessionBuilder::leader_stop_timeout).
     ///
     /// # Errors
     /// The task returns [`Error::Lost`] if `work` was dropped.

@@ -214,6 +214,14 @@ impl Hold {
         Ok(hold)
     }
 
+    /// Ends the current grant and its spawned tasks, but keeps the keys. Returns the new owner.
+    pub(crate) async fn regranted(&self) -> Result<Self, Error> {
+        let ended = || Error::Lost(self.grant.ended().now().unwrap_or(LossReason::Closed));
+        let hold = self.regrant(Command::Regrant).await?.ok_or_else(ended)?;
+        self.in_use.lock().take();
+        Ok(hold)
+    }
+
     /// Sends a command that ends in a new grant. Returns `None` if the task does not reply.
     async fn regrant(&self, command: fn(Reply) -> Command) -> Result<Option<Self>, Error> {
         let (reply, response) = oneshot::channel();

@@ -12,7 +12,7 @@ use baton_recipes_core::txn::delete;
 
 use super::capability::unsupported;
 use super::finish::Finished;
-use super::handle::{BYTES_MAX, Queue};
+use super::handle::{BYTES_MAX, Queue, SessionQueue};
 use super::id::JobId;
 use super::job::Job;
 use crate::Error;
@@ -165,6 +165,7 @@ impl Queue {
         }
         let queue = self.clone();
         run_detached(async move {
+            let queue = queue.bind().await?;
             let (mut rest, mut lost, mut next) = (&jobs[..], Vec::new(), Vec::new());
             while !rest.is_empty() {
                 let shapes = rest[..compatible_len(rest)]
@@ -182,7 +183,9 @@ impl Queue {
         })
         .await
     }
+}
 
+impl SessionQueue {
     /// Acknowledges, in one transaction, the jobs that are still claimed. Then claims up to `claim` jobs. Not cancel safe.
     pub(super) async fn ack_batch<J: Borrow<Job>>(
         &self,

@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::handle::Queue;
+use super::handle::SessionQueue;
 use super::job::Job;
 use crate::{Error, LossReason};
 
@@ -28,7 +28,7 @@ impl AckCoalescer {
     /// Acknowledges `job` and claims the next one. An error may be that of another job in the batch.
     ///
     /// Not cancel safe: the first caller of a batch sends it for all.
-    pub(super) async fn ack_and_try_pop(&self, queue: &Queue, job: Arc<Job>) -> Next {
+    pub(super) async fn ack_and_try_pop(&self, queue: &SessionQueue, job: Arc<Job>) -> Next {
         let (reply, next) = oneshot::channel();
         let is_first = {
             let mut pending = self.pending.lock();
@@ -49,7 +49,7 @@ impl AckCoalescer {
     }
 }
 
-async fn send(queue: &Queue, batch: Vec<(Arc<Job>, oneshot::Sender<Next>)>) {
+async fn send(queue: &SessionQueue, batch: Vec<(Arc<Job>, oneshot::Sender<Next>)>) {
     let (acks, replies): (Vec<_>, Vec<_>) = batch
         .into_iter()
         .map(|(job, reply)| ((job, Vec::new()), reply))

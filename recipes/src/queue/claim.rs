@@ -13,7 +13,7 @@ use baton_recipes_core::txn::{if_created, if_modified, over};
 use bytes::Bytes;
 
 use super::finish::{Claim, Finished};
-use super::handle::{Queue, malformed};
+use super::handle::{SessionQueue, malformed};
 use super::job::Job;
 use super::scan::{Limits, Scan};
 use crate::dedup::TxnOutcome;
@@ -32,7 +32,7 @@ enum TryClaim {
     Empty(Box<Scan>),
 }
 
-impl Queue {
+impl SessionQueue {
     pub(super) async fn pop_portable(&self, limit: usize) -> Result<Vec<Job>, Error> {
         if let TryClaim::Jobs(jobs) = self.try_claim(limit, true).await? {
             return Ok(jobs);

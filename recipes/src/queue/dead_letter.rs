@@ -111,8 +111,9 @@ impl Queue {
         dead: impl IntoIterator<Item = &'a JobId>,
     ) -> Result<u64, Error> {
         let ids: Vec<String> = dead.into_iter().map(JobId::to_string).collect();
-        let (session, named) = (self.inner.session(), ids.len());
-        let mut revival = Revival::of(session, &self.inner.keys, &ids).await?;
+        let inner = self.bind().await?.inner;
+        let (session, named) = (inner.session(), ids.len());
+        let mut revival = Revival::of(session, &inner.keys, &ids).await?;
         while let Some(request) = revival.next_supersession(session).await? {
             session
                 .retry_txn("supersede jobs", &Txn { request })
@@ -148,7 +149,7 @@ impl Queue {
         ids: Vec<String>,
         transition: impl Fn(&Keys, &str, &KeyValue) -> Option<TxnRequest> + Send + 'static,
     ) -> Result<u64, Error> {
-        let inner = self.inner.clone();
+        let inner = self.bind().await?.inner;
         run_detached(async move {
             let (session, mut count) = (inner.session(), 0);
             for id in ids {

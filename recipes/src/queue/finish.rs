@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use super::capability::unsupported;
 use super::effects::Effects;
-use super::handle::{Inner, Queue, malformed};
+use super::handle::{Inner, SessionQueue, malformed};
 use super::id::JobId;
 use super::rpc::{Call, is_refusal, is_stale};
 use crate::dedup::TxnOutcome;
@@ -52,7 +52,7 @@ pub(super) enum Retry {
 
 /// A worker's claim on a job. Dropping it does not release the job.
 pub(super) struct Claim {
-    pub queue: Queue,
+    pub queue: SessionQueue,
     pub id: JobId,
     pub token: Token,
     pub payload: Bytes,
@@ -77,7 +77,7 @@ pub(super) struct Claim {
 
 impl Claim {
     pub(super) fn portable(
-        queue: Queue,
+        queue: SessionQueue,
         id: JobId,
         token: Token,
         claimed: Claimed,
@@ -102,7 +102,7 @@ impl Claim {
     }
 
     pub(super) fn from_proto(
-        queue: Queue,
+        queue: SessionQueue,
         job: v1::Job,
         mut policy: Policy,
         has_job_options: bool,

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use baton_recipes_core::job_queue::policy::{DEFAULT_PRIORITY, Spread};
 use baton_recipes_core::job_queue::{Keys, Policy};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::capability::{unsupported, unsupported_relations};
@@ -14,8 +15,8 @@ use super::id::JobId;
 use super::new_job::NewJob;
 use super::view::{self, QueueView};
 use crate::dedup::Lanes;
-use crate::session::Shared;
-use crate::{Error, Name, Session, wall_clock};
+use crate::session::{Binding, Shared};
+use crate::{Error, Name, Session, SessionManager, wall_clock};
 
 /// Maximum estimated size of a request with more than one job.
 pub(super) const BYTES_MAX: usize = 1 << 20;
@@ -28,13 +29,24 @@ type PushMiddleware = Arc<dyn Fn(&str, NewJob) -> NewJob + Send + Sync>;
 /// the job returns to its old position. A job therefore runs again if its worker dies between the work and the acknowledgement.
 /// Writes made with [`Job::ack_with`](crate::Job::ack_with) happen exactly once.
 ///
-/// Cloning is cheap. The [`Session`] deduplicates retried pushes and expires the claims of a dead worker.
+/// Cloning is cheap. The session deduplicates retried pushes and expires the claims of a dead worker.
 ///
 /// The handle follows the policy that is stored with the queue. [`attempts`](Self::attempts), [`backoff`](Self::backoff) and
 /// [`time_limit`](Self::time_limit) override the policy for this handle and its clones, and [`capacity`](Self::capacity) can
 /// lower it.
 #[derive(Clone)]
 pub struct Queue {
+    pub(super) binding: Binding,
+    keys: Arc<Keys>,
+    /// The state in the most recent session, shared with the clones.
+    latest: Arc<Mutex<Option<Arc<Inner>>>>,
+    pub(super) overrides: Arc<Policy>,
+    middleware: Option<PushMiddleware>,
+}
+
+/// A [`Queue`] in one session.
+#[derive(Clone)]
+pub(super) struct SessionQueue {
     pub(super) inner: Arc<Inner>,
     pub(super) overrides: Arc<Policy>,
     middleware: Option<PushMiddleware>,
@@ -80,36 +92,38 @@ impl fmt::Debug for Queue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Queue")
             .field("name", &self.name())
-            .field("session", &self.inner.session.id())
             .finish_non_exhaustive()
     }
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the queue with this name.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
-        let keys = view::keys_of(&name.into())?;
+        Binding::from(self).queue(&name.into())
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::queue`], but the result ends with this session.
+    ///
+    /// # Errors
+    /// As [`SessionManager::queue`].
+    pub fn queue(&self, name: impl Into<String>) -> Result<Queue, Error> {
+        Binding::from(self).queue(&name.into())
+    }
+}
+
+impl Binding {
+    fn queue(self, name: &str) -> Result<Queue, Error> {
         Ok(Queue {
-            inner: Arc::new(Inner {
-                session: self.clone(),
-                turns: self.shared().turns(&Name::from(keys.line())),
-                keys,
-                unbounded_policy: AtomicI64::new(0),
-                lanes: Lanes::default(),
-                hints: ScanHints {
-                    claims: AtomicUsize::new(0),
-                    skip: Default::default(),
-                    priority: AtomicU16::new(DEFAULT_PRIORITY),
-                },
-                spread: Spread::default(),
-                promoting: tokio::sync::Mutex::default(),
-            }),
+            binding: self,
+            keys: Arc::new(view::keys_of(name)?),
+            latest: Arc::default(),
             overrides: Arc::default(),
             middleware: None,
-            worker: None,
         })
     }
 }
@@ -120,14 +134,14 @@ impl Queue {
 
     /// The queue's name.
     pub fn name(&self) -> &str {
-        self.inner.keys.name()
+        self.keys.name()
     }
 
     /// Returns a handle for inspecting and managing this queue.
     pub fn view(&self) -> QueueView {
         QueueView {
-            client: self.inner.session.client().clone(),
-            keys: self.inner.keys.clone(),
+            client: self.binding.client().clone(),
+            keys: Keys::clone(&self.keys),
         }
     }
 
@@ -186,12 +200,44 @@ impl Queue {
         self
     }
 
-    /// Applies the push middleware to a job for `queue`.
-    pub(super) fn intercept(&self, queue: &str, job: NewJob) -> NewJob {
-        match &self.middleware {
-            Some(middleware) => middleware(queue, job),
-            None => job,
+    /// Applies the push middleware to a job for this queue.
+    pub(super) fn intercept(&self, job: NewJob) -> NewJob {
+        intercept(self.middleware.as_ref(), self.name(), job)
+    }
+
+    /// Returns the queue in the current session.
+    pub(super) async fn bind(&self) -> Result<SessionQueue, Error> {
+        Ok(self.in_session(self.binding.session().await?))
+    }
+
+    pub(super) fn in_session(&self, session: Session) -> SessionQueue {
+        let mut latest = self.latest.lock();
+        latest.take_if(|it| it.session.id() != session.id());
+        let inner = latest.get_or_insert_with(|| Arc::new(Inner::new(session, &self.keys)));
+        SessionQueue {
+            inner: inner.clone(),
+            overrides: self.overrides.clone(),
+            middleware: self.middleware.clone(),
+            worker: None,
         }
+    }
+}
+
+fn intercept(middleware: Option<&PushMiddleware>, queue: &str, job: NewJob) -> NewJob {
+    match middleware {
+        Some(middleware) => middleware(queue, job),
+        None => job,
+    }
+}
+
+impl SessionQueue {
+    pub(super) fn name(&self) -> &str {
+        self.inner.keys.name()
+    }
+
+    /// Applies the push middleware to a follow-up for `queue`.
+    pub(super) fn intercept(&self, queue: &str, job: NewJob) -> NewJob {
+        intercept(self.middleware.as_ref(), queue, job)
     }
 
     /// Fails unless the cluster has the capability `job-options`. Waits through an outage, for as long as the session lives.
@@ -233,6 +279,23 @@ impl Queue {
 }
 
 impl Inner {
+    fn new(session: Session, keys: &Keys) -> Self {
+        Self {
+            turns: session.shared().turns(&Name::from(keys.line())),
+            session,
+            keys: keys.clone(),
+            unbounded_policy: AtomicI64::new(0),
+            lanes: Lanes::default(),
+            hints: ScanHints {
+                claims: AtomicUsize::new(0),
+                skip: Default::default(),
+                priority: AtomicU16::new(DEFAULT_PRIORITY),
+            },
+            spread: Spread::default(),
+            promoting: tokio::sync::Mutex::default(),
+        }
+    }
+
     pub(super) fn session(&self) -> &Shared {
         self.session.shared()
     }

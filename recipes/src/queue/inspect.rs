@@ -89,8 +89,9 @@ impl Queue {
     /// # Errors
     /// The read failed.
     pub async fn len(&self) -> Result<u64, Error> {
-        let request = stats::len_request(&self.inner.keys);
-        let response = self.inner.session.client().txn(Txn { request }).await?;
+        let view = self.view();
+        let request = stats::len_request(&view.keys);
+        let response = view.client.txn(Txn { request }).await?;
         Ok(stats::len(&response))
     }
 
@@ -115,7 +116,7 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn peek(&self) -> Result<Option<Waiting>, Error> {
-        let inner = &self.inner;
+        let inner = self.bind().await?.inner;
         loop {
             let Some(first) = inner.scan(1).await?.available.into_iter().next() else {
                 return Ok(None);

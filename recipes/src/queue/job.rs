@@ -99,7 +99,7 @@ impl Job {
             Monitor::start(
                 &self.claim,
                 self.is_settled.load(Relaxed),
-                self.period.lost(),
+                self.period.clone(),
             )
         };
         self.monitor.get_or_init(start)

@@ -41,4 +41,4 @@ pub use new_job::{NewJob, OnDuplicate};
 pub use push::Pushed;
 pub(crate) use push_coalescing::BatchedPush;
 pub use view::QueueView;
-pub use worker::{ActiveJob, Handling, Settled, Stop, Verdict, Worker};
+pub use worker::{ActiveJob, Handling, JobHandler, Settled, Stop, Verdict, Worker};

@@ -12,19 +12,50 @@ use super::finish::Claim;
 use super::time_limit::{Timer, WATCH_AFTER};
 use crate::response::revision;
 use crate::retry::Backoff;
+use crate::session::{Expiry, Period};
 use crate::{LossReason, Lost};
 
 /// The handle of the task that monitors a claim. Dropping it ends the task.
 pub(super) struct Monitor {
     /// Whether the worker is ending the claim itself.
     is_ending: watch::Sender<bool>,
-    /// `None` if the claim has no time limit.
-    timer: Option<Timer>,
+    deadlines: Arc<Deadlines>,
     lost: watch::Receiver<Option<LossReason>>,
 }
 
+/// Ends a claim by the clock if the monitor's task does not run.
+struct Deadlines {
+    period: Arc<Period>,
+    /// `None` if the claim has no time limit.
+    timer: Option<Timer>,
+    is_ending: watch::Receiver<bool>,
+}
+
+impl Deadlines {
+    fn until_overdue(&self) -> Duration {
+        let timer = self.timer.as_ref().filter(|_| !*self.is_ending.borrow());
+        timer.map_or(Duration::MAX, Timer::until_overdue)
+    }
+
+    fn overdue(&self) -> Option<LossReason> {
+        self.until_overdue()
+            .is_zero()
+            .then_some(LossReason::TimeLimit)
+    }
+}
+
+impl Expiry for Deadlines {
+    fn remaining(&self) -> Duration {
+        self.period.remaining().min(self.until_overdue())
+    }
+
+    fn expire(&self) -> Option<LossReason> {
+        self.period.expire().or_else(|| self.overdue())
+    }
+}
+
 impl Monitor {
-    pub(super) fn start(claim: &Arc<Claim>, is_ending: bool, session_lost: Lost) -> Self {
+    pub(super) fn start(claim: &Arc<Claim>, is_ending: bool, period: Arc<Period>) -> Self {
         let timer = claim.time_limit().map(Timer::start);
         let (is_ending, changes) = watch::channel(is_ending);
         let (notify, lost) = watch::channel(None);
@@ -34,25 +65,30 @@ impl Monitor {
             timer.clone(),
             changes,
             notify,
-            session_lost,
+            period.lost(),
         ));
         Self {
+            deadlines: Arc::new(Deadlines {
+                period,
+                timer,
+                is_ending: is_ending.subscribe(),
+            }),
             is_ending,
-            timer,
             lost,
         }
     }
 
     pub(super) fn lost(&self) -> Lost {
-        Lost::new(self.lost.clone())
+        Lost::new(self.lost.clone()).or_at(self.deadlines.clone())
     }
 
     pub(super) fn loss(&self) -> Option<LossReason> {
-        *self.lost.borrow()
+        let signaled = *self.lost.borrow();
+        signaled.or_else(|| self.deadlines.overdue())
     }
 
     pub(super) fn timer(&self) -> Option<&Timer> {
-        self.timer.as_ref()
+        self.deadlines.timer.as_ref()
     }
 
     pub(super) fn time_left(&self) -> Option<Duration> {

@@ -9,7 +9,7 @@ use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use tokio::sync::oneshot;
 
 use super::finish::Claim;
-use super::handle::{Queue, malformed};
+use super::handle::{Queue, SessionQueue, malformed};
 use super::job::Job;
 use crate::retry::Backoff;
 use crate::session::{Cleanup, Shared};
@@ -22,12 +22,11 @@ impl Queue {
     /// This is cancel safe, so it works with `tokio::time::timeout`: dropping the future leaves no claim or waiter behind.
     ///
     /// # Errors
-    /// [`Error::Lost`] if the session ended, [`Error::Client`] if the server rejects a request. While the server is unreachable,
-    /// this keeps waiting for as long as the session lives.
+    /// [`Error::Lost`] at a shutdown, [`Error::Client`] if the server rejects a request. The wait
+    /// continues through an outage, as in [`Mutex::lock`](crate::Mutex::lock).
     #[doc(alias = "claim")]
     pub async fn pop(&self) -> Result<Job, Error> {
-        let job = self.pop_many(1).await?.pop();
-        job.ok_or_else(|| malformed("a claimed job is missing"))
+        first(self.pop_many(1).await?)
     }
 
     /// Waits until a job is available, then claims up to `most` jobs (maximum 60) in one request.
@@ -37,7 +36,42 @@ impl Queue {
     /// # Errors
     /// The same as [`pop`](Self::pop).
     pub async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
+        let pop = |session| {
+            let queue = self.in_session(session);
+            async move { queue.pop_many(most).await }
+        };
+        Box::pin(self.binding.rejoin(pop)).await
+    }
+
+    /// Claims a job if one is available, without waiting. This is cancel safe.
+    ///
+    /// # Errors
+    /// The same as [`pop`](Self::pop).
+    pub async fn try_pop(&self) -> Result<Option<Job>, Error> {
+        Ok(self.try_pop_many(1).await?.pop())
+    }
+
+    /// Claims up to `most` available jobs (maximum 60) in one request, without waiting.
+    ///
+    /// # Errors
+    /// The same as [`pop`](Self::pop).
+    pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
+        self.bind().await?.try_pop_many(most).await
+    }
+}
+
+impl SessionQueue {
+    pub(super) async fn pop(&self) -> Result<Job, Error> {
+        first(self.pop_many(1).await?)
+    }
+
+    async fn pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
         self.claim_while_live(|| self.wait_for_jobs(most.clamp(1, BATCH_MAX)))
+            .await
+    }
+
+    pub(super) async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
+        self.claim_while_live(|| self.claim_available(most.clamp(1, BATCH_MAX)))
             .await
     }
 
@@ -78,23 +112,6 @@ impl Queue {
         }
         // Boxed, like the other portable calls, to keep the futures of the server path small.
         Box::pin(self.pop_portable(limit)).await
-    }
-
-    /// Claims a job if one is available, without waiting. This is cancel safe.
-    ///
-    /// # Errors
-    /// The same as [`pop`](Self::pop).
-    pub async fn try_pop(&self) -> Result<Option<Job>, Error> {
-        Ok(self.try_pop_many(1).await?.pop())
-    }
-
-    /// Claims up to `most` available jobs (maximum 60) in one request, without waiting.
-    ///
-    /// # Errors
-    /// The same as [`pop`](Self::pop).
-    pub async fn try_pop_many(&self, most: usize) -> Result<Vec<Job>, Error> {
-        self.claim_while_live(|| self.claim_available(most.clamp(1, BATCH_MAX)))
-            .await
     }
 
     async fn claim_available(&self, limit: usize) -> Result<Vec<Job>, Error> {
@@ -201,6 +218,11 @@ impl Queue {
         let jobs: Vec<_> = response.jobs.into_iter().map(claim).collect();
         jobs.into_iter().collect()
     }
+}
+
+fn first(mut jobs: Vec<Job>) -> Result<Job, Error> {
+    jobs.pop()
+        .ok_or_else(|| malformed("a claimed job is missing"))
 }
 
 /// Tells the task of a `pop` that its caller is gone.

@@ -12,7 +12,7 @@ use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
 
 use super::capability::{unsupported, unsupported_relations};
-use super::handle::{BYTES_MAX, Inner, Queue, malformed};
+use super::handle::{BYTES_MAX, Inner, Queue, SessionQueue, malformed};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::push_coalescing::BatchedPush;
@@ -40,12 +40,12 @@ impl Queue {
     /// job's id instead and adds nothing.
     ///
     /// A push whose response is lost is retried, and still creates one job, even if that job has already been acknowledged.
-    /// Once polled, the push runs in a task: if you drop the future, the job may or may not be pushed. A session's pushes that share
+    /// Once polled, the push runs in a task: if you drop the future, the job may or may not be pushed. A handle's pushes that share
     /// a group or a key take effect in the order in which they are first polled.
     ///
     /// # Errors
     /// [`Error::Full`] if the queue is at its [capacity](Queue::capacity). [`Error::Lost`] if the session had already ended.
-    /// [`Error::Client`] if the server rejects the request; the outcome is unknown if that happens, or the session ends, during
+    /// [`Error::Client`] if no session can be opened, or the server rejects the request; the outcome is unknown if that happens, or the session ends, during
     /// a retry.
     pub async fn push(&self, job: impl Into<NewJob>) -> Result<JobId, Error> {
         let pushed = self.push_all([job]).await?.pop();
@@ -75,20 +75,23 @@ impl Queue {
         &self,
         jobs: impl IntoIterator<Item = J>,
     ) -> Result<Vec<Pushed>, Error> {
-        let intercept = |job: J| self.intercept(self.name(), job.into());
+        let intercept = |job: J| self.intercept(job.into());
         let jobs: Vec<NewJob> = jobs.into_iter().map(intercept).collect();
         jobs.iter().try_for_each(NewJob::validate)?;
         let names = jobs.iter().flat_map(|job| order_names(self.name(), job));
-        let order = &self.inner.session.shared().push_order;
+        let order = self.binding.push_order();
         let mut turn = order.join(names, |previous| BatchedPush::new(self, &jobs, previous));
         let queue = self.clone();
         run_detached(async move {
+            // Before the turn, so that waiting pushes share one attempt to open a session.
+            let queue = queue.bind().await;
             turn.wait().await;
             if let Some(batched) = turn.value()
-                && let Some(result) = Box::pin(batched.result(&queue)).await
+                && let Some(result) = Box::pin(batched.result(queue.as_ref().ok())).await
             {
                 return result.map(|pushed| vec![pushed]);
             }
+            let queue = queue?;
             queue.require_support(&jobs).await?;
             let mut pushed = Vec::with_capacity(jobs.len());
             while pushed.len() < jobs.len() {
@@ -112,7 +115,9 @@ impl Queue {
         })
         .await
     }
+}
 
+impl SessionQueue {
     /// Pushes as many of `jobs` as go in one request. The first batch of a call checks that all of them fit the capacity.
     async fn push_batch(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
         if self.inner.has_job_api().await? {

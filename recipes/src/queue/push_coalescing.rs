@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use baton_client::{Code, Refusal};
 use parking_lot::Mutex;
 
-use super::handle::{BYTES_MAX, Queue};
+use super::handle::{BYTES_MAX, Queue, SessionQueue};
 use super::new_job::NewJob;
 use super::push::Pushed;
 use super::rpc::is_refusal;
@@ -57,11 +57,15 @@ impl BatchedPush {
         Some(Self { batch, index: 0 })
     }
 
-    /// Returns the push's result, or `None` if it must be sent alone. Call it in the push's turn.
-    pub(super) async fn result(&self, queue: &Queue) -> Option<Result<Pushed, Error>> {
+    /// Returns the push's result, or `None` if it must be sent alone. Call it in the push's turn,
+    /// even if the push has no session: an earlier push may have sent its job.
+    pub(super) async fn result(
+        &self,
+        queue: Option<&SessionQueue>,
+    ) -> Option<Result<Pushed, Error>> {
         let jobs = std::mem::take(&mut *self.batch.jobs.lock());
         if jobs.len() > 1 {
-            let outcome = send(queue, &jobs).await?;
+            let outcome = send(queue?, &jobs).await?;
             self.batch.outcome.get_or_init(|| outcome);
         }
         Some(match self.batch.outcome.get()? {
@@ -72,7 +76,7 @@ impl BatchedPush {
 }
 
 /// Returns `None` if no job was pushed, for a reason that may not apply to each job alone.
-async fn send(queue: &Queue, jobs: &[NewJob]) -> Option<Result<Vec<Pushed>, Error>> {
+async fn send(queue: &SessionQueue, jobs: &[NewJob]) -> Option<Result<Vec<Pushed>, Error>> {
     if !queue.inner.has_job_api().await.ok()? {
         return None;
     }

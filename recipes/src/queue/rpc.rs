@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use baton_client::{Error as ClientError, Outcome, Refusal, RequestId, v1};
 
-use super::handle::{Inner, Phase, Queue};
+use super::handle::{Inner, Phase, SessionQueue};
 use crate::retry::{Backoff, is_transient};
 use crate::{Error, LossReason};
 
@@ -78,7 +78,7 @@ impl Inner {
     }
 }
 
-impl Queue {
+impl SessionQueue {
     /// Like [`Inner::has_job_api`], before an outcome is reported.
     pub(super) async fn reports_on_server(&self) -> Result<bool, Error> {
         let probe = || self.inner.session.client().has_job_api(self.name());

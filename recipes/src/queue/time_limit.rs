@@ -63,6 +63,12 @@ impl Timer {
         end.saturating_duration_since(Instant::now())
     }
 
+    /// Returns the time until the expiry is overdue. The server waits twice as long beyond it.
+    pub(super) fn until_overdue(&self) -> Duration {
+        let end = self.deadlines.borrow().end();
+        (end + TOLERANCE).saturating_duration_since(Instant::now())
+    }
+
     /// Restarts the timeout. Returns false if it has already expired.
     pub(super) fn restart(&self) -> bool {
         self.deadlines.send_if_modified(|deadlines| {

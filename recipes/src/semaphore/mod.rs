@@ -16,7 +16,8 @@ use crate::hold::{Hold, Kind, limit_of, resume_method};
 use crate::labels::Labels;
 use crate::name::check_segment;
 use crate::response::{reads, revision};
-use crate::{Acquire, Error, Grant, Name, Session, SessionId, Token};
+use crate::session::Binding;
+use crate::{Acquire, Error, Grant, Name, Session, SessionId, SessionManager, Token};
 
 /// Initial and maximum backoff window after another holder has claimed its slots first.
 const SLOTS_BACKOFF_MS: (u64, u64) = (16, 4096);
@@ -27,24 +28,40 @@ const SLOTS_BACKOFF_MS: (u64, u64) = (16, 4096);
 /// ones, and two large requests cannot deadlock.
 #[derive(Clone, Debug)]
 pub struct Semaphore {
-    session: Session,
+    binding: Binding,
     name: String,
     directory: Name,
     limit: u32,
 }
 
-impl Session {
+impl SessionManager {
     /// Returns the semaphore with this name. The first request sets `limit` as the number of permits, unless the semaphore
     /// already has a limit. See [`set_limit`](Semaphore::set_limit).
     ///
     /// # Errors
     /// [`Error::Invalid`] if the name is empty or contains a `/`, or the limit is 0.
     pub fn semaphore(&self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
+        Binding::from(self).semaphore(name, limit)
+    }
+}
+
+impl Session {
+    /// Like [`SessionManager::semaphore`], but the result ends with this session.
+    ///
+    /// # Errors
+    /// As [`SessionManager::semaphore`].
+    pub fn semaphore(&self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
+        Binding::from(self).semaphore(name, limit)
+    }
+}
+
+impl Binding {
+    fn semaphore(self, name: impl Into<String>, limit: u32) -> Result<Semaphore, Error> {
         let name = name.into();
         check_segment("semaphore name", &name)?;
         check_limit(limit)?;
         Ok(Semaphore {
-            session: self.clone(),
+            binding: self,
             directory: Name::from(keys::semaphore(&name)),
             name,
             limit,
@@ -84,7 +101,7 @@ impl Semaphore {
             wanted: permits,
             limit: self.limit,
         });
-        Acquire::new(&self.session, &self.directory, kind)
+        Acquire::new(self.binding.clone(), &self.directory, kind)
     }
 
     /// Acquires a permit if one is free and there is no waiter.
@@ -112,7 +129,7 @@ impl Semaphore {
     /// [`Error::Client`] if there is no response.
     pub async fn limit(&self) -> Result<u32, Error> {
         let limit = limit_key(self.directory.as_str());
-        let response = self.session.client().get(limit).await?;
+        let response = self.binding.client().get(limit).await?;
         response.kvs.first().map_or(Ok(self.limit), limit_of)
     }
 
@@ -126,7 +143,7 @@ impl Semaphore {
     pub async fn set_limit(&self, limit: u32) -> Result<(), Error> {
         check_limit(limit)?;
         let put = Put::new(limit_key(self.directory.as_str()), limit.to_string());
-        self.session.client().put(put).await?;
+        self.binding.client().put(put).await?;
         Ok(())
     }
 
@@ -140,7 +157,7 @@ impl Semaphore {
     /// response or the outcome is unknown.
     pub async fn delete(&self) -> Result<bool, Error> {
         let request = semaphore::delete(self.directory.as_str());
-        let response = self.session.client().txn(Txn { request }).await?;
+        let response = self.binding.client().txn(Txn { request }).await?;
         semaphore::was_deleted(&response).ok_or_else(|| Error::SemaphoreInUse {
             name: self.name.clone(),
         })
@@ -156,7 +173,7 @@ impl Semaphore {
         let txn = Txn::new()
             .then(Get::key(limit_key(semaphore)))
             .then(queue.sort(SortTarget::Create, SortOrder::Ascend));
-        let (response, labels) = Labels::read_with(self.session.client(), txn).await?;
+        let (response, labels) = Labels::read_with(self.binding.client(), txn).await?;
         let revision = revision(response.header.as_ref());
         let mut reads = reads(response);
         let mut next = || reads.next().unwrap_or_default();

@@ -198,6 +198,16 @@ impl Keeper {
             let is_paused = *overdue.borrow_and_update() > 0;
             let limit = match is_suspended {
                 true => self.until.plus(shared.grace),
+                // A loss signal has fired, so a late renewal must not save this period.
+                false
+                    if shared
+                        .period()
+                        .lost()
+                        .now()
+                        .is_some_and(LossReason::is_unconfirmed) =>
+                {
+                    BootInstant::now()
+                }
                 false => self.until,
             };
             let wake = if is_paused { limit } else { next.min(limit) };

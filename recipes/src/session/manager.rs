@@ -1,40 +1,43 @@
-//! [`SessionManager`]: replaces a lost session, and restarts the work that ended with it.
+//! [`SessionManager`]: the handle that replaces a lost session, so that its recipes outlive any
+//! outage.
 
+use std::fmt;
 use std::sync::Arc;
 
 use baton_client::Client;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+use super::call_order::CallOrder;
 use super::{Enclosing, LossReason, Session, SessionBuilder};
 use crate::deadline::{Deadline, within};
+use crate::queue::BatchedPush;
 use crate::retry::{Backoff, is_outage};
 use crate::{Error, signals};
 
-/// Keeps one session open for a process, and replaces it after a loss. Cheap to clone.
+/// The handle that [`connect`](crate::connect) returns.
+pub type Baton = SessionManager;
+
+/// A process's handle to the cluster, also named [`Baton`]. Cheap to clone.
 ///
-/// A [`Session`] ends permanently in an outage that is longer than its TTL, and so do its candidates and job workers. Start them
-/// with [`run`](Self::run) to make them outlive any outage. Shard workers, service registrations and group memberships need no
-/// manager, because they replace their own leases.
+/// The handle keeps one session open, and replaces it after a loss. Its recipes find the current
+/// session in each call, so you can store them for the life of the process. Waiters, candidates and
+/// workers continue after any outage.
 ///
 /// ```no_run
-/// use baton_recipes::{ActiveJob, Error};
-///
-/// # async fn example() -> Result<(), Error> {
-/// let sessions = baton_recipes::connect()?;
-/// let worker = sessions.run(|session| async move {
-///     let handler = |job: ActiveJob| async move {
-///         println!("{:?}", job.payload());
-///         Ok::<_, Error>(())
-///     };
-///     session.queue("mail")?.worker().run(handler, std::future::pending()).await
+/// # async fn example() -> Result<(), baton_recipes::Error> {
+/// let baton = baton_recipes::connect()?;
+/// let worker = baton.queue("mail")?.worker().work(async |job| {
+///     println!("{}", std::str::from_utf8(job.payload())?);
+///     Ok(())
 /// });
-/// tokio::pin!(worker);
-/// tokio::select! {
-///     failed = &mut worker => failed,
-///     // The worker ends with `Lost(Closed)` once its handlers have returned.
-///     _ = tokio::signal::ctrl_c() => tokio::join!(sessions.shutdown(), worker).0,
-/// }
+/// let stop = async {
+///     let _ = tokio::signal::ctrl_c().await;
+///     baton.shutdown().await
+/// };
+/// // The worker returns `Ok` once its handlers have finished.
+/// tokio::try_join!(worker, stop)?;
+/// # Ok(())
 /// # }
 /// ```
 #[derive(Clone, Debug)]
@@ -42,10 +45,17 @@ pub struct SessionManager {
     inner: Arc<Inner>,
 }
 
-#[derive(Debug)]
 struct Inner {
     builder: SessionBuilder,
     state: watch::Sender<State>,
+    /// Orders the pushes of the handle's queues, whichever session they use.
+    push_order: CallOrder<BatchedPush>,
+}
+
+impl fmt::Debug for Inner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.state.borrow().fmt(f)
+    }
 }
 
 /// The callers of an attempt to open a session. They are woken in the order of their calls, which a
@@ -66,6 +76,7 @@ impl SessionManager {
         let inner = Arc::new(Inner {
             builder,
             state: watch::Sender::default(),
+            push_order: CallOrder::default(),
         });
         Self { inner }
     }
@@ -109,18 +120,8 @@ impl SessionManager {
         }
     }
 
-    /// Like [`session`](Self::session), but returns at most 1 s after `deadline`. Pass the same
-    /// deadline to the [acquisition](crate::Acquire::deadline), to bound both in an outage.
-    ///
-    /// ```no_run
-    /// # use std::time::{Duration, Instant};
-    /// # use baton_recipes::{Error, SessionManager};
-    /// # async fn example(sessions: SessionManager) -> Result<(), Error> {
-    /// let deadline = Instant::now() + Duration::from_secs(5);
-    /// let lock = sessions.session_by(deadline).await?.mutex("export").lock();
-    /// lock.deadline(deadline).run(async |_| println!("exporting")).await
-    /// # }
-    /// ```
+    /// Like [`session`](Self::session), but returns at most 1 s after `deadline`. The
+    /// [timeout](crate::Acquire::timeout) of the handle's own recipes includes this step.
     ///
     /// # Errors
     /// As [`session`](Self::session), and [`Error::Client`] if there is no session in time.
@@ -132,6 +133,8 @@ impl SessionManager {
     /// Runs `work` with a live session, and runs it again whenever it fails because its session
     /// expired, was suspended or was revoked, or with a transient client error. Waits for as long
     /// as the cluster is unreachable. Any other result of `work` is returned.
+    ///
+    /// The handle's own recipes do not need this.
     ///
     /// `work` is never cancelled, so it must end when its session does, as [`Election::lead`](crate::Election::lead) and
     /// [`Worker::run`](crate::Worker::run) do. Return the application's own errors inside `T`. Dropping the future drops `work`.
@@ -146,10 +149,26 @@ impl SessionManager {
     where
         F: Future<Output = Result<T, Error>>,
     {
-        signals::scope(Box::pin(self.run_until_done(work))).await
+        self.retry(is_outage, work).await
     }
 
-    async fn run_until_done<F, T>(&self, mut work: impl FnMut(Session) -> F) -> Result<T, Error>
+    /// Like [`run`](Self::run), but `is_retried` decides which errors of `work` are retried.
+    pub(super) async fn retry<F, T>(
+        &self,
+        is_retried: impl Fn(&Error) -> bool,
+        work: impl FnMut(Session) -> F,
+    ) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        signals::scope(Box::pin(self.run_until_done(is_retried, work))).await
+    }
+
+    async fn run_until_done<F, T>(
+        &self,
+        is_retried: impl Fn(&Error) -> bool,
+        mut work: impl FnMut(Session) -> F,
+    ) -> Result<T, Error>
     where
         F: Future<Output = Result<T, Error>>,
     {
@@ -169,16 +188,16 @@ impl SessionManager {
                 () = signals::received() => return Err(Error::Lost(LossReason::Closed)),
                 session = session => session,
             };
-            let is_reported = has_failed && session.is_err();
-            let result = match session {
-                Ok(session) => work(session).await,
-                Err(error) => Err(error),
-            };
-            match result {
+            match session {
+                Ok(session) => match work(session).await {
+                    Err(error) if is_retried(&error) => {
+                        tracing::warn!("retrying once a session is available: {error}");
+                    }
+                    result => return result,
+                },
                 Err(error) if !is_outage(&error) => return Err(error),
-                Err(error) if is_reported => tracing::debug!("cannot open a session: {error}"),
+                Err(error) if has_failed => tracing::debug!("cannot open a session: {error}"),
                 Err(error) => tracing::warn!("retrying once a session is available: {error}"),
-                Ok(done) => return Ok(done),
             }
             has_failed = true;
         }
@@ -209,6 +228,18 @@ impl SessionManager {
             Some(session) => session.close().await,
             None => Ok(()),
         }
+    }
+
+    pub(super) fn push_order(&self) -> &CallOrder<BatchedPush> {
+        &self.inner.push_order
+    }
+
+    pub(super) fn is_same(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.inner, &other.inner)
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.inner.state.borrow().is_closed
     }
 
     fn mark_closed(&self) -> Option<Session> {

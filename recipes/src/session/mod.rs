@@ -1,5 +1,6 @@
 //! Sessions: a lease that is kept alive in the background, with a local deadline that passes before the lease can expire.
 
+mod binding;
 mod call_order;
 mod id;
 mod inheritance;
@@ -32,20 +33,23 @@ use crate::retry::Backoff;
 use keeper::{Command, Keeper, deadline};
 use shutdown::Shutdown;
 
+pub(crate) use binding::{Binding, ok_if_closed};
 pub use id::SessionId;
 pub(crate) use keeper::revoke;
 pub(crate) use key_numbers::KeyNumber;
-pub use manager::SessionManager;
+pub use manager::{Baton, SessionManager};
 pub(crate) use nesting::{Enclosing, Holder};
 pub(crate) use period::Period;
 pub(crate) use releases::Interest;
 pub(crate) use shared::{Cleanup, Shared};
 pub(crate) use shutdown::{Running, Work};
-pub(crate) use state::label_of;
+pub(crate) use state::{Expiry, label_of};
 pub use state::{LossReason, Lost, SessionState};
 
 /// etcd's maximum lease TTL.
 const TTL_MAX: Duration = Duration::from_secs(9_000_000_000);
+
+const LEADER_STOP_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
 impl FromStr for SessionId {
     type Err = Error;
@@ -68,6 +72,7 @@ pub struct SessionBuilder {
     margin: Option<Duration>,
     label: Option<String>,
     close_timeout: Duration,
+    leader_stop_timeout: Option<Duration>,
     grace: Duration,
     releases: releases::Releases,
 }
@@ -97,6 +102,14 @@ impl SessionBuilder {
     /// longer [grace period](crate::Worker::grace) extends the wait.
     pub fn close_timeout(mut self, timeout: Duration) -> Self {
         self.close_timeout = timeout;
+        self
+    }
+
+    /// Sets how long a leader may continue after a [shutdown](Session::shutdown) has fired its loss
+    /// signal. Its work is then cancelled. The default is half the TTL, at most 5 s, so that a
+    /// standby takes over sooner than after a crash.
+    pub fn leader_stop_timeout(mut self, timeout: Duration) -> Self {
+        self.leader_stop_timeout = Some(timeout);
         self
     }
 
@@ -229,6 +242,9 @@ impl SessionBuilder {
             ttl: renewal.ttl,
             margin,
             grace: self.grace,
+            leader_stop_timeout: self
+                .leader_stop_timeout
+                .unwrap_or(LEADER_STOP_TIMEOUT_MAX.min(renewal.ttl / 2)),
             period: watch::Sender::new(Arc::new(Period::new(until, self.grace))),
             lost: watch::Sender::new(None),
             abandoned: watch::Sender::new(None),
@@ -307,6 +323,7 @@ impl Session {
             margin: None,
             label: None,
             close_timeout: Duration::from_secs(30),
+            leader_stop_timeout: None,
             grace: Duration::ZERO,
             releases: Default::default(),
         }
@@ -357,7 +374,7 @@ impl Session {
     /// Resolves when the session has ended, at the latest at its deadline. The deadline passes before the server can grant the
     /// session's locks to another client. Also resolves at a [suspension](SessionBuilder::grace).
     pub fn lost(&self) -> Lost {
-        self.shared().period().lost()
+        self.shared().period().lost_by_deadline()
     }
 
     /// Whether the lease is certain to exist, judging by the local clock and the renewals so far. Sends no request.
@@ -370,11 +387,12 @@ impl Session {
         self.shared().period().remaining()
     }
 
-    /// Ends the session gracefully, and releases nothing that is in use.
+    /// Ends the session gracefully, and releases no lock that is in use.
     ///
     /// This is [`close`](Self::close), with two differences. Every guard and claimed job counts as
-    /// running work, so **drop the caller's own guards first**. And a leader's work is not dropped:
-    /// it gets the [loss signal](crate::Grant::lost), and leads until it has ended.
+    /// running work, so **drop the caller's own guards first**. And a leader gets the
+    /// [loss signal](crate::Grant::lost) first, and then its
+    /// [stop timeout](SessionBuilder::leader_stop_timeout) to finish.
     ///
     /// If the lease cannot be revoked within 5 s, it is left to expire.
     ///

@@ -1,11 +1,12 @@
 //! The time from a session's opening or confirmation until its suspension or end.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use baton_client::BootInstant;
 use tokio::sync::watch;
 
-use super::state::{LossReason, Lost, SessionState};
+use super::state::{Expiry, LossReason, Lost, SessionState};
 
 /// One uninterrupted stretch of a session. Holds, jobs and subscribers belong to a period, so a
 /// confirmation of the session revives none of them.
@@ -48,5 +49,37 @@ impl Period {
 
     pub(crate) fn lost(&self) -> Lost {
         Lost::new(self.lost.subscribe())
+    }
+
+    /// Like [`lost`](Self::lost), with its own timer.
+    pub(crate) fn lost_by_deadline(self: &Arc<Self>) -> Lost {
+        self.lost().or_at(self.clone())
+    }
+}
+
+impl Expiry for Period {
+    fn remaining(&self) -> Duration {
+        Period::remaining(self)
+    }
+
+    /// Ends the period at its deadline. The keep-alive task then ends or suspends the session.
+    fn expire(&self) -> Option<LossReason> {
+        self.loss()?;
+        let mut loss = None;
+        self.state.send_if_modified(|state| match *state {
+            SessionState::Safe { until } | SessionState::Jeopardy { until } => {
+                loss = until.remaining().is_zero().then_some(self.at_deadline);
+                if let Some(reason) = loss {
+                    *state = SessionState::Lost(reason);
+                    self.lost.send_replace(loss);
+                }
+                loss.is_some()
+            }
+            SessionState::Lost(reason) => {
+                loss = Some(reason);
+                false
+            }
+        });
+        loss
     }
 }

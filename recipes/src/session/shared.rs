@@ -42,6 +42,7 @@ pub(crate) struct Shared {
     pub(crate) margin: Duration,
     /// Zero if the session is never suspended.
     pub(crate) grace: Duration,
+    pub(crate) leader_stop_timeout: Duration,
     pub(super) period: watch::Sender<Arc<Period>>,
     /// Fires when the session ends, but not when it is suspended.
     pub(super) lost: watch::Sender<Option<LossReason>>,

@@ -104,6 +104,19 @@ impl Shutdown {
         .ok()
     }
 
+    /// Stops waiting for the guard of a hold, unless work is running under the hold. Returns
+    /// whether the hold may be released.
+    pub(crate) fn forget_guard(&self, token: Token) -> bool {
+        self.state.send_if_modified(|state| {
+            let is_own = |it: &Work| it.token == Some(token);
+            let is_idle = state.running.values().all(|it| it.is_guard || !is_own(it));
+            if is_idle {
+                state.running.retain(|_, it| !is_own(it));
+            }
+            is_idle
+        })
+    }
+
     pub(super) fn begin(&self, awaits_guards: bool) {
         self.state.send_modify(|state| {
             state.is_closing = true;

@@ -1,12 +1,21 @@
 //! The state of a session, and the notification that a session or a hold has ended.
 
 use std::fmt;
+use std::future::pending;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use baton_client::BootInstant;
 use futures_util::future::BoxFuture;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::sleep;
+
+/// Bounds of one sleep until a deadline. Tokio's clock stops while the machine is suspended.
+const SLEEP_MIN: Duration = Duration::from_millis(1);
+const SLEEP_MAX: Duration = Duration::from_secs(1);
 
 /// Why a session, a wait or a hold ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -76,29 +85,65 @@ pub enum SessionState {
     Lost(LossReason),
 }
 
+/// The deadline of a session, hold, job or shard, which any thread can check.
+pub(crate) trait Expiry: Send + Sync {
+    fn remaining(&self) -> Duration;
+
+    /// Returns the loss if the deadline has passed. A late renewal must not undo that loss.
+    fn expire(&self) -> Option<LossReason>;
+}
+
 /// A future that resolves with the reason when a session or a hold has ended. It can be cloned, and dropping it has no effect.
+///
+/// It has its own timer, so it resolves at the deadline even if the session's runtime is blocked.
 pub struct Lost {
     state: watch::Receiver<Option<LossReason>>,
+    expiry: Option<Arc<dyn Expiry>>,
     waiting: Option<BoxFuture<'static, LossReason>>,
 }
 
 impl Lost {
+    /// Returns a signal without a timer. Call [`or_at`](Self::or_at) before an application gets it.
     pub(crate) fn new(state: watch::Receiver<Option<LossReason>>) -> Self {
         Self {
             state,
+            expiry: None,
             waiting: None,
         }
     }
 
+    pub(crate) fn or_at(mut self, expiry: Arc<dyn Expiry>) -> Self {
+        self.expiry = Some(expiry);
+        self
+    }
+
     /// Returns the reason if the session or hold has already ended.
     pub fn now(&self) -> Option<LossReason> {
-        *self.state.borrow()
+        let signaled = *self.state.borrow();
+        signaled.or_else(|| self.expiry.as_ref()?.expire())
+    }
+}
+
+async fn expired(expiry: Option<Arc<dyn Expiry>>) -> LossReason {
+    // Another executor has no Tokio timer.
+    let Some(expiry) = expiry.filter(|_| Handle::try_current().is_ok()) else {
+        return pending().await;
+    };
+    loop {
+        if let Some(reason) = expiry.expire() {
+            return reason;
+        }
+        sleep(expiry.remaining().clamp(SLEEP_MIN, SLEEP_MAX)).await;
     }
 }
 
 impl Clone for Lost {
     fn clone(&self) -> Self {
-        Self::new(self.state.clone())
+        Self {
+            state: self.state.clone(),
+            expiry: self.expiry.clone(),
+            waiting: None,
+        }
     }
 }
 
@@ -114,14 +159,16 @@ impl Future for Lost {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<LossReason> {
         let this = self.get_mut();
         let waiting = this.waiting.get_or_insert_with(|| {
-            let mut state = this.state.clone();
+            let (mut state, expiry) = (this.state.clone(), this.expiry.clone());
             Box::pin(async move {
-                // A dropped sender means that the runtime is shutting down.
-                let ended = state.wait_for(Option::is_some).await;
-                ended
-                    .ok()
-                    .and_then(|reason| *reason)
-                    .unwrap_or(LossReason::Closed)
+                tokio::select! {
+                    biased;
+                    // A dropped sender means that the runtime is shutting down.
+                    ended = state.wait_for(Option::is_some) => {
+                        ended.ok().and_then(|it| *it).unwrap_or(LossReason::Closed)
+                    }
+                    reason = expired(expiry) => reason,
+                }
             })
         });
         let reason = ready!(waiting.as_mut().poll(context));

@@ -5,7 +5,7 @@ use baton_client::{Client, v1};
 use baton_recipes_core::shards::{Keys, check_worker_id};
 
 use super::info::{ShardConfig, ShardGroupInfo, ShardOwner};
-use crate::Error;
+use crate::{Error, Session, SessionBuilder};
 
 /// A set of shards, each of which the server assigns to one [worker](Self::worker). Needs a Baton server.
 ///
@@ -32,6 +32,8 @@ use crate::Error;
 pub struct ShardGroup {
     pub(super) client: Client,
     pub(super) keys: Keys,
+    /// The default options of the workers' sessions.
+    pub(super) sessions: SessionBuilder,
 }
 
 impl ShardGroup {
@@ -43,7 +45,12 @@ impl ShardGroup {
         Ok(Self {
             client: client.clone(),
             keys: Keys::new(name.as_ref())?,
+            sessions: Session::builder(client),
         })
+    }
+
+    pub(crate) fn with_sessions(self, sessions: SessionBuilder) -> Self {
+        Self { sessions, ..self }
     }
 
     /// Returns the names of all groups that the user may read.

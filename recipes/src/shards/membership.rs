@@ -29,7 +29,7 @@ impl Membership {
     ///
     /// After an error, close the session. A delayed write could otherwise register the worker again after it has left.
     pub(super) async fn join(&self, worker: &v1::ShardWorker) -> Result<(), Error> {
-        let ShardGroup { client, keys } = &self.group;
+        let ShardGroup { client, keys, .. } = &self.group;
         let (key, value) = shards::registration(keys, worker)?;
         let read = Txn::new()
             .then(Get::prefix(keys.workers().0).count_only())

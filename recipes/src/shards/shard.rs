@@ -1,7 +1,7 @@
 //! [`Shard`]: one ownership of a shard, with its deadline and its signals.
 
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use baton_client::{BootInstant, Txn, pb};
@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::hold::{Limit, Signals};
-use crate::session::{Enclosing, Holder};
+use crate::session::{Enclosing, Expiry, Holder};
 use crate::{Error, Fence, Grant, LossReason, Lost, Name, Session, SessionId, SessionState, Token};
 
 /// An owned shard, which a [`ShardWorker`](crate::ShardWorker) passes to its handler. The ownership ends when the handler returns.
@@ -60,6 +60,28 @@ impl Holder for Shard {
 
     fn remaining(&self) -> Duration {
         Shard::remaining(self)
+    }
+}
+
+/// The deadline of an ownership. It does not keep the worker's session alive.
+struct Deadline(Weak<Inner>);
+
+impl Deadline {
+    fn shard(&self) -> Option<Shard> {
+        self.0.upgrade().map(|inner| Shard { inner })
+    }
+}
+
+impl Expiry for Deadline {
+    fn remaining(&self) -> Duration {
+        self.shard().map_or(Duration::MAX, |it| it.remaining())
+    }
+
+    fn expire(&self) -> Option<LossReason> {
+        let shard = self.shard()?;
+        let reason = Holder::loss(&shard)?;
+        shard.end(reason);
+        Some(reason)
     }
 }
 
@@ -171,13 +193,18 @@ impl Shard {
     /// Resolves when the handler should return, because of a handoff or a loss. Cancel safe.
     pub async fn stopping(&self) {
         let mut is_stopping = self.inner.is_stopping.subscribe();
-        let _ = is_stopping.wait_for(|is_stopping| *is_stopping).await;
+        tokio::select! {
+            biased;
+            _ = is_stopping.wait_for(|is_stopping| *is_stopping) => {}
+            _ = self.lost() => {}
+        }
     }
 
     /// Resolves when the ownership has ended, at the latest at its deadline. The deadline passes before the server can grant the
     /// shard to another worker.
     pub fn lost(&self) -> Lost {
-        self.inner.grant.lost()
+        let deadline = Arc::new(Deadline(Arc::downgrade(&self.inner)));
+        Lost::new(self.inner.lost.subscribe()).or_at(deadline)
     }
 
     /// Writes a key only if the worker still owns the shard, as decided by the server. Returns the revision.

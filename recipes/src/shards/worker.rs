@@ -45,7 +45,7 @@ impl ShardGroup {
             id: None,
             address: String::new(),
             weight: 1,
-            session: Session::builder(&self.client),
+            session: self.sessions.clone(),
             config: ShardConfig::default(),
             stop_timeout: Duration::ZERO,
             stall_timeout: None,

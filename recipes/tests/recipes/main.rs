@@ -15,6 +15,7 @@ mod double_barrier_cost;
 mod election;
 mod election_priority;
 mod failover;
+mod handle;
 mod job_options;
 mod jobs;
 mod lock_stress;

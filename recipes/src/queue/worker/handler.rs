@@ -25,6 +25,32 @@ pub struct ActiveJob {
     pub(super) enclosing: Enclosing,
 }
 
+/// An async closure or function that [`Worker::work`](crate::Worker::work) can run in several tasks.
+/// It is implemented automatically.
+#[diagnostic::on_unimplemented(
+    note = "each job gets a clone of the handler: write `async move |job| ...`, and keep its state in an `Arc`"
+)]
+pub trait JobHandler<T>: Clone + Send + Sync + 'static {
+    /// The future that handles one job.
+    type Future: Future<Output = anyhow::Result<T>> + Send + 'static;
+
+    /// Handles one job.
+    fn handle(self, job: ActiveJob) -> Self::Future;
+}
+
+// Stable Rust cannot require the future of an `AsyncFn` to be `Send`, but can for an `FnOnce`.
+impl<H, F, T> JobHandler<T> for H
+where
+    H: FnOnce(ActiveJob) -> F + Clone + Send + Sync + 'static,
+    F: Future<Output = anyhow::Result<T>> + Send + 'static,
+{
+    type Future = F;
+
+    fn handle(self, job: ActiveJob) -> F {
+        self(job)
+    }
+}
+
 /// The reason why a handler must stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

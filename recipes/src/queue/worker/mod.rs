@@ -17,17 +17,17 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-pub use self::handler::{ActiveJob, Handling, Settled, Stop, Verdict};
+pub use self::handler::{ActiveJob, Handling, JobHandler, Settled, Stop, Verdict};
 use self::isolation::Isolation;
 use self::sources::Sources;
 use self::task::{Handler, Observer, Tasks};
 use super::ack_coalescing::AckCoalescer;
 use super::handle::{Phase, Queue};
 use super::job::Job;
-use crate::retry::is_outage;
-use crate::session::Enclosing;
+use crate::retry::{Backoff, is_outage};
+use crate::session::{Enclosing, ok_if_closed};
 use crate::signals;
-use crate::{Error, LossReason};
+use crate::{Error, LossReason, Session};
 
 type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 
@@ -35,11 +35,11 @@ type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 ///
 /// ```no_run
 /// # async fn example(queue: baton_recipes::Queue) -> Result<(), baton_recipes::Error> {
-/// let handler = |job: baton_recipes::ActiveJob| async move {
+/// let worker = queue.worker().concurrency(8).until_signal();
+/// worker.work(async |job| {
 ///     println!("{}", std::str::from_utf8(job.payload())?);
-///     Ok::<_, std::str::Utf8Error>(())
-/// };
-/// queue.worker().concurrency(8).run_until_signal(handler).await
+///     Ok(())
+/// }).await
 /// # }
 /// ```
 ///
@@ -61,6 +61,7 @@ pub struct Worker {
     stop_timeout: Duration,
     observer: Option<Observer>,
     middleware: Vec<Middleware>,
+    stops_on_signal: bool,
 }
 
 /// Stops the handlers when it is dropped.
@@ -82,7 +83,7 @@ impl fmt::Debug for Worker {
 }
 
 impl Queue {
-    /// Returns a worker that claims jobs with this handle's session and settings.
+    /// Returns a worker that claims jobs with this handle's settings.
     pub fn worker(&self) -> Worker {
         Worker {
             queue: self.clone(),
@@ -93,6 +94,7 @@ impl Queue {
             stop_timeout: Duration::from_secs(2),
             observer: None,
             middleware: Vec::new(),
+            stops_on_signal: false,
         }
     }
 }
@@ -104,7 +106,7 @@ impl Worker {
         self
     }
 
-    /// Also works on `queue`, which must belong to the same session. Up to 4096 queues share the worker's concurrency, its handler
+    /// Also works on `queue`, which must come from the same handle or session. Up to 4096 queues share the worker's concurrency, its handler
     /// and one poll. The handler tells them apart with [`Job::queue`].
     ///
     /// Among the queues that have jobs, each is selected with a probability in proportion to its weight, so none starves. This
@@ -162,23 +164,54 @@ impl Worker {
         self
     }
 
-    /// Runs `handler` for each job until `shutdown` resolves. `Ok(())` acknowledges the job, and an error or a panic
-    /// [fails](Job::fail) it. For other outcomes, return a [`Verdict`].
+    /// Makes [`work`](Self::work) shut down on SIGTERM or SIGINT (Ctrl-C or Ctrl-Break on Windows).
+    /// A second signal ends the grace period.
+    ///
+    /// The signal handlers stay installed for the rest of the process, so the signals no longer
+    /// terminate it. After the first signal, every further worker with this option returns at once.
+    pub fn until_signal(mut self) -> Self {
+        self.stops_on_signal = true;
+        self
+    }
+
+    /// Runs `handler` for each job until the handle is [shut down](crate::Baton::shutdown), and then
+    /// returns `Ok`. `Ok(())` acknowledges the job, and an error or a panic [fails](Job::fail) it.
+    /// For other outcomes, return a [`Verdict`].
+    ///
+    /// The handler is an async closure or function. Each job gets a clone of it, so keep shared
+    /// state in an `Arc`, and move that into the closure.
     ///
     /// On shutdown, the worker stops claiming and waits for its handlers. After the [grace period](Self::grace), it
     /// [stops](ActiveJob::stopped) the remaining ones. Unless such a handler still succeeds, its job is released, which does not
-    /// count as an attempt. A job is never released while its handler runs.
-    ///
-    /// [Closing](crate::Session::close) the session also begins a shutdown. Dropping the future shuts down in the background,
+    /// count as an attempt. A job is never released while its handler runs. Dropping the future shuts down in the background,
     /// without a grace period.
     ///
-    /// The worker ends with its session. To outlive any outage, run it in [`SessionManager::run`](crate::SessionManager::run). If
-    /// the session's deadline passes in an outage, the worker first acknowledges the jobs that have succeeded and releases the
-    /// others. It waits for that until the cluster responds, or until the grace period of a shutdown ends.
+    /// The worker of a [handle](crate::Baton) outlives any outage. If the session's deadline
+    /// passes, the handlers are stopped. Once the cluster responds, the worker acknowledges the
+    /// jobs that have succeeded, releases the others, and continues with a new session.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the concurrency or a weight is 0, or a queue is repeated or has another session. Otherwise the
-    /// same as [`Queue::pop`], after a shutdown.
+    /// [`Error::Invalid`] if the concurrency or a weight is 0, or a queue is repeated or has
+    /// another handle. [`Error::Config`] if the signal handlers cannot be installed. Otherwise the
+    /// permanent errors of [`Queue::pop`], after a shutdown.
+    pub async fn work<H, T>(self, handler: H) -> Result<(), Error>
+    where
+        H: AsyncFn(ActiveJob) -> anyhow::Result<T> + JobHandler<T>,
+        T: Into<Verdict>,
+    {
+        let handler = move |job| handler.clone().handle(job);
+        ok_if_closed(match self.stops_on_signal {
+            true => self.run_until_signal(handler).await,
+            false => self.run(handler, pending()).await,
+        })
+    }
+
+    /// Like [`work`](Self::work), but also shuts down when `shutdown` resolves, and takes a closure
+    /// that returns a `'static` future.
+    ///
+    /// # Errors
+    /// As [`work`](Self::work), and [`Error::Lost`] when the handle is shut down, or the session of
+    /// a [`Session::queue`](crate::Session::queue) has ended.
     pub async fn run<H, F, T, E>(
         self,
         handler: H,
@@ -193,11 +226,7 @@ impl Worker {
         self.run_with_cutoff(handler, shutdown, pending()).await
     }
 
-    /// Like [`run`](Self::run), but shuts down on SIGTERM or SIGINT (Ctrl-C or Ctrl-Break on Windows). A second signal ends the
-    /// grace period.
-    ///
-    /// The signal handlers stay installed for the rest of the process, so the signals no longer terminate it. After the first
-    /// signal, every further call returns at once.
+    /// Like [`run`](Self::run), but shuts down [on a signal](Self::until_signal).
     ///
     /// # Errors
     /// [`Error::Config`] if the signal handlers cannot be installed. Otherwise the same as [`run`](Self::run).
@@ -241,45 +270,74 @@ impl Worker {
         T: Into<Verdict>,
         E: Display,
     {
-        let handler = Arc::new(move |job| {
+        let handler: Handler = Arc::new(move |job| {
             let verdict =
                 |result: Result<T, E>| result.map(Into::into).map_err(|error| format!("{error:#}"));
             Handling(Box::pin(handler(job).map(verdict)))
         });
-        let control = Control(watch::Sender::new(Phase::Running));
-        let tasks = Arc::new(self.into_tasks(handler, control.0.subscribe())?);
-        supervise(tasks, control, shutdown, cutoff).await
-    }
-
-    fn into_tasks(
-        mut self,
-        handler: Handler,
-        phase: watch::Receiver<Phase>,
-    ) -> Result<Tasks, Error> {
         if self.concurrency == 0 {
             return Err(Error::Invalid(
                 "worker concurrency must be at least 1, got 0".to_owned(),
             ));
         }
+        let handler = self.middleware.iter().cloned().rfold(handler, wrap);
+        let (shutdown, cutoff) = (shutdown.shared(), cutoff.shared());
+        let (binding, mut backoff) = (&self.queue.binding, Backoff::new());
+        loop {
+            let session = tokio::select! {
+                biased;
+                session = binding.next_session() => session?,
+                () = shutdown.clone() => return Ok(()),
+            };
+            let control = Control(watch::Sender::new(Phase::Running));
+            let tasks = self.tasks(session, handler.clone(), control.0.subscribe());
+            let tasks = Arc::new(tasks.await?);
+            match Box::pin(supervise(tasks, control, shutdown.clone(), cutoff.clone())).await {
+                Err(error) if binding.outlives(&error) => {
+                    tracing::warn!(queue = self.queue.name(), "restarting the worker: {error}");
+                }
+                result => return result,
+            }
+            tokio::select! {
+                biased;
+                () = shutdown.clone() => return Ok(()),
+                () = backoff.pause() => {}
+            }
+        }
+    }
+
+    async fn tasks(
+        &self,
+        session: Session,
+        handler: Handler,
+        phase: watch::Receiver<Phase>,
+    ) -> Result<Tasks, Error> {
         let enclosing = Enclosing::current();
         enclosing.check()?;
-        let mut queues = vec![(self.queue.clone(), self.weight)];
-        queues.append(&mut self.others);
+        let first = self.queue.in_session(session.clone());
+        let mut queues = vec![(first.clone(), self.weight)];
+        for (other, weight) in &self.others {
+            let other = match other.binding.is_same(&self.queue.binding) {
+                true => other.in_session(session.clone()),
+                false => other.bind().await?,
+            };
+            queues.push((other, *weight));
+        }
         for (queue, _) in &mut queues {
             queue.worker = Some(phase.clone());
         }
         Ok(Tasks {
-            handler: self.middleware.drain(..).rfold(handler, wrap),
+            handler,
             sources: Sources::new(queues, self.concurrency)?,
             isolation: Isolation::new(self.concurrency),
             acks: AckCoalescer::default(),
             phase,
             enclosing,
-            queue: self.queue,
+            queue: first,
             concurrency: self.concurrency,
             grace: self.grace,
             stop_timeout: self.stop_timeout,
-            observer: self.observer,
+            observer: self.observer.clone(),
         })
     }
 }

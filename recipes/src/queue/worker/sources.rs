@@ -6,14 +6,15 @@ use baton_client::v1;
 use parking_lot::Mutex;
 
 use crate::Error;
-use crate::queue::{Job, Queue};
+use crate::queue::Job;
+use crate::queue::handle::SessionQueue;
 use crate::retry::Backoff;
 
 /// Maximum wait of one `SelectQueue` call.
 const LONG_POLL_MS: u32 = 20_000;
 
 pub(super) struct Sources {
-    queues: BTreeMap<String, Queue>,
+    queues: BTreeMap<String, SessionQueue>,
     request: v1::SelectQueueRequest,
     /// Maximum jobs per selection, so that one queue does not fill all slots.
     batch_max: usize,
@@ -44,7 +45,10 @@ impl Drop for Waiting<'_> {
 impl Sources {
     /// # Errors
     /// [`Error::Invalid`] if the weighted queues cannot share a worker.
-    pub(super) fn new(weighted: Vec<(Queue, u32)>, concurrency: usize) -> Result<Self, Error> {
+    pub(super) fn new(
+        weighted: Vec<(SessionQueue, u32)>,
+        concurrency: usize,
+    ) -> Result<Self, Error> {
         let session = weighted.first().map(|(queue, _)| queue.inner.session.id());
         let (mut queues, mut weights) = (BTreeMap::new(), Vec::new());
         for (queue, weight) in weighted {
@@ -97,7 +101,7 @@ impl Sources {
         }
     }
 
-    async fn pop_any(&self, first: &Queue) -> Result<Job, Error> {
+    async fn pop_any(&self, first: &SessionQueue) -> Result<Job, Error> {
         self.idle.lock().tasks += 1;
         let _waiting = Waiting(&self.idle);
         let _turn = self.turn.lock().await;

@@ -15,7 +15,7 @@ use super::outcome::settle;
 use super::sources::Sources;
 use crate::queue::Job;
 use crate::queue::ack_coalescing::AckCoalescer;
-use crate::queue::handle::{Phase, Queue};
+use crate::queue::handle::{Phase, SessionQueue};
 use crate::queue::monitor::removal;
 use crate::queue::time_limit::WATCH_AFTER;
 use crate::session::{Enclosing, Work};
@@ -31,7 +31,7 @@ pub(super) type Handler = Arc<dyn Fn(ActiveJob) -> Handling + Send + Sync>;
 
 /// The state that a worker's tasks share.
 pub(super) struct Tasks {
-    pub queue: Queue,
+    pub queue: SessionQueue,
     pub concurrency: usize,
     pub grace: Duration,
     pub stop_timeout: Duration,

@@ -1,0 +1,248 @@
+//! The recipes of the handle that `connect` returns.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use baton_recipes::{Baton, Client, Delete, Error, Grant, LossReason, NewJob, Session};
+use futures_util::future::join_all;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::support::{Server, is_unavailable, on_both, spawn_waiter};
+
+const TTL: Duration = Duration::from_secs(3);
+
+fn handle(client: &Client) -> Baton {
+    Baton::new(Session::builder(client).ttl(TTL))
+}
+
+/// Revokes the handle's session, and waits until the handle knows.
+async fn end_session(server: &Server, baton: &Baton) {
+    let session = baton.session().await.unwrap();
+    server.revoke(&session).await;
+    session.lost().await;
+}
+
+fn outage_error() -> Error {
+    let (waited, last) = (Duration::ZERO, String::new());
+    baton_recipes::client::Error::Unavailable { waited, last }.into()
+}
+
+/// Spawns a candidate whose first runs fail with `errors`. Returns it with a receiver of its runs.
+fn candidate(
+    baton: &Baton,
+    mut errors: Vec<anyhow::Error>,
+) -> (JoinHandle<Result<(), Error>>, UnboundedReceiver<Grant>) {
+    let (election, (started, runs)) = (baton.election("e"), unbounded_channel());
+    let task = tokio::spawn(async move {
+        let work = election.run("", async move |leader| {
+            started.send(leader.grant().clone())?;
+            match errors.pop() {
+                Some(error) => Err(error),
+                None => pending().await,
+            }
+        });
+        work.await
+    });
+    (task, runs)
+}
+
+#[derive(Debug, thiserror::Error)]
+enum AppError {
+    #[error("out of stock")]
+    OutOfStock,
+    #[error(transparent)]
+    Baton(Error),
+}
+
+impl From<Error> for AppError {
+    fn from(error: Error) -> Self {
+        error.downcast().unwrap_or_else(Self::Baton)
+    }
+}
+
+on_both! {
+    async fn stored_recipes_work_with_the_next_session(server: Server) {
+        let baton = handle(&server.client);
+        let (mutex, semaphore) = (baton.mutex("m"), baton.semaphore("s", 1).unwrap());
+        let (queue, counter) = (baton.queue("q").unwrap(), baton.counter("c").unwrap());
+        let (transactions, barrier) = (baton.transactions(), baton.double_barrier("b", 1, "me").unwrap());
+        for round in 1..=2 {
+            mutex.with(async |held| Ok(held.put("k", "v").await?)).await.unwrap();
+            semaphore.acquire().await.unwrap().release().await.unwrap();
+            queue.push("job").await.unwrap();
+            queue.pop().await.unwrap().ack().await.unwrap();
+            assert_eq!(counter.add(1).await.unwrap(), round);
+            let put = transactions.run(|txn| async move {
+                txn.put("k", "w");
+                Ok::<_, Error>(())
+            });
+            put.await.unwrap();
+            barrier.enter().await.unwrap().leave().await.unwrap();
+            end_session(&server, &baton).await;
+        }
+    }
+
+    async fn a_waiter_joins_again_with_the_next_session(server: Server) {
+        let (baton, holder) = (handle(&server.client), server.session().await);
+        let guard = holder.mutex("m").lock().await.unwrap();
+        let waiter = spawn_waiter(baton.mutex("m").lock()).await;
+        end_session(&server, &baton).await;
+        drop(guard);
+        assert!(waiter.await.unwrap().unwrap().is_held());
+    }
+
+    async fn a_timeout_covers_opening_the_session(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        proxy.cut();
+        let error = handle(&client).mutex("m").lock().timeout(Duration::from_millis(1)).await.unwrap_err();
+        assert!(is_unavailable(&error) && error.is_transient(), "{error}");
+    }
+
+    async fn pushes_keep_their_order_while_the_session_opens(server: Server) {
+        let queue = handle(&server.client).queue("q").unwrap();
+        join_all((0..5_u8).map(|n| queue.push(NewJob::new([n]).group("g")))).await;
+        for n in 0..5 {
+            let job = queue.pop().await.unwrap();
+            assert_eq!(job.payload()[..], [n]);
+            job.ack().await.unwrap();
+        }
+    }
+
+    async fn a_latch_a_candidate_and_a_worker_outlive_an_outage(server: Server) {
+        let (proxy, client) = server.proxy().await;
+        let baton = handle(&client);
+        let latch = baton.election("l").latch("");
+        let (_candidate, mut runs) = candidate(&baton, Vec::new());
+        let (handled, mut jobs) = unbounded_channel();
+        let worker = baton.queue("q").unwrap().worker();
+        tokio::spawn(worker.work(async move |job| Ok(handled.send(job.id().clone())?)));
+        let first = runs.recv().await.unwrap();
+        latch.changes().wait_for(Option::is_some).await.unwrap();
+        proxy.cut();
+        server.wait_for_count("e/", 0).await;
+        proxy.heal();
+        assert!(runs.recv().await.unwrap().token() > first.token());
+        latch.changes().wait_for(|it| it.as_ref().is_some_and(Grant::is_held)).await.unwrap();
+        let pushed = baton.queue("q").unwrap().push("job").await.unwrap();
+        assert_eq!(jobs.recv().await.unwrap(), pushed);
+    }
+
+    async fn a_shutdown_is_no_error_for_a_candidate_or_a_worker(server: Server) {
+        let baton = handle(&server.client);
+        let worker = tokio::spawn(baton.queue("q").unwrap().worker().work(async |_| Ok(())));
+        let (leader, mut runs) = candidate(&baton, Vec::new());
+        runs.recv().await.unwrap();
+        let (standby, _runs) = candidate(&baton, Vec::new());
+        baton.shutdown().await.unwrap();
+        for task in [worker, leader, standby] {
+            task.await.unwrap().unwrap();
+        }
+    }
+
+    async fn a_shutdown_ends_every_form_of_leadership_after_the_stop_timeout(server: Server) {
+        // Neither the lease nor the close timeout ends a term within the test.
+        let hour = Duration::from_secs(3600);
+        let builder = Session::builder(&server.client).ttl(TTL).close_timeout(hour);
+        let baton = Baton::new(builder.leader_stop_timeout(Duration::ZERO));
+        let guard = baton.election("g").campaign("").await.unwrap();
+        let task = guard.spawn(pending::<()>());
+        let latch = baton.election("l").latch("");
+        latch.changes().wait_for(Option::is_some).await.unwrap();
+        let (_candidate, mut runs) = candidate(&baton, Vec::new());
+        runs.recv().await.unwrap();
+        baton.shutdown().await.unwrap();
+        assert!(matches!(task.await.unwrap(), Err(Error::Lost(LossReason::Closed))));
+        for election in ["e/", "g/", "l/"] {
+            assert_eq!(server.count(election).await, 0);
+        }
+    }
+
+    async fn a_leaders_own_error_ends_the_campaign(server: Server) {
+        let (task, _runs) = candidate(&handle(&server.client), vec![AppError::OutOfStock.into()]);
+        let error = task.await.unwrap().unwrap_err();
+        assert!(!error.is_transient());
+        assert!(matches!(AppError::from(error), AppError::OutOfStock));
+        assert_eq!(server.count("e/").await, 0);
+    }
+
+    async fn a_leader_campaigns_again_after_a_wrapped_outage_error(server: Server) {
+        let wrapped = Err::<(), _>(outage_error()).context("saving").unwrap_err();
+        let (_task, mut runs) = candidate(&handle(&server.client), vec![outage_error().into(), wrapped]);
+        let mut token = runs.recv().await.unwrap().token();
+        for _ in 0..2 {
+            let next = runs.recv().await.unwrap().token();
+            assert!(next > std::mem::replace(&mut token, next));
+        }
+    }
+
+    async fn a_leaders_error_after_a_forced_release_does_not_end_the_campaign(server: Server) {
+        let mut terms = 0;
+        let election = handle(&server.client).election("e");
+        let led = election.run("", async |leader| {
+            terms += 1;
+            if terms == 1 {
+                server.client.delete(Delete::key(&leader.fence().key)).await?;
+                anyhow::bail!("the database has rejected the fencing token");
+            }
+            Ok(())
+        });
+        led.await.unwrap();
+        assert_eq!(terms, 2);
+    }
+
+    async fn an_error_passes_through_a_block(server: Server) {
+        let mutex = handle(&server.client).mutex("m");
+        let order = async || -> Result<(), AppError> {
+            mutex.with(async |held| {
+                held.put("k", "v").await?;
+                Err(AppError::OutOfStock)?;
+                Ok(())
+            }).await?;
+            Ok(())
+        };
+        assert!(matches!(order().await, Err(AppError::OutOfStock)));
+        let nested = mutex.with(async |_| Ok(mutex.lock().await?)).await;
+        assert!(matches!(nested, Err(Error::Deadlock { .. })), "{nested:?}");
+    }
+
+    async fn a_block_and_a_job_stop_while_the_sessions_runtime_is_blocked(server: Server) {
+        let baton = handle(&server.client);
+        let (claimed, job) = oneshot::channel();
+        let ((block, blocking), (unblock, unblocked)) = (oneshot::channel(), std::sync::mpsc::channel::<()>());
+        let queue = baton.queue("q").unwrap();
+        std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(async {
+                queue.push("job").await.unwrap();
+                claimed.send(Arc::new(queue.pop().await.unwrap())).unwrap();
+                blocking.await.unwrap();
+                let _ = unblocked.recv();
+            });
+        });
+        let job = job.await.unwrap();
+        let job_lost = job.lost();
+        let ended = baton.mutex("m").with(async |_| {
+            block.send(()).unwrap();
+            pending::<anyhow::Result<()>>().await
+        }).await;
+        assert!(matches!(ended, Err(Error::Lost(LossReason::DeadlinePassed))), "{ended:?}");
+        assert_eq!(job_lost.await, LossReason::DeadlinePassed);
+        drop(unblock);
+    }
+}
+
+#[test]
+fn with_a_grace_period_an_outage_error_keeps_the_term_and_cancels_its_tasks() {
+    crate::server_pool::run_test(crate::support::baton(), async |server: Server| {
+        let baton = Baton::new(Session::builder(&server.client).grace(Duration::from_secs(60)));
+        let (_task, mut runs) = candidate(&baton, vec![outage_error().into()]);
+        let first = runs.recv().await.unwrap();
+        let second = runs.recv().await.unwrap();
+        assert!(second.is_held() && second.token() == first.token());
+        assert!(first.spawn(pending::<()>()).await.unwrap().is_err());
+    });
+}
