@@ -15,7 +15,7 @@ use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 /// lease: the barrier stays closed if the process that closed it dies, and any client can open it. etcd's barrier recipe uses the
 /// same key, so Go programs can share the barrier.
 ///
-/// Cheap to clone. Needs no [`Session`](crate::Session).
+/// Created by [`Baton::barrier`](crate::Baton::barrier). Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Barrier {
     client: Client,

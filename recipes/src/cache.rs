@@ -30,7 +30,24 @@ use crate::task::Task;
 /// The cache reloads after every reconnect, so it also follows a cluster that comes back empty or is restored from a backup.
 /// Subscribers get the difference as one change, and the revision may go back.
 ///
-/// Cheap to clone. Needs no [`Session`](crate::Session).
+/// Created by [`Baton::cache`](crate::Baton::cache). Cheap to clone.
+///
+/// ```
+/// use baton_recipes::{Baton, Error};
+///
+/// async fn follow(baton: &Baton) -> Result<(), Error> {
+///     let cache = baton.cache("users/").await?;
+///     let written = baton.client().put(("users/42", "ann")).await?;
+///     cache.wait_for(written.header.map_or(0, |header| header.revision)).await?;
+///     println!("{:?}", cache.get("users/42"));
+///
+///     let mut changes = cache.changes(); // the first batch has every existing key
+///     for key in changes.next().await.keys {
+///         println!("{:?}: {:?} -> {:?}", key.key, key.before, key.now);
+///     }
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Cache {
     handle: Arc<Handle>,

@@ -18,7 +18,27 @@ use crate::{Cache, Changes, Error, KeyChange};
 ///
 /// Each member has the key `name/member`, attached to a lease that its process keeps alive.
 ///
-/// Cheap to clone. Needs no [`Session`](crate::Session).
+/// Created by [`Baton::group`](crate::Baton::group). Cheap to clone.
+///
+/// ```
+/// use baton_recipes::{Baton, Error, MemberEvent};
+///
+/// async fn work(baton: &Baton) -> Result<(), Error> {
+///     let group = baton.group("groups/workers")?;
+///     let membership = group.join("worker-7", "10.0.0.7:8080").await?;
+///     let mut members = group.members().await?;
+///     // The first batch has the existing members. Later calls wait for a change.
+///     for event in members.next().await {
+///         match event {
+///             MemberEvent::Joined { member, .. } => println!("{member} is there"),
+///             MemberEvent::Updated { member, value } => println!("{member} says {value:?}"),
+///             MemberEvent::Left { member } => println!("{member} is gone"),
+///         }
+///     }
+///     println!("{} members", members.all().len());
+///     membership.leave().await
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Group {
     client: Client,

@@ -15,7 +15,7 @@ use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 /// The latch counts distinct names, not calls, so arriving is idempotent. Arrivals are persistent: they outlive the process that
 /// recorded them.
 ///
-/// Cheap to clone. Needs no [`Session`](crate::Session).
+/// Created by [`Baton::countdown_latch`](crate::Baton::countdown_latch). Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct CountdownLatch {
     client: Client,

@@ -1,23 +1,34 @@
-#![doc = include_str!("../README.md")]
+//! Distributed locks, leader election, job queues and barriers, on Baton or any other etcd v3
+//! server.
 //!
-//! # What a lock guarantees
-//! The server grants an exclusive lock to one session at a time. A holder learns that it has lost the lock before the server can
-//! grant it to another client: the session's deadline counts from when its last successful renewal was *sent*, and passes a
-//! safety margin before the lease expires, on a clock that keeps running while the machine is suspended. No lock can stop a
-//! process that is suspended inside its critical section and resumes later. Each hold therefore has a [fencing token](Token):
-//! [`Grant::put`] and [`Grant::txn`] write only if the server confirms that the lock is still held.
+//! ```no_run
+//! #[tokio::main]
+//! async fn main() -> Result<(), baton_recipes::Error> {
+//!     let baton = baton_recipes::connect()?;
+//!     baton.mutex("locks/orders/42").with(async |held| {
+//!         held.put("orders/42/state", "paid").await?; // fails if the lock has been lost
+//!         Ok(())
+//!     }).await?;
+//!     baton.shutdown().await
+//! }
+//! ```
+//!
+//! [`connect`] reads the [`BATON_*` variables](SessionBuilder::from_env), and returns the *handle*,
+//! a [`Baton`]. Every recipe is a method of the handle, and can be stored for the life of the
+//! process: the handle replaces its session after an outage. Start with [`Mutex::with`],
+//! [`Election::run`] or [`Worker::work`]. The [modules](#modules) group the types by recipe, and
+//! the crate root re-exports all of them. The crate's `README.md` is the guide.
 //!
 //! # Cancellation safety
-//! Every future can be dropped at any time or wrapped in a timeout. The session's tasks do all server-side cleanup, in the
-//! background and in order: dropping a future that waits for a lock removes the waiter from the queue, and dropping a guard
-//! releases the lock. A write that is dropped in flight, fenced or not, has an unknown outcome. The cleanup tasks end when the
-//! runtime shuts down, so [shut down](Session::shutdown) the session first. Otherwise its holds are
-//! released only when the lease expires.
+//! Every future can be dropped at any time or wrapped in a timeout. Dropping a waiter removes it
+//! from the wait queue, and dropping a guard releases the lock. A write that is dropped in flight
+//! has an unknown outcome. The cleanup runs in background tasks, so [shut down](Baton::shutdown)
+//! the handle before the runtime ends. Otherwise its holds last until the lease expires.
 //!
 //! # Metrics and traces
 //! Acquisitions, holds and a worker's jobs have the `tracing` spans `baton.acquire`, `baton.hold`
 //! and `baton.job`. Blocks and handlers run inside their span. The `metrics` crate gets the SDKs'
-//! `baton.client.*` metrics (`docs/sdks.md`), and the following ones, with a `recipe` label.
+//! `baton.client.*` metrics, and the following ones, with a `recipe` label.
 //!
 //! | Name | What it measures |
 //! | --- | --- |
@@ -29,6 +40,7 @@
 
 /// Compiles the Rust examples in the manual as doctests.
 #[cfg(doctest)]
+#[doc = include_str!("../README.md")]
 #[doc = include_str!("../../README.md")]
 #[doc = include_str!("../../docs/recipes/lock.md")]
 #[doc = include_str!("../../docs/recipes/election.md")]
@@ -94,53 +106,124 @@ mod transactions;
 mod wall_clock;
 mod writes;
 
-pub use anyhow;
-pub use baton_client as client;
-pub use baton_client::{BootInstant, Client, Compare, Delete, Get, Op, Outcome, Put, Txn};
-pub use bytes::Bytes;
-
-pub use barrier::Barrier;
-pub use cache::{Cache, Change, Changes, KeyChange, Snapshot};
-pub use config::{Config, ConfigBuilder};
 pub use connect::connect;
-pub use counter::{Counter, Sequence};
-#[cfg(feature = "cron")]
-pub use cron::{Cron, CronNotice, CronRun, Missed, Schedule, list_schedules};
-pub use double_barrier::{DoubleBarrier, EnterError, Inside, Members};
-pub use election::{
-    Candidate, Election, Leader, LeaderEvent, LeaderLatch, LeaderObserver, Leadership,
-};
 pub use error::{ApplicationError, Error};
-pub use fence::{Fence, Token};
-pub use group::{Group, GroupMembers, MemberEvent, Membership};
-pub use hold::{Acquire, Grant, Hold, Position};
-pub use latch::CountdownLatch;
-pub use multi_lock::{MultiGuard, MultiLock};
-pub use mutex::{LockInfo, Mutex, MutexGuard, Waiter};
 pub use name::{Name, name};
-pub use presence::Listing;
-pub use queue::{ActiveJob, Handling, JobHandler, Settled, Stop, Verdict, Worker};
-pub use queue::{BulkChange, JobInfo, JobPage, JobQuery, JobState, QueuePolicy, QueueStatus};
-pub use queue::{
-    ClaimInfo, DeadJob, Failed, Job, JobId, NewJob, Pushed, Queue, QueueCounts, QueueInfo,
-    QueueView, Waiting,
+pub use session::{Baton, SessionManager};
+
+#[doc(no_inline)]
+pub use {
+    anyhow, baton_client as client,
+    baton_client::{BootInstant, Client, Compare, Delete, Get, Op, Outcome, Put, Txn},
+    bytes::Bytes,
 };
-pub use queue::{JobFailure, JobProgress, JobReference, OnDuplicate, WaitError};
-pub use queue::{JobSetInfo, TenantInfo};
-pub use rate_limiter::RateLimiter;
-pub use run_once::RunOnce;
-pub use rw_lock::{ReadGuard, RwLock, WriteGuard};
-pub use semaphore::{Permit, PermitInfo, Semaphore, SemaphoreInfo};
-pub use service::{
-    HealthCheck, Instance, InstanceChange, InstanceChanges, Instances, Registration, Service,
-    Status,
+
+// Each type has a root path, but rustdoc lists it only in its module.
+#[doc(no_inline)]
+pub use self::{
+    barriers::*, configuration::*, counters::*, discovery::*, elections::*, holds::*, locks::*,
+    queues::*, scheduling::*, semaphores::*, sessions::*, sharding::*, stm::*,
 };
-pub use session::{
-    Baton, LossReason, Lost, Session, SessionBuilder, SessionId, SessionManager, SessionState,
-};
-pub use shards::{
-    OwnershipState, Shard, ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardRouter,
-    ShardWorker, ShardWorkerInfo, shard_of,
-};
-pub use status::{LockEntry, LockStatus};
-pub use transactions::{Transaction, Transactions};
+
+/// Barriers and countdown latches: [`Baton::barrier`], [`Baton::double_barrier`] and
+/// [`Baton::countdown_latch`].
+pub mod barriers {
+    pub use crate::barrier::Barrier;
+    pub use crate::double_barrier::{DoubleBarrier, EnterError, Inside, Members};
+    pub use crate::latch::CountdownLatch;
+}
+
+/// Live configuration and the prefix cache: [`Baton::config`] and [`Baton::cache`].
+pub mod configuration {
+    pub use crate::cache::{Cache, Change, Changes, KeyChange, Snapshot};
+    pub use crate::config::{Config, ConfigBuilder};
+}
+
+/// Counters and ID sequences: [`Baton::counter`] and [`Baton::sequence`].
+pub mod counters {
+    pub use crate::counter::{Counter, Sequence};
+}
+
+/// Service discovery and group membership: [`Baton::service`] and [`Baton::group`].
+pub mod discovery {
+    pub use crate::group::{Group, GroupMembers, MemberEvent, Membership};
+    pub use crate::presence::Listing;
+    pub use crate::service::{
+        HealthCheck, Instance, InstanceChange, InstanceChanges, Instances, Registration, Service,
+        Status,
+    };
+}
+
+/// Leader election: [`Baton::election`].
+pub mod elections {
+    pub use crate::election::{
+        Candidate, Election, Leader, LeaderEvent, LeaderLatch, LeaderObserver, Leadership,
+    };
+}
+
+/// The requests, grants and fencing tokens that locks, semaphores and elections share.
+///
+/// A *hold* is one acquisition of a lock, permit or leadership. A holder learns of a loss before
+/// the server can grant the resource to another client: the session's deadline counts from when its
+/// last successful renewal was *sent*, and passes a safety margin before the lease expires, on a
+/// clock that keeps running while the machine is suspended.
+///
+/// No lock can stop a process that is suspended inside its critical section and resumes later. Each
+/// hold therefore has a [fencing token](Token): [`Grant::put`] and [`Grant::txn`] write only if the
+/// server confirms the hold.
+pub mod holds {
+    pub use crate::fence::{Fence, Token};
+    pub use crate::hold::{Acquire, Grant, Hold, Position};
+}
+
+/// Exclusive and shared locks: [`Baton::mutex`], [`Baton::rw_lock`] and [`Baton::multi_lock`].
+///
+/// The server grants an exclusive lock to one waiter at a time, in FIFO order. [`holds`] describes
+/// losses and fencing.
+pub mod locks {
+    pub use crate::multi_lock::{MultiGuard, MultiLock};
+    pub use crate::mutex::{LockInfo, Mutex, MutexGuard, Waiter};
+    pub use crate::rw_lock::{ReadGuard, RwLock, WriteGuard};
+    pub use crate::status::{LockEntry, LockStatus};
+}
+
+/// Job queues and their workers: [`Baton::queue`].
+pub mod queues {
+    pub use crate::queue::{
+        ActiveJob, BulkChange, ClaimInfo, DeadJob, Failed, Handling, Job, JobFailure, JobHandler,
+        JobId, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobSetInfo, JobState, NewJob,
+        OnDuplicate, Pushed, Queue, QueueCounts, QueueInfo, QueuePolicy, QueueStatus, QueueView,
+        Settled, Stop, TenantInfo, Verdict, WaitError, Waiting, Worker,
+    };
+}
+
+/// Cron jobs, [run-once tasks](Baton::run_once) and [rate limiters](Baton::rate_limiter).
+pub mod scheduling {
+    #[cfg(feature = "cron")]
+    pub use crate::cron::{Cron, CronNotice, CronRun, Missed, Schedule, list_schedules};
+    pub use crate::rate_limiter::RateLimiter;
+    pub use crate::run_once::RunOnce;
+}
+
+/// Counting semaphores: [`Baton::semaphore`].
+pub mod semaphores {
+    pub use crate::semaphore::{Permit, PermitInfo, Semaphore, SemaphoreInfo};
+}
+
+/// The lease behind a [handle](Baton): its options, its state and its loss signal.
+pub mod sessions {
+    pub use crate::session::{LossReason, Lost, Session, SessionBuilder, SessionId, SessionState};
+}
+
+/// Shard groups, which give each shard one owner: [`Baton::shard_group`].
+pub mod sharding {
+    pub use crate::shards::{
+        OwnershipState, Shard, ShardConfig, ShardGroup, ShardGroupInfo, ShardOwner, ShardRouter,
+        ShardWorker, ShardWorkerInfo, shard_of,
+    };
+}
+
+/// Optimistic transactions (software transactional memory): [`Baton::transactions`].
+pub mod stm {
+    pub use crate::transactions::{Transaction, Transactions};
+}

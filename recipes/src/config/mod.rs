@@ -30,7 +30,7 @@ use last_good::LastGood;
 /// [validation](ConfigBuilder::check) is never applied: the last good one stays in use, and [`fault`](Self::fault) returns the
 /// error.
 ///
-/// Cheap to clone. Needs no [`Session`](crate::Session).
+/// Created by [`Baton::config`](crate::Baton::config). Cheap to clone.
 pub struct Config<T> {
     state: watch::Receiver<State<T>>,
     /// Generation of the last value that [`changed`](Self::changed) returned, or of the initial value.

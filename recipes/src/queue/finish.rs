@@ -29,7 +29,7 @@ pub enum Failed {
     /// The job is retried at this time or soon after.
     #[doc(alias = "Retry")]
     Again(SystemTime),
-    /// The job has been [dead-lettered](Queue::dead_jobs).
+    /// The job has been [dead-lettered](crate::Queue::dead_jobs).
     Dead,
     /// The job has been deleted, because a push [replaced](crate::OnDuplicate::Replace) it while
     /// it ran. A cluster without the capability `job-relations` dead-letters such a job instead.

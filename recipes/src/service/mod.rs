@@ -28,7 +28,7 @@ pub use registration::Registration;
 /// instances, and this type discovers instances that Go programs register. A nested name, such as `name/admin`, is a separate
 /// service.
 ///
-/// Cheap to clone. Needs no [`Session`](crate::Session).
+/// Created by [`Baton::service`](crate::Baton::service). Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Service {
     client: Client,

@@ -299,7 +299,16 @@ fn margin_of(ttl: Duration, margin: Option<Duration>) -> Result<Duration, Error>
 /// Dropping the last handle revokes the lease in the background. To wait for that, [shut
 /// down](Self::shutdown) the session before the runtime shuts down.
 ///
-/// One session can hold any number of locks and leaderships. A lost session never recovers; a [`SessionManager`] replaces it.
+/// One session can hold any number of locks and leaderships. A lost session never recovers, and
+/// neither do its recipes. Prefer those of the [handle](SessionManager), which replaces it.
+///
+/// A release that a hung member has received is retried after the request timeout or one TTL,
+/// whichever is shorter. After five failures, renewals pause until the release succeeds, so that
+/// its key cannot block the waiters forever.
+///
+/// A session that has missed its deadline releases each hold once its guard is dropped and the
+/// margin has passed, and revokes its lease once no guard, job or handler is left. It retries both
+/// in the background until the cluster responds.
 #[derive(Clone)]
 pub struct Session {
     handle: Arc<Handle>,
@@ -409,7 +418,7 @@ impl Session {
     /// [`shutdown`](Self::shutdown).
     ///
     /// Candidates and workers stop, and acquisitions fail with [`LossReason::Closed`] unless they
-    /// are nested in running work: a `run` block, a leader callback, or a job or shard handler. A
+    /// are nested in running work: a `with` block, a leader callback, or a job or shard handler. A
     /// leader callback is dropped. The lease is renewed until the other work has ended.
     ///
     /// The remaining holds are then lost in this process, and the lease is revoked. Returns when the server has

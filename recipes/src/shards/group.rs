@@ -10,7 +10,7 @@ use crate::{Error, Session, SessionBuilder};
 /// A set of shards, each of which the server assigns to one [worker](Self::worker). Needs a Baton server.
 ///
 /// ```no_run
-/// use baton_recipes::{Error, Shard, ShardConfig, ShardGroup};
+/// use baton_recipes::{Error, Shard, ShardConfig};
 ///
 /// async fn process(shard: Shard) -> Result<(), Error> {
 ///     println!("working on shard {} with token {}", shard.id(), shard.token());
@@ -19,8 +19,8 @@ use crate::{Error, Session, SessionBuilder};
 ///     Ok(())
 /// }
 ///
-/// # async fn example(client: baton_client::Client) -> Result<(), Error> {
-/// let group = ShardGroup::new(&client, "orders")?;
+/// # async fn example(baton: baton_recipes::Baton) -> Result<(), Error> {
+/// let group = baton.shard_group("orders")?;
 /// let shutdown = async { tokio::signal::ctrl_c().await.expect("cannot handle SIGINT") };
 /// group.worker().create(ShardConfig::count(64)).run(process, shutdown).await
 /// # }
