@@ -2,15 +2,12 @@
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
-use baton_client::Client;
-use baton_recipes::Barrier;
+use baton_recipes::Error;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
-    let barrier = Barrier::new(&client, "examples/barrier")?;
+    let baton = baton_recipes::connect()?;
+    let barrier = baton.barrier("examples/barrier")?;
 
     let revision = barrier.close().await?;
     println!("closed at revision {revision}");
@@ -20,7 +17,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         waiters.push(tokio::spawn(async move {
             let opened = barrier.wait().await?;
             println!("{name} passes: the barrier was open at revision {opened}");
-            Ok::<_, baton_client::Error>(())
+            Ok::<_, Error>(())
         }));
     }
     let opened = barrier.open().await?;

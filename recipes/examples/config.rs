@@ -2,8 +2,7 @@
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
-use baton_client::{Client, Put, Txn};
-use baton_recipes::Config;
+use baton_recipes::{Put, Txn};
 
 #[derive(Debug, serde::Deserialize)]
 struct Settings {
@@ -13,17 +12,15 @@ struct Settings {
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
+    let baton = baton_recipes::connect()?;
     let set = async |workers, greeting| {
         let txn = Txn::new().then(Put::new("examples/config/workers", workers));
         let txn = txn.then(Put::new("examples/config/greeting", greeting));
-        client.txn(txn).await
+        baton.client().txn(txn).await
     };
     set("4", "hello").await?;
 
-    let config = Config::<Settings>::builder(&client, "examples/config/");
+    let config = baton.config::<Settings>("examples/config/");
     let config = config.check(|settings| match settings.workers {
         0 => Err("workers must be at least 1"),
         _ => Ok(()),

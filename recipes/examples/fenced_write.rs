@@ -2,23 +2,21 @@
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
-use baton_client::{Client, Get, Put, Txn};
-use baton_recipes::{Error, Session};
+use baton_recipes::{Error, Get, Put, Txn};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
-    let paused = Session::builder(&client).label("paused").open().await?;
-    let next = Session::builder(&client).label("next").open().await?;
+    // Two handles stand in for two processes.
+    let paused = baton_recipes::connect()?;
+    let next = baton_recipes::connect()?;
+    let client = next.client();
 
     let old = paused.mutex("examples/fenced").lock().await?;
     println!("the first holder has token {}", old.token());
     old.put("examples/balance", "100").await?;
 
     // Simulate lease expiry: the server revokes a lease that is not renewed within its TTL. A suspended holder does not notice.
-    client.revoke(paused.id().lease()).await?;
+    client.revoke(old.fence().session.lease()).await?;
     let new = next.mutex("examples/fenced").lock().await?;
     println!(
         "its lease ended, and the next holder has token {}",

@@ -4,17 +4,13 @@
 
 use std::time::Duration;
 
-use baton_client::Client;
-use baton_recipes::{Error, Session};
+use baton_recipes::{Baton, Error, SessionBuilder};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
-    // Two sessions stand in for two processes.
-    let ann = Session::builder(&client).label("ann").open().await?;
-    let bob = Session::builder(&client).label("bob").open().await?;
+    // Two handles stand in for two processes.
+    let ann = Baton::new(SessionBuilder::from_env()?.label("ann"));
+    let bob = Baton::new(SessionBuilder::from_env()?.label("bob"));
 
     let guard = ann
         .mutex("examples/mutex")
@@ -63,12 +59,15 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     );
     guard.release().await?;
 
-    // `run` acquires the lock, runs the body and releases the lock. It cancels the body if the lock is lost.
+    // `with` acquires the lock, runs the body and releases the lock. A loss cancels the body.
     let token = ann
         .mutex("examples/mutex")
-        .run(|grant| async move { grant.token() })
+        .with(async |held| {
+            held.put("examples/report", "revised by ann").await?;
+            Ok(held.token())
+        })
         .await?;
-    println!("ann ran something under the lock, with token {token}");
+    println!("ann wrote in a block, with token {token}");
 
     ann.shutdown().await?;
     bob.shutdown().await?;

@@ -2,16 +2,12 @@
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
-use baton_client::Client;
-use baton_recipes::{Queue, Session};
+use baton_recipes::Queue;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
-    let session = Session::builder(&client).open().await?;
-    let queue = session.queue("example-alarms")?;
+    let baton = baton_recipes::connect()?;
+    let queue = baton.queue("example-alarms")?;
 
     // Priority 0 goes first and 65535 last. A plain `push` uses `Queue::DEFAULT_PRIORITY`.
     queue.push_with_priority("disk almost full", 2000).await?;
@@ -30,6 +26,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{:>5}: {:?}", job.id().priority(), job.payload());
         job.ack().await?;
     }
-    session.shutdown().await?;
+    baton.shutdown().await?;
     Ok(())
 }

@@ -4,16 +4,13 @@
 
 use std::time::Duration;
 
-use baton_client::{Client, Get, Put};
-use baton_recipes::Session;
+use baton_recipes::{Baton, Get, Put, SessionBuilder};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
-    let session = Session::builder(&client).label("steady").open().await?;
-    let queue = session.queue("example-mails")?;
+    let baton = baton_recipes::connect()?;
+    let client = baton.client();
+    let queue = baton.queue("example-mails")?;
 
     for mail in ["welcome", "invoice", "reminder"] {
         let id = queue.push(mail).await?;
@@ -21,7 +18,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     // A worker claims the first job, and then its session ends.
-    let dying = Session::builder(&client).label("dying").open().await?;
+    let dying = Baton::new(SessionBuilder::from_env()?.label("dying"));
     let job = dying.queue("example-mails")?.pop().await?;
     println!(
         "a worker claimed {:?} with token {}",
@@ -35,7 +32,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         info.claims.len(),
         info.claims[0].label
     );
-    client.revoke(dying.id().lease()).await?;
+    client.revoke(job.fence().session.lease()).await?;
     println!("its session ended, so its result is rejected:");
     let late = job
         .ack_with([Put::new("examples/sent", "by the dying worker")])
@@ -59,6 +56,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     if impatient.await.is_err() {
         println!("no job within 200 ms: the wait was canceled and left no keys behind");
     }
-    session.shutdown().await?;
+    baton.shutdown().await?;
     Ok(())
 }

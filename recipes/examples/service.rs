@@ -2,22 +2,19 @@
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
-use baton_client::pb::kv_client::KvClient;
-use baton_client::{Client, Get};
-use baton_recipes::{Instance, Service};
+use baton_recipes::client::pb::kv_client::KvClient;
+use baton_recipes::{Get, Instance};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
-    let service = Service::new(&client, "examples/store")?;
+    let baton = baton_recipes::connect()?;
+    let service = baton.service("examples/store")?;
     let mut instances = service.instances().await?;
     let mut store = KvClient::new(service.channel().await?);
 
     // A server registers at startup and deregisters at shutdown.
-    let address = endpoints.split(',').next().unwrap_or_default();
-    let address = address.trim_start_matches("http://");
+    let endpoints = baton.client().endpoints();
+    let address = endpoints[0].trim_start_matches("http://");
     let first = service.register(address).await?;
     instances.changed().await;
     println!("found: {instances:?}");

@@ -1,19 +1,19 @@
-//! A session: lease renewal, state changes, and resumption by another process.
+//! An explicit session: lease renewal, state changes, and resumption by another process.
+//!
+//! Only a transfer between processes needs one. The recipes of the handle manage their own session.
 
 #![allow(clippy::print_stdout, reason = "an example prints its progress")]
 
 use std::time::Duration;
 
-use baton_client::Client;
-use baton_recipes::{Session, SessionState};
+use baton_recipes::SessionState;
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let endpoints =
-        std::env::var("BATON_ENDPOINTS").unwrap_or_else(|_| "127.0.0.1:2379".to_owned());
-    let client = Client::new(endpoints.split(','))?;
+    let baton = baton_recipes::connect()?;
 
-    let session = Session::builder(&client)
+    let session = baton
+        .builder()
         .ttl(Duration::from_secs(3))
         .label("example")
         .open()
@@ -40,11 +40,11 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     // session.
     let id = session.detach();
     println!(
-        "detached: this handle has lost the lock: {:?}",
+        "detached: this process has lost the lock: {:?}",
         guard.lost().await
     );
 
-    let resumed = Session::builder(&client).resume(id).await?;
+    let resumed = baton.builder().resume(id).await?;
     let again = resumed.mutex("examples/session").lock().await?;
     println!(
         "resumed as {}: the same lock, with the same token {}",
@@ -53,7 +53,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     );
 
     // The session detects that another client has revoked its lease.
-    client.revoke(id.lease()).await?;
+    baton.client().revoke(id.lease()).await?;
     println!("lost: {}", resumed.lost().await);
     Ok(())
 }

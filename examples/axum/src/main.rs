@@ -1,17 +1,15 @@
 //! An HTTP service that exports under a lock, and cleans up while it is the leader.
 
 use std::env;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::{Router, routing::post};
-use baton_recipes::{Error, Grant, Leadership, Session, SessionManager};
+use baton_recipes::{Baton, Grant, Leadership};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::time::Instant;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -19,10 +17,8 @@ async fn main() -> anyhow::Result<()> {
     let baton = baton_recipes::connect()?;
 
     // A task keeps the leader running during the shutdown, so that it can stop in order.
-    let candidate = tokio::spawn({
-        let baton = baton.clone();
-        async move { baton.run(campaign).await }
-    });
+    let election = baton.election("axum.cleanup");
+    let candidate = tokio::spawn(async move { election.run(replica(), clean_up).await });
     let result = tokio::select! {
         served = serve(baton.clone()) => served,
         failed = candidate => failed?.map_err(Into::into),
@@ -32,7 +28,7 @@ async fn main() -> anyhow::Result<()> {
 }
 
 /// Serves until a signal has arrived and the running requests have finished.
-async fn serve(baton: SessionManager) -> anyhow::Result<()> {
+async fn serve(baton: Baton) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let stop = async move {
         tokio::select! {
@@ -47,30 +43,22 @@ async fn serve(baton: SessionManager) -> anyhow::Result<()> {
     Ok(server.with_graceful_shutdown(stop).await?)
 }
 
-async fn export(State(baton): State<SessionManager>) -> Result<(), (StatusCode, String)> {
-    let unavailable = |error: Error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string());
-    // One deadline also bounds opening the session in an outage.
-    let deadline = Instant::now() + Duration::from_secs(10);
-    let session = baton.session_by(deadline).await.map_err(unavailable)?;
-    session
-        .mutex("axum.export")
-        .lock()
-        .deadline(deadline)
-        .run(async |held| work("export", &held).await)
+async fn export(State(baton): State<Baton>) -> Result<(), (StatusCode, String)> {
+    let lock = baton.mutex("axum.export").lock();
+    lock.timeout(Duration::from_secs(10))
+        .with(async |held| {
+            work("export", &held).await;
+            Ok(())
+        })
         .await
-        .map_err(unavailable)
+        .map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))
 }
 
-async fn campaign(session: Session) -> Result<(), Error> {
-    let election = session.election("axum.cleanup");
-    election.lead(replica(), clean_up).await
-}
-
-async fn clean_up(leadership: Arc<Leadership>) -> ControlFlow<()> {
+async fn clean_up(leadership: Arc<Leadership>) -> anyhow::Result<()> {
     loop {
         tokio::select! {
-            // A shutdown fires this signal, and waits for the leader to return.
-            _ = leadership.lost() => return ControlFlow::Continue(()),
+            // A shutdown fires this signal, and cancels a leader that does not return in time.
+            _ = leadership.lost() => return Ok(()),
             () = work("cleanup", &leadership) => {}
         }
     }

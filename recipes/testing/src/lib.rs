@@ -82,7 +82,8 @@ impl TestServer {
         Client::new([&self.url]).expect("the URL was validated at the start")
     }
 
-    /// Returns a new session manager with its own client, as a separate process would have.
+    /// Returns a new [handle](baton_recipes::Baton) with its own client, as a separate process
+    /// would have.
     pub fn sessions(&self) -> SessionManager {
         SessionManager::new(Session::builder(&self.client()).label(Session::process_label()))
     }
