@@ -155,6 +155,14 @@ impl Client {
         Ok(is_present)
     }
 
+    /// Whether the cluster has the capability `job-pipelines`, for batches that may be empty.
+    ///
+    /// # Errors
+    /// [`Error::Unavailable`] if no endpoint responds.
+    pub async fn has_job_pipelines(&self) -> Result<bool, Error> {
+        Ok(!self.is_namespaced() && self.has_capability("job-pipelines").await?)
+    }
+
     pub(crate) async fn has_capability(&self, feature: &str) -> Result<bool, Error> {
         let (request, policy) = (v1::GetCapabilitiesRequest {}, self.policy(Rpc::Range));
         let features = match call!(self, policy, BatonClient.get_capabilities(request)) {

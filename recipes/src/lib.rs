@@ -192,8 +192,8 @@ pub mod queues {
     pub use crate::queue::{
         ActiveJob, BulkChange, ClaimInfo, DeadJob, Failed, Handling, Job, JobFailure, JobHandler,
         JobId, JobInfo, JobPage, JobProgress, JobQuery, JobReference, JobSetInfo, JobState, NewJob,
-        OnDuplicate, Pushed, Queue, QueueCounts, QueueInfo, QueuePolicy, QueueStatus, QueueView,
-        Settled, Stop, TenantInfo, Verdict, WaitError, Waiting, Worker,
+        OnDuplicate, Pushed, PushedBatch, Queue, QueueCounts, QueueInfo, QueuePolicy, QueueStatus,
+        QueueView, Settled, Stop, TenantInfo, Verdict, WaitError, Waiting, Worker,
     };
 }
 

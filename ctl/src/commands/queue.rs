@@ -63,6 +63,9 @@ pub struct Revive {
     name: String,
     /// Job IDs [default: all dead-lettered jobs that are not superseded]
     jobs: Vec<JobId>,
+    /// Also requeue superseded jobs, whose older payloads then run after newer ones
+    #[arg(long, requires = "jobs")]
+    force: bool,
 }
 
 /// Permanently delete dead-lettered jobs
@@ -90,8 +93,8 @@ impl Queue {
             Self::List { name: None } => list_queues(context, &|_| true).await,
             Self::Manage(manage) => manage.run(context).await,
             Self::Dead { name } => dead(context, &name).await,
-            Self::Revive(Revive { name, jobs }) => {
-                let count = manage::revive(context, &name, &jobs).await?;
+            Self::Revive(Revive { name, jobs, force }) => {
+                let count = manage::revive(context, &name, &jobs, force).await?;
                 output::print(format!("{count} jobs are back\n"))
             }
             Self::Discard(Discard { name, jobs, all }) => {

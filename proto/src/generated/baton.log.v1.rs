@@ -426,6 +426,9 @@ pub struct QueuePush {
     pub part_of: ::prost::alloc::string::String,
     #[prost(string, tag = "12")]
     pub after: ::prost::alloc::string::String,
+    /// Needs the rules of feature level 21.
+    #[prost(bool, tag = "13")]
+    pub allows_empty_set: bool,
 }
 /// Ends or updates the claim on a job.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -459,6 +462,9 @@ pub struct QueueFinish {
     /// For `ACKNOWLEDGE`, steps that only push. They take effect together with the acknowledgement, or not at all.
     #[prost(message, repeated, tag = "11")]
     pub follow_ups: ::prost::alloc::vec::Vec<QueueStep>,
+    /// Whether the follow-ups may exceed a capacity. Needs the rules of feature level 21.
+    #[prost(bool, tag = "12")]
+    pub exceeds_capacity: bool,
 }
 /// Nested message and enum types in `QueueFinish`.
 pub mod queue_finish {

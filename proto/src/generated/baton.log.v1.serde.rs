@@ -4774,6 +4774,9 @@ impl serde::Serialize for QueueFinish {
         if !self.follow_ups.is_empty() {
             len += 1;
         }
+        if self.exceeds_capacity {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueueFinish", len)?;
         if !self.id.is_empty() {
             struct_ser.serialize_field("id", &self.id)?;
@@ -4816,6 +4819,9 @@ impl serde::Serialize for QueueFinish {
         if !self.follow_ups.is_empty() {
             struct_ser.serialize_field("followUps", &self.follow_ups)?;
         }
+        if self.exceeds_capacity {
+            struct_ser.serialize_field("exceedsCapacity", &self.exceeds_capacity)?;
+        }
         struct_ser.end()
     }
 }
@@ -4841,6 +4847,8 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
             "output",
             "follow_ups",
             "followUps",
+            "exceeds_capacity",
+            "exceedsCapacity",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -4856,6 +4864,7 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
             Percent,
             Output,
             FollowUps,
+            ExceedsCapacity,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -4888,6 +4897,7 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                             "percent" => Ok(GeneratedField::Percent),
                             "output" => Ok(GeneratedField::Output),
                             "followUps" | "follow_ups" => Ok(GeneratedField::FollowUps),
+                            "exceedsCapacity" | "exceeds_capacity" => Ok(GeneratedField::ExceedsCapacity),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -4918,6 +4928,7 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                 let mut percent__ = None;
                 let mut output__ = None;
                 let mut follow_ups__ = None;
+                let mut exceeds_capacity__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -4996,6 +5007,12 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                             }
                             follow_ups__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::ExceedsCapacity => {
+                            if exceeds_capacity__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("exceedsCapacity"));
+                            }
+                            exceeds_capacity__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueueFinish {
@@ -5010,6 +5027,7 @@ impl<'de> serde::Deserialize<'de> for QueueFinish {
                     percent: percent__.unwrap_or_default(),
                     output: output__,
                     follow_ups: follow_ups__.unwrap_or_default(),
+                    exceeds_capacity: exceeds_capacity__.unwrap_or_default(),
                 })
             }
         }
@@ -5296,6 +5314,9 @@ impl serde::Serialize for QueuePush {
         if !self.after.is_empty() {
             len += 1;
         }
+        if self.allows_empty_set {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.log.v1.QueuePush", len)?;
         if !self.payload.is_empty() {
             #[allow(clippy::needless_borrow)]
@@ -5337,6 +5358,9 @@ impl serde::Serialize for QueuePush {
         if !self.after.is_empty() {
             struct_ser.serialize_field("after", &self.after)?;
         }
+        if self.allows_empty_set {
+            struct_ser.serialize_field("allowsEmptySet", &self.allows_empty_set)?;
+        }
         struct_ser.end()
     }
 }
@@ -5362,6 +5386,8 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
             "part_of",
             "partOf",
             "after",
+            "allows_empty_set",
+            "allowsEmptySet",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -5378,6 +5404,7 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
             Tenant,
             PartOf,
             After,
+            AllowsEmptySet,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -5411,6 +5438,7 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                             "tenant" => Ok(GeneratedField::Tenant),
                             "partOf" | "part_of" => Ok(GeneratedField::PartOf),
                             "after" => Ok(GeneratedField::After),
+                            "allowsEmptySet" | "allows_empty_set" => Ok(GeneratedField::AllowsEmptySet),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -5442,6 +5470,7 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                 let mut tenant__ = None;
                 let mut part_of__ = None;
                 let mut after__ = None;
+                let mut allows_empty_set__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Payload => {
@@ -5530,6 +5559,12 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                             }
                             after__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::AllowsEmptySet => {
+                            if allows_empty_set__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("allowsEmptySet"));
+                            }
+                            allows_empty_set__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueuePush {
@@ -5545,6 +5580,7 @@ impl<'de> serde::Deserialize<'de> for QueuePush {
                     tenant: tenant__.unwrap_or_default(),
                     part_of: part_of__.unwrap_or_default(),
                     after: after__.unwrap_or_default(),
+                    allows_empty_set: allows_empty_set__.unwrap_or_default(),
                 })
             }
         }

@@ -1653,10 +1653,15 @@ pub struct PushJobRequest {
     #[prost(string, tag = "15")]
     pub part_of: ::prost::alloc::string::String,
     /// Blocks the job until the set with this name has no unfinished part. Push the parts first: the
-    /// push fails with `INVALID_ARGUMENT` if the set is unknown. Cannot be combined with `part_of`,
+    /// push fails with `INVALID_ARGUMENT` if the set is unknown. If a job with the same `key` no longer
+    /// waits for the set, and the set has new parts, this job is added and runs after it. Cannot be combined with `part_of`,
     /// `group`, a delay, or an `on_duplicate` other than `SKIP`.
     #[prost(string, tag = "16")]
     pub after: ::prost::alloc::string::String,
+    /// With `after`, accepts a set that has no parts, as for the last jobs of a batch. Needs the
+    /// capability `job-pipelines`.
+    #[prost(bool, tag = "17")]
+    pub allow_empty_set: bool,
     /// Payload. Default: empty.
     #[prost(oneof = "push_job_request::Content", tags = "2, 4")]
     pub content: ::core::option::Option<push_job_request::Content>,
@@ -1711,6 +1716,8 @@ pub struct NewJob {
     pub part_of: ::prost::alloc::string::String,
     #[prost(string, tag = "14")]
     pub after: ::prost::alloc::string::String,
+    #[prost(bool, tag = "15")]
+    pub allow_empty_set: bool,
     #[prost(oneof = "new_job::Content", tags = "1, 2")]
     pub content: ::core::option::Option<new_job::Content>,
 }
@@ -1849,6 +1856,9 @@ pub struct NextJobsResponse {
     /// Whether the cluster has the capability `job-options`.
     #[prost(bool, tag = "7")]
     pub has_job_options: bool,
+    /// Whether the cluster has the capability `job-pipelines`.
+    #[prost(bool, tag = "8")]
+    pub has_job_pipelines: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SelectQueueRequest {
@@ -1981,6 +1991,11 @@ pub struct AcknowledgeJobRequest {
     /// After `QUEUE_FULL`, retry at least once a second: the server then extends an enforced time limit.
     #[prost(message, repeated, tag = "6")]
     pub follow_ups: ::prost::alloc::vec::Vec<FollowUp>,
+    /// Pushes the follow-ups even if their queue is full. While that queue is over its capacity, this
+    /// queue delivers no jobs, unless the two are in a cycle. Quotas still apply. Needs the
+    /// capability `job-pipelines`.
+    #[prost(bool, tag = "7")]
+    pub exceed_capacity: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AcknowledgeJobResponse {}
@@ -2045,6 +2060,8 @@ pub struct DoneJob {
     pub output: ::core::option::Option<JobOutput>,
     #[prost(message, repeated, tag = "5")]
     pub follow_ups: ::prost::alloc::vec::Vec<FollowUp>,
+    #[prost(bool, tag = "6")]
+    pub exceed_capacity: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AcknowledgeJobsRequest {
@@ -2154,6 +2171,10 @@ pub struct ReviveJobsRequest {
     /// Requeues all dead-lettered jobs. Cannot be combined with `ids`.
     #[prost(bool, tag = "3")]
     pub all: bool,
+    /// Also requeues the `superseded` jobs in `ids`, whose older payloads then run after newer ones.
+    /// Cannot be combined with `all`.
+    #[prost(bool, tag = "4")]
+    pub force: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReviveJobsResponse {
@@ -2331,6 +2352,10 @@ pub struct QueueInfo {
     /// Up to ten sets that a job waits for: first those with the most dead parts, then the largest.
     #[prost(message, repeated, tag = "9")]
     pub sets: ::prost::alloc::vec::Vec<JobSetInfo>,
+    /// A queue that this queue's follow-ups have overfilled. No job is delivered until that queue is
+    /// within its capacity again. Empty if there is none.
+    #[prost(string, tag = "10")]
+    pub held_back_by: ::prost::alloc::string::String,
 }
 /// The jobs of one tenant in a queue.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2385,6 +2410,13 @@ pub struct PurgeQueueRequest {
     /// States whose jobs to delete. Default: all states except `CLAIMED`.
     #[prost(enumeration = "JobState", repeated, tag = "2")]
     pub states: ::prost::alloc::vec::Vec<i32>,
+    /// Selects only the jobs of this tenant. This field and the next need the capability
+    /// `job-pipelines`: check it first, because an older member ignores them.
+    #[prost(string, tag = "3")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Selects only the parts of this set, and the jobs that wait or have waited for it.
+    #[prost(string, tag = "4")]
+    pub set: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PurgeQueueResponse {
@@ -2413,6 +2445,13 @@ pub struct ListJobsRequest {
     /// empty and still have a cursor.
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,
+    /// Selects only the jobs of this tenant. This field and the next need the capability
+    /// `job-pipelines`: check it first, because an older member ignores them.
+    #[prost(string, tag = "7")]
+    pub tenant: ::prost::alloc::string::String,
+    /// Selects only the parts of this set, and the jobs that wait or have waited for it.
+    #[prost(string, tag = "8")]
+    pub set: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListJobsResponse {
@@ -5715,7 +5754,7 @@ pub mod baton_client {
         /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
         ///
         /// The jobs of a group are requeued in push order. Of several jobs with one `key`, only the newest
-        /// is requeued. A `superseded` job is requeued only if it is the only job in `ids`.
+        /// is requeued. A `superseded` job is requeued only with `force`.
         ///
         /// POST /v1/queue/revive
         pub async fn revive_jobs(
@@ -7675,7 +7714,7 @@ pub mod baton_server {
         /// that is not dead-lettered, or whose `key` is now in use by another job. Each job is a separate transaction.
         ///
         /// The jobs of a group are requeued in push order. Of several jobs with one `key`, only the newest
-        /// is requeued. A `superseded` job is requeued only if it is the only job in `ids`.
+        /// is requeued. A `superseded` job is requeued only with `force`.
         ///
         /// POST /v1/queue/revive
         async fn revive_jobs(

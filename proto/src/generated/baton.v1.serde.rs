@@ -24,6 +24,9 @@ impl serde::Serialize for AcknowledgeJobRequest {
         if !self.follow_ups.is_empty() {
             len += 1;
         }
+        if self.exceed_capacity {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.AcknowledgeJobRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -45,6 +48,9 @@ impl serde::Serialize for AcknowledgeJobRequest {
         if !self.follow_ups.is_empty() {
             struct_ser.serialize_field("followUps", &self.follow_ups)?;
         }
+        if self.exceed_capacity {
+            struct_ser.serialize_field("exceedCapacity", &self.exceed_capacity)?;
+        }
         struct_ser.end()
     }
 }
@@ -63,6 +69,8 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
             "output",
             "follow_ups",
             "followUps",
+            "exceed_capacity",
+            "exceedCapacity",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -73,6 +81,7 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
             Results,
             Output,
             FollowUps,
+            ExceedCapacity,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -100,6 +109,7 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                             "results" => Ok(GeneratedField::Results),
                             "output" => Ok(GeneratedField::Output),
                             "followUps" | "follow_ups" => Ok(GeneratedField::FollowUps),
+                            "exceedCapacity" | "exceed_capacity" => Ok(GeneratedField::ExceedCapacity),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -125,6 +135,7 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                 let mut results__ = None;
                 let mut output__ = None;
                 let mut follow_ups__ = None;
+                let mut exceed_capacity__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -165,6 +176,12 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                             }
                             follow_ups__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::ExceedCapacity => {
+                            if exceed_capacity__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("exceedCapacity"));
+                            }
+                            exceed_capacity__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(AcknowledgeJobRequest {
@@ -174,6 +191,7 @@ impl<'de> serde::Deserialize<'de> for AcknowledgeJobRequest {
                     results: results__.unwrap_or_default(),
                     output: output__,
                     follow_ups: follow_ups__.unwrap_or_default(),
+                    exceed_capacity: exceed_capacity__.unwrap_or_default(),
                 })
             }
         }
@@ -5976,6 +5994,9 @@ impl serde::Serialize for DoneJob {
         if !self.follow_ups.is_empty() {
             len += 1;
         }
+        if self.exceed_capacity {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.DoneJob", len)?;
         if !self.id.is_empty() {
             struct_ser.serialize_field("id", &self.id)?;
@@ -5994,6 +6015,9 @@ impl serde::Serialize for DoneJob {
         if !self.follow_ups.is_empty() {
             struct_ser.serialize_field("followUps", &self.follow_ups)?;
         }
+        if self.exceed_capacity {
+            struct_ser.serialize_field("exceedCapacity", &self.exceed_capacity)?;
+        }
         struct_ser.end()
     }
 }
@@ -6011,6 +6035,8 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
             "output",
             "follow_ups",
             "followUps",
+            "exceed_capacity",
+            "exceedCapacity",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -6020,6 +6046,7 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
             Results,
             Output,
             FollowUps,
+            ExceedCapacity,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -6046,6 +6073,7 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
                             "results" => Ok(GeneratedField::Results),
                             "output" => Ok(GeneratedField::Output),
                             "followUps" | "follow_ups" => Ok(GeneratedField::FollowUps),
+                            "exceedCapacity" | "exceed_capacity" => Ok(GeneratedField::ExceedCapacity),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -6070,6 +6098,7 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
                 let mut results__ = None;
                 let mut output__ = None;
                 let mut follow_ups__ = None;
+                let mut exceed_capacity__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -6104,6 +6133,12 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
                             }
                             follow_ups__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::ExceedCapacity => {
+                            if exceed_capacity__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("exceedCapacity"));
+                            }
+                            exceed_capacity__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(DoneJob {
@@ -6112,6 +6147,7 @@ impl<'de> serde::Deserialize<'de> for DoneJob {
                     results: results__.unwrap_or_default(),
                     output: output__,
                     follow_ups: follow_ups__.unwrap_or_default(),
+                    exceed_capacity: exceed_capacity__.unwrap_or_default(),
                 })
             }
         }
@@ -14720,6 +14756,12 @@ impl serde::Serialize for ListJobsRequest {
         if !self.error.is_empty() {
             len += 1;
         }
+        if !self.tenant.is_empty() {
+            len += 1;
+        }
+        if !self.set.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ListJobsRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -14741,6 +14783,12 @@ impl serde::Serialize for ListJobsRequest {
         if !self.error.is_empty() {
             struct_ser.serialize_field("error", &self.error)?;
         }
+        if !self.tenant.is_empty() {
+            struct_ser.serialize_field("tenant", &self.tenant)?;
+        }
+        if !self.set.is_empty() {
+            struct_ser.serialize_field("set", &self.set)?;
+        }
         struct_ser.end()
     }
 }
@@ -14758,6 +14806,8 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
             "without_content",
             "withoutContent",
             "error",
+            "tenant",
+            "set",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -14768,6 +14818,8 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
             Most,
             WithoutContent,
             Error,
+            Tenant,
+            Set,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -14795,6 +14847,8 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                             "most" => Ok(GeneratedField::Most),
                             "withoutContent" | "without_content" => Ok(GeneratedField::WithoutContent),
                             "error" => Ok(GeneratedField::Error),
+                            "tenant" => Ok(GeneratedField::Tenant),
+                            "set" => Ok(GeneratedField::Set),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -14820,6 +14874,8 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                 let mut most__ = None;
                 let mut without_content__ = None;
                 let mut error__ = None;
+                let mut tenant__ = None;
+                let mut set__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -14860,6 +14916,18 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                             }
                             error__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Tenant => {
+                            if tenant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenant"));
+                            }
+                            tenant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Set => {
+                            if set__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("set"));
+                            }
+                            set__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(ListJobsRequest {
@@ -14869,6 +14937,8 @@ impl<'de> serde::Deserialize<'de> for ListJobsRequest {
                     most: most__.unwrap_or_default(),
                     without_content: without_content__.unwrap_or_default(),
                     error: error__.unwrap_or_default(),
+                    tenant: tenant__.unwrap_or_default(),
+                    set: set__.unwrap_or_default(),
                 })
             }
         }
@@ -17595,6 +17665,9 @@ impl serde::Serialize for NewJob {
         if !self.after.is_empty() {
             len += 1;
         }
+        if self.allow_empty_set {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -17641,6 +17714,9 @@ impl serde::Serialize for NewJob {
         if !self.after.is_empty() {
             struct_ser.serialize_field("after", &self.after)?;
         }
+        if self.allow_empty_set {
+            struct_ser.serialize_field("allowEmptySet", &self.allow_empty_set)?;
+        }
         if let Some(v) = self.content.as_ref() {
             match v {
                 new_job::Content::Text(v) => {
@@ -17680,6 +17756,8 @@ impl<'de> serde::Deserialize<'de> for NewJob {
             "part_of",
             "partOf",
             "after",
+            "allow_empty_set",
+            "allowEmptySet",
             "text",
             "data",
         ];
@@ -17698,6 +17776,7 @@ impl<'de> serde::Deserialize<'de> for NewJob {
             Tenant,
             PartOf,
             After,
+            AllowEmptySet,
             Text,
             Data,
         }
@@ -17733,6 +17812,7 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                             "tenant" => Ok(GeneratedField::Tenant),
                             "partOf" | "part_of" => Ok(GeneratedField::PartOf),
                             "after" => Ok(GeneratedField::After),
+                            "allowEmptySet" | "allow_empty_set" => Ok(GeneratedField::AllowEmptySet),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -17766,6 +17846,7 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                 let mut tenant__ = None;
                 let mut part_of__ = None;
                 let mut after__ = None;
+                let mut allow_empty_set__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -17853,6 +17934,12 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                             }
                             after__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::AllowEmptySet => {
+                            if allow_empty_set__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("allowEmptySet"));
+                            }
+                            allow_empty_set__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -17880,6 +17967,7 @@ impl<'de> serde::Deserialize<'de> for NewJob {
                     tenant: tenant__.unwrap_or_default(),
                     part_of: part_of__.unwrap_or_default(),
                     after: after__.unwrap_or_default(),
+                    allow_empty_set: allow_empty_set__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -18210,6 +18298,9 @@ impl serde::Serialize for NextJobsResponse {
         if self.has_job_options {
             len += 1;
         }
+        if self.has_job_pipelines {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.NextJobsResponse", len)?;
         if !self.jobs.is_empty() {
             struct_ser.serialize_field("jobs", &self.jobs)?;
@@ -18236,6 +18327,9 @@ impl serde::Serialize for NextJobsResponse {
         if self.has_job_options {
             struct_ser.serialize_field("hasJobOptions", &self.has_job_options)?;
         }
+        if self.has_job_pipelines {
+            struct_ser.serialize_field("hasJobPipelines", &self.has_job_pipelines)?;
+        }
         struct_ser.end()
     }
 }
@@ -18255,6 +18349,8 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
             "revision",
             "has_job_options",
             "hasJobOptions",
+            "has_job_pipelines",
+            "hasJobPipelines",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -18266,6 +18362,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
             Policy,
             Revision,
             HasJobOptions,
+            HasJobPipelines,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -18294,6 +18391,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                             "policy" => Ok(GeneratedField::Policy),
                             "revision" => Ok(GeneratedField::Revision),
                             "hasJobOptions" | "has_job_options" => Ok(GeneratedField::HasJobOptions),
+                            "hasJobPipelines" | "has_job_pipelines" => Ok(GeneratedField::HasJobPipelines),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -18320,6 +18418,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                 let mut policy__ = None;
                 let mut revision__ = None;
                 let mut has_job_options__ = None;
+                let mut has_job_pipelines__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Jobs => {
@@ -18370,6 +18469,12 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                             }
                             has_job_options__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::HasJobPipelines => {
+                            if has_job_pipelines__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hasJobPipelines"));
+                            }
+                            has_job_pipelines__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(NextJobsResponse {
@@ -18380,6 +18485,7 @@ impl<'de> serde::Deserialize<'de> for NextJobsResponse {
                     policy: policy__,
                     revision: revision__.unwrap_or_default(),
                     has_job_options: has_job_options__.unwrap_or_default(),
+                    has_job_pipelines: has_job_pipelines__.unwrap_or_default(),
                 })
             }
         }
@@ -21070,6 +21176,12 @@ impl serde::Serialize for PurgeQueueRequest {
         if !self.states.is_empty() {
             len += 1;
         }
+        if !self.tenant.is_empty() {
+            len += 1;
+        }
+        if !self.set.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.PurgeQueueRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -21080,6 +21192,12 @@ impl serde::Serialize for PurgeQueueRequest {
                     .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", v)))
                 }).collect::<std::result::Result<Vec<_>, _>>()?;
             struct_ser.serialize_field("states", &v)?;
+        }
+        if !self.tenant.is_empty() {
+            struct_ser.serialize_field("tenant", &self.tenant)?;
+        }
+        if !self.set.is_empty() {
+            struct_ser.serialize_field("set", &self.set)?;
         }
         struct_ser.end()
     }
@@ -21093,12 +21211,16 @@ impl<'de> serde::Deserialize<'de> for PurgeQueueRequest {
         const FIELDS: &[&str] = &[
             "queue",
             "states",
+            "tenant",
+            "set",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             Queue,
             States,
+            Tenant,
+            Set,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -21122,6 +21244,8 @@ impl<'de> serde::Deserialize<'de> for PurgeQueueRequest {
                         match value {
                             "queue" => Ok(GeneratedField::Queue),
                             "states" => Ok(GeneratedField::States),
+                            "tenant" => Ok(GeneratedField::Tenant),
+                            "set" => Ok(GeneratedField::Set),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -21143,6 +21267,8 @@ impl<'de> serde::Deserialize<'de> for PurgeQueueRequest {
             {
                 let mut queue__ = None;
                 let mut states__ = None;
+                let mut tenant__ = None;
+                let mut set__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -21157,11 +21283,25 @@ impl<'de> serde::Deserialize<'de> for PurgeQueueRequest {
                             }
                             states__ = Some(map_.next_value::<Vec<JobState>>()?.into_iter().map(|x| x as i32).collect());
                         }
+                        GeneratedField::Tenant => {
+                            if tenant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tenant"));
+                            }
+                            tenant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Set => {
+                            if set__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("set"));
+                            }
+                            set__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(PurgeQueueRequest {
                     queue: queue__.unwrap_or_default(),
                     states: states__.unwrap_or_default(),
+                    tenant: tenant__.unwrap_or_default(),
+                    set: set__.unwrap_or_default(),
                 })
             }
         }
@@ -21313,6 +21453,9 @@ impl serde::Serialize for PushJobRequest {
         if !self.after.is_empty() {
             len += 1;
         }
+        if self.allow_empty_set {
+            len += 1;
+        }
         if self.content.is_some() {
             len += 1;
         }
@@ -21367,6 +21510,9 @@ impl serde::Serialize for PushJobRequest {
         if !self.after.is_empty() {
             struct_ser.serialize_field("after", &self.after)?;
         }
+        if self.allow_empty_set {
+            struct_ser.serialize_field("allowEmptySet", &self.allow_empty_set)?;
+        }
         if let Some(v) = self.content.as_ref() {
             match v {
                 push_job_request::Content::Text(v) => {
@@ -21408,6 +21554,8 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
             "part_of",
             "partOf",
             "after",
+            "allow_empty_set",
+            "allowEmptySet",
             "text",
             "data",
         ];
@@ -21428,6 +21576,7 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
             Tenant,
             PartOf,
             After,
+            AllowEmptySet,
             Text,
             Data,
         }
@@ -21465,6 +21614,7 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                             "tenant" => Ok(GeneratedField::Tenant),
                             "partOf" | "part_of" => Ok(GeneratedField::PartOf),
                             "after" => Ok(GeneratedField::After),
+                            "allowEmptySet" | "allow_empty_set" => Ok(GeneratedField::AllowEmptySet),
                             "text" => Ok(GeneratedField::Text),
                             "data" => Ok(GeneratedField::Data),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
@@ -21500,6 +21650,7 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                 let mut tenant__ = None;
                 let mut part_of__ = None;
                 let mut after__ = None;
+                let mut allow_empty_set__ = None;
                 let mut content__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
@@ -21601,6 +21752,12 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                             }
                             after__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::AllowEmptySet => {
+                            if allow_empty_set__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("allowEmptySet"));
+                            }
+                            allow_empty_set__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Text => {
                             if content__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("text"));
@@ -21630,6 +21787,7 @@ impl<'de> serde::Deserialize<'de> for PushJobRequest {
                     tenant: tenant__.unwrap_or_default(),
                     part_of: part_of__.unwrap_or_default(),
                     after: after__.unwrap_or_default(),
+                    allow_empty_set: allow_empty_set__.unwrap_or_default(),
                     content: content__,
                 })
             }
@@ -22111,6 +22269,9 @@ impl serde::Serialize for QueueInfo {
         if !self.sets.is_empty() {
             len += 1;
         }
+        if !self.held_back_by.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.QueueInfo", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -22145,6 +22306,9 @@ impl serde::Serialize for QueueInfo {
         if !self.sets.is_empty() {
             struct_ser.serialize_field("sets", &self.sets)?;
         }
+        if !self.held_back_by.is_empty() {
+            struct_ser.serialize_field("heldBackBy", &self.held_back_by)?;
+        }
         struct_ser.end()
     }
 }
@@ -22165,6 +22329,8 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             "isolated",
             "tenants",
             "sets",
+            "held_back_by",
+            "heldBackBy",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -22178,6 +22344,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
             Isolated,
             Tenants,
             Sets,
+            HeldBackBy,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -22208,6 +22375,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                             "isolated" => Ok(GeneratedField::Isolated),
                             "tenants" => Ok(GeneratedField::Tenants),
                             "sets" => Ok(GeneratedField::Sets),
+                            "heldBackBy" | "held_back_by" => Ok(GeneratedField::HeldBackBy),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -22236,6 +22404,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                 let mut isolated__ = None;
                 let mut tenants__ = None;
                 let mut sets__ = None;
+                let mut held_back_by__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -22298,6 +22467,12 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                             }
                             sets__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::HeldBackBy => {
+                            if held_back_by__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("heldBackBy"));
+                            }
+                            held_back_by__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(QueueInfo {
@@ -22310,6 +22485,7 @@ impl<'de> serde::Deserialize<'de> for QueueInfo {
                     isolated: isolated__.unwrap_or_default(),
                     tenants: tenants__.unwrap_or_default(),
                     sets: sets__.unwrap_or_default(),
+                    held_back_by: held_back_by__.unwrap_or_default(),
                 })
             }
         }
@@ -26009,6 +26185,9 @@ impl serde::Serialize for ReviveJobsRequest {
         if self.all {
             len += 1;
         }
+        if self.force {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.ReviveJobsRequest", len)?;
         if !self.queue.is_empty() {
             struct_ser.serialize_field("queue", &self.queue)?;
@@ -26018,6 +26197,9 @@ impl serde::Serialize for ReviveJobsRequest {
         }
         if self.all {
             struct_ser.serialize_field("all", &self.all)?;
+        }
+        if self.force {
+            struct_ser.serialize_field("force", &self.force)?;
         }
         struct_ser.end()
     }
@@ -26032,6 +26214,7 @@ impl<'de> serde::Deserialize<'de> for ReviveJobsRequest {
             "queue",
             "ids",
             "all",
+            "force",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -26039,6 +26222,7 @@ impl<'de> serde::Deserialize<'de> for ReviveJobsRequest {
             Queue,
             Ids,
             All,
+            Force,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -26063,6 +26247,7 @@ impl<'de> serde::Deserialize<'de> for ReviveJobsRequest {
                             "queue" => Ok(GeneratedField::Queue),
                             "ids" => Ok(GeneratedField::Ids),
                             "all" => Ok(GeneratedField::All),
+                            "force" => Ok(GeneratedField::Force),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -26085,6 +26270,7 @@ impl<'de> serde::Deserialize<'de> for ReviveJobsRequest {
                 let mut queue__ = None;
                 let mut ids__ = None;
                 let mut all__ = None;
+                let mut force__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Queue => {
@@ -26105,12 +26291,19 @@ impl<'de> serde::Deserialize<'de> for ReviveJobsRequest {
                             }
                             all__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Force => {
+                            if force__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("force"));
+                            }
+                            force__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(ReviveJobsRequest {
                     queue: queue__.unwrap_or_default(),
                     ids: ids__.unwrap_or_default(),
                     all: all__.unwrap_or_default(),
+                    force: force__.unwrap_or_default(),
                 })
             }
         }

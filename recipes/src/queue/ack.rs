@@ -304,6 +304,7 @@ fn done_job<J: Borrow<Job>>((job, results): &Ack<J>) -> Option<v1::DoneJob> {
         id: job.id().as_str().to_owned(),
         fencing_token: job.token().revision(),
         results: results.iter().map(job_result).collect::<Option<_>>()?,
+        exceed_capacity: job.claim.has_job_pipelines && job.claim.queue.worker.is_some(),
         ..job.claim.effects.lock().to_proto()
     })
 }

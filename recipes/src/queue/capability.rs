@@ -13,6 +13,10 @@ pub(super) fn unsupported_relations() -> Error {
     missing("job-relations", "tenants or sets of jobs")
 }
 
+pub(super) fn unsupported_batches() -> Error {
+    missing("job-pipelines", "batches of jobs")
+}
+
 fn missing(capability: &str, feature: &str) -> Error {
     let message = format!(
         "cannot use {feature} without the capability {capability:?}: upgrade all members, and connect to Baton directly, not \

@@ -6,7 +6,7 @@ use baton_client::mvccpb::KeyValue;
 use baton_client::pb::TxnRequest;
 use baton_client::{Get, Txn};
 use baton_recipes_core::job_queue::manage::Revival;
-use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_among};
+use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_by_id};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 
@@ -38,7 +38,7 @@ pub struct DeadJob {
     /// When the job was dead-lettered, by the worker's clock.
     pub since: SystemTime,
     /// Whether a newer job with its key has been pushed. Such a job is revived
-    /// only by a call that names no other job.
+    /// only by [`Queue::force_revive`].
     pub is_superseded: bool,
 }
 
@@ -101,8 +101,8 @@ impl Queue {
     /// Requeues dead jobs at the tail of their priority or group, resets their attempt counts, and returns how many were
     /// requeued. A job stays dead if another job now has its [key](crate::NewJob::key).
     ///
-    /// The jobs of a group are requeued in push order. A job whose key has had a newer payload is
-    /// requeued only if it is the only job of the call.
+    /// The jobs of a group are requeued in push order. A job whose key has had a newer payload
+    /// stays dead, unless you call [`force_revive`](Self::force_revive).
     ///
     /// # Errors
     /// A request failed. Some of the jobs may have been requeued.
@@ -110,9 +110,26 @@ impl Queue {
         &self,
         dead: impl IntoIterator<Item = &'a JobId>,
     ) -> Result<u64, Error> {
-        let ids: Vec<String> = dead.into_iter().map(JobId::to_string).collect();
+        self.revive_ids(dead.into_iter().map(JobId::to_string).collect(), false)
+            .await
+    }
+
+    /// Like [`revive`](Self::revive), but also requeues [superseded](DeadJob::is_superseded) jobs,
+    /// whose older payloads then run after newer ones.
+    ///
+    /// # Errors
+    /// As [`revive`](Self::revive).
+    pub async fn force_revive<'a>(
+        &self,
+        dead: impl IntoIterator<Item = &'a JobId>,
+    ) -> Result<u64, Error> {
+        self.revive_ids(dead.into_iter().map(JobId::to_string).collect(), true)
+            .await
+    }
+
+    async fn revive_ids(&self, ids: Vec<String>, force: bool) -> Result<u64, Error> {
         let inner = self.bind().await?.inner;
-        let (session, named) = (inner.session(), ids.len());
+        let session = inner.session();
         let mut revival = Revival::of(session, &inner.keys, &ids).await?;
         while let Some(request) = revival.next_supersession(session).await? {
             session
@@ -125,7 +142,7 @@ impl Queue {
             .map(|at| ids[at].clone())
             .collect();
         self.for_each_dead(ids, move |keys, id, entry| {
-            revive_among(named, keys, id, entry)
+            revive_by_id(keys, id, entry, force)
         })
         .await
     }

@@ -39,11 +39,6 @@ impl Effects {
         self.follow_ups.iter().any(|(_, job)| job.has_relations())
     }
 
-    /// Whether a follow-up goes to a queue whose name `matches` accepts.
-    pub(super) fn pushes_to(&self, matches: impl Fn(&str) -> bool) -> bool {
-        self.follow_ups.iter().any(|(queue, _)| matches(queue))
-    }
-
     /// Returns an acknowledgement with only the output and the follow-ups.
     pub(super) fn to_proto(&self) -> v1::DoneJob {
         let follow_ups = self.follow_ups.iter().map(|(queue, job)| v1::FollowUp {
@@ -59,10 +54,12 @@ impl Effects {
         }
     }
 
-    pub(super) fn add(&mut self, queue: &str, job: NewJob) -> Result<(), Error> {
+    /// Adds all of `jobs`, or none.
+    pub(super) fn add(&mut self, queue: &str, jobs: Vec<NewJob>) -> Result<(), Error> {
         const REMEDY: &str = "push one follow-up whose handler pushes the rest";
-        let bytes = self.follow_up_bytes + queue.len() + job.message_size();
-        if self.follow_ups.len() == FOLLOW_UPS_MAX {
+        let added = jobs.iter().map(|job| queue.len() + job.message_size());
+        let bytes = self.follow_up_bytes + added.sum::<usize>();
+        if self.follow_ups.len() + jobs.len() > FOLLOW_UPS_MAX {
             return Err(Error::Invalid(format!(
                 "a job may have at most {FOLLOW_UPS_MAX} follow-ups: {REMEDY}"
             )));
@@ -72,7 +69,8 @@ impl Effects {
                 "the follow-ups would have {bytes} bytes, but may have at most {BYTES_MAX}: use smaller payloads, or {REMEDY}"
             )));
         }
-        self.follow_ups.push((queue.to_owned(), job));
+        self.follow_ups
+            .extend(jobs.into_iter().map(|job| (queue.to_owned(), job)));
         self.follow_up_bytes = bytes;
         Ok(())
     }

@@ -62,6 +62,8 @@ pub(super) struct Claim {
     pub policy: Policy,
     /// Whether the cluster had the capability `job-options` when it made the claim.
     pub has_job_options: bool,
+    /// The same for `job-pipelines`.
+    pub has_job_pipelines: bool,
     /// Whether the server enforces the time limit.
     pub is_enforced: bool,
     /// Whether the job is suspected of crashing its workers. Its attempt begins only with [`start`](Self::start).
@@ -92,6 +94,7 @@ impl Claim {
             metadata: claimed.job.metadata.clone(),
             policy,
             has_job_options: false,
+            has_job_pipelines: false,
             is_enforced: false,
             is_isolated: false,
             isolation: None,
@@ -106,6 +109,7 @@ impl Claim {
         job: v1::Job,
         mut policy: Policy,
         has_job_options: bool,
+        has_job_pipelines: bool,
     ) -> Result<Self, Error> {
         let enforced = Some(job.time_limit_ms).filter(|limit| *limit > 0);
         policy.time_limit_ms = enforced.or(policy.time_limit_ms);
@@ -141,6 +145,7 @@ impl Claim {
             queue,
             policy,
             has_job_options,
+            has_job_pipelines,
             is_enforced: enforced.is_some(),
             is_isolated: job.isolated,
             isolation: (job.isolation_ms > 0)

@@ -10,7 +10,7 @@ use baton_recipes_core::job_queue::{Keys, Policy};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::capability::{unsupported, unsupported_relations};
+use super::capability::{unsupported, unsupported_batches, unsupported_relations};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::view::{self, QueueView};
@@ -263,7 +263,13 @@ impl SessionQueue {
 
     /// Fails unless the cluster supports every field of `jobs`.
     pub(super) async fn require_support(&self, jobs: &[NewJob]) -> Result<(), Error> {
-        if jobs.iter().any(NewJob::has_relations) {
+        if jobs.iter().any(|job| job.0.allows_empty_set) {
+            let session = self.inner.session();
+            let probe = || session.client.has_job_pipelines();
+            if !Box::pin(session.retry("read the capabilities", probe)).await? {
+                return Err(unsupported_batches());
+            }
+        } else if jobs.iter().any(NewJob::has_relations) {
             Box::pin(self.require_job_relations()).await?;
         }
         if let Some(option) = jobs.iter().find_map(NewJob::server_option) {

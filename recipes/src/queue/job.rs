@@ -292,23 +292,26 @@ impl Job {
     /// The [push middleware](crate::Queue::on_push) of the claiming handle applies. The follow-up inherits the headers
     /// `traceparent`, `tracestate` and `baggage` unless it has its own.
     ///
-    /// If a follow-up is refused, the acknowledgement fails and has no effect. While the reason is
-    /// a full queue, a [`Worker`](crate::Worker) keeps the job and retries. If a follow-up goes to
-    /// one of the worker's own queues, the worker [postpones](Self::postpone) the job after 5 s.
-    /// After any other refusal, it fails the attempt.
+    /// A [`Worker`](crate::Worker) pushes its follow-ups even into a full queue, and the cluster
+    /// then withholds this queue's jobs until the full one has room. [`ack`](Self::ack) fails
+    /// instead. After any other refusal, such as by a quota, a worker fails the attempt.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the follow-up is invalid, or beyond 1000 follow-ups or 1 MiB in total. [`Error::Client`] if the
     /// cluster lacks the capability `job-options`.
     pub fn then_push(&self, queue: &str, job: impl Into<NewJob>) -> Result<(), Error> {
+        self.then_push_all(queue, vec![job.into()])
+    }
+
+    pub(super) fn then_push_all(&self, queue: &str, jobs: Vec<NewJob>) -> Result<(), Error> {
         if !self.claim.has_job_options {
             return Err(unsupported("follow-ups"));
         }
         check_segment("queue name", queue)?;
-        let job = self.claim.queue.intercept(queue, job.into());
-        let job = inherit_trace(job, self.headers());
-        job.validate()?;
-        self.claim.effects.lock().add(queue, job)
+        let prepare = |job| inherit_trace(self.claim.queue.intercept(queue, job), self.headers());
+        let jobs: Vec<_> = jobs.into_iter().map(prepare).collect();
+        jobs.iter().try_for_each(NewJob::validate)?;
+        self.claim.effects.lock().add(queue, jobs)
     }
 
     /// Sets the stack trace that a failure of this attempt records, such as `format!("{error:?}")` of an `anyhow::Error`. Above

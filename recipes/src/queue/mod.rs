@@ -6,6 +6,7 @@
 
 mod ack;
 mod ack_coalescing;
+mod batch;
 mod capability;
 mod claim;
 mod dead_letter;
@@ -27,6 +28,7 @@ mod time_limit;
 mod view;
 mod worker;
 
+pub use batch::PushedBatch;
 pub use dead_letter::DeadJob;
 pub use finish::Failed;
 pub use handle::Queue;

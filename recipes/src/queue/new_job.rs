@@ -219,6 +219,7 @@ impl NewJob {
             tenant: job.metadata.relations.tenant.clone().unwrap_or_default(),
             part_of: job.metadata.relations.part_of.clone().unwrap_or_default(),
             after: job.metadata.relations.after.clone().unwrap_or_default(),
+            allow_empty_set: job.allows_empty_set,
         }
     }
 

@@ -212,7 +212,8 @@ impl SessionQueue {
     pub(super) fn delivered(&self, response: v1::NextJobsResponse) -> Result<Vec<Job>, Error> {
         let policy = self.effective(response.policy.unwrap_or_default().into());
         let claim = |job| {
-            Claim::from_proto(self.clone(), job, policy, response.has_job_options).map(Job::new)
+            let (options, pipelines) = (response.has_job_options, response.has_job_pipelines);
+            Claim::from_proto(self.clone(), job, policy, options, pipelines).map(Job::new)
         };
         // All are converted first, so that an invalid job does not keep the others from being released.
         let jobs: Vec<_> = response.jobs.into_iter().map(claim).collect();

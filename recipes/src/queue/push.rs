@@ -96,7 +96,7 @@ impl Queue {
             let mut pushed = Vec::with_capacity(jobs.len());
             while pushed.len() < jobs.len() {
                 match queue
-                    .push_batch(&jobs[pushed.len()..], pushed.is_empty())
+                    .push_first(&jobs[pushed.len()..], pushed.is_empty())
                     .await
                 {
                     Ok(batch) => pushed.extend(batch),
@@ -119,7 +119,7 @@ impl Queue {
 
 impl SessionQueue {
     /// Pushes as many of `jobs` as go in one request. The first batch of a call checks that all of them fit the capacity.
-    async fn push_batch(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
+    async fn push_first(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
         if self.inner.has_job_api().await? {
             let batch = &jobs[..fitting(self.name(), jobs, CALL_JOBS_MAX)];
             // To the server, a capacity of 0 means none.

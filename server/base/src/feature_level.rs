@@ -17,7 +17,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// Feature level of this release.
-pub const LEVEL: u32 = 20;
+pub const LEVEL: u32 = 21;
 /// First feature level that supports authentication.
 pub const WITH_USERS: u32 = 2;
 /// First feature level that supports membership changes.
@@ -73,7 +73,10 @@ pub const WITH_STANDBYS: u32 = 18;
 /// First feature level with commands that open a session, and that acquire and release its holds.
 pub const WITH_SESSION_COMMANDS: u32 = 19;
 /// First feature level with tenants, sets, supersession and an isolation budget.
-pub const WITH_JOB_RELATIONS: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
+pub const WITH_JOB_RELATIONS: u32 = 20;
+/// First feature level at which an overfilled queue withholds its sources' claims, and a batch can
+/// be empty.
+pub const WITH_JOB_PIPELINES: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";

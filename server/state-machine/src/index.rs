@@ -29,6 +29,7 @@ use crate::changes::Change;
 use crate::directories::{Directories, Listing};
 use crate::entry::{KeyEntry, Visible, with_value};
 use crate::key_range::KeyRange;
+use crate::predecessors::Predecessors;
 use crate::sorted::{Slot, Sorted};
 use crate::values::Values;
 use crate::{Archive, Event, EventKind, Previous, Rev, RowChange, cost, memory, rows};
@@ -63,6 +64,7 @@ pub(crate) struct Index {
     deleted_key_bytes: usize,
     /// Live keys by directory and create revision.
     directories: Directories,
+    predecessors: Predecessors,
     size: Size,
     values: Values,
 }
@@ -160,6 +162,14 @@ pub(crate) fn visit<'a>(
     None
 }
 
+fn predecessors(live: &Keys) -> Predecessors {
+    let mut predecessors = Predecessors::default();
+    for entry in live.iter() {
+        predecessors.update(entry.key(), true, |key| find(live, key).is_some());
+    }
+    predecessors
+}
+
 impl Index {
     /// An index of `live` and `deleted` keys.
     pub fn new(
@@ -173,6 +183,7 @@ impl Index {
             key_memory: live.iter().map(|entry| memory::of_key(entry.key())).sum(),
             rewritten: live.iter().filter(|entry| entry.is_rewritten()).count(),
             deleted_key_bytes: deleted.iter().map(|entry| entry.key().len()).sum(),
+            predecessors: predecessors(&live),
             live,
             deleted,
             directories,
@@ -290,6 +301,10 @@ impl Index {
         &self.directories
     }
 
+    pub fn predecessors(&self) -> &Predecessors {
+        &self.predecessors
+    }
+
     /// Returns the live keys in `range`, ordered by directory and then by create revision.
     pub fn by_directory(&self, range: &KeyRange) -> impl DoubleEndedIterator<Item = &KeyEntry> {
         let keys = self.directories.keys(range);
@@ -304,6 +319,7 @@ impl Index {
             && self.live.iter().all(|entry| entry.live().is_some())
             && self.deleted.iter().all(|entry| entry.live().is_none())
             && self.listed() == self.directories
+            && predecessors(&self.live) == self.predecessors
     }
 
     fn listed(&self) -> Directories {
@@ -382,6 +398,8 @@ impl Index {
                 self.live.insert(place, entry);
                 self.key_memory += memory::of_key(&kv.key);
                 self.directories.add(&kv.key, change.create_revision);
+                self.predecessors
+                    .update(&kv.key, true, |key| find(&self.live, key).is_some());
             }
         }
         self.size.add(&change);
@@ -437,6 +455,8 @@ impl Index {
         insert(&mut self.deleted, entry);
         self.directories
             .remove(&key, before.create_revision, rev.main);
+        self.predecessors
+            .update(&key, false, |key| find(&self.live, key).is_some());
         self.size.add(&tombstone);
         let kv = KeyValue {
             key: key.clone(),

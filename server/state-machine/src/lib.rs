@@ -37,6 +37,7 @@ mod load;
 mod members;
 mod memory;
 mod partial_history;
+mod predecessors;
 mod prefixes;
 mod queue;
 mod quota_check;

@@ -467,6 +467,7 @@ fn rows() -> Vec<Row> {
                 queue: "q".to_owned(),
                 ids: vec!["01000/a".to_owned()],
                 all: false,
+                force: false,
             }
         }),
         row("/baton.v1.Baton/DiscardJobs", Root, |_| {

@@ -120,8 +120,10 @@ impl Actor {
             }
             45..58 => self.cancel_a_job(life).await,
             58..60 => {
-                let (queue, states) = (TICKS.to_owned(), Vec::new());
-                let request = rpc::PurgeQueueRequest { queue, states };
+                let request = rpc::PurgeQueueRequest {
+                    queue: TICKS.to_owned(),
+                    ..Default::default()
+                };
                 let _ = self
                     .call_with_retries(life, TICKS, request, method!(purge_queue))
                     .await;

@@ -399,6 +399,7 @@ impl Actor {
                 content: Some(job_result::Content::Text(json(&completion))),
             }],
             follow_ups: names.enumerate().map(follow_up).collect(),
+            exceed_capacity: false,
             output: Some(rpc::JobOutput {
                 content: Some(job_output::Content::Text(completion.output)),
             }),

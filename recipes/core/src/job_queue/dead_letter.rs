@@ -38,10 +38,9 @@ pub fn revive(keys: &Keys, id: &str, entry: &KeyValue) -> TxnRequest {
     txn
 }
 
-/// Like [`revive`], for a call that names this many jobs. A superseded job must be named alone.
-pub fn revive_among(named: usize, keys: &Keys, id: &str, entry: &KeyValue) -> Option<TxnRequest> {
-    (named == 1 || !JobMetadata::decode(&entry.value).is_superseded())
-        .then(|| revive(keys, id, entry))
+/// Like [`revive`], but a superseded job needs `force`.
+pub fn revive_by_id(keys: &Keys, id: &str, entry: &KeyValue, force: bool) -> Option<TxnRequest> {
+    (force || !JobMetadata::decode(&entry.value).is_superseded()).then(|| revive(keys, id, entry))
 }
 
 /// Returns the transaction that deletes a dead job.

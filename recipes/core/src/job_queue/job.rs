@@ -27,6 +27,8 @@ pub struct NewJob {
     pub metadata: JobMetadata,
     /// The effect of the push if the deduplication key is in use. Only a [step](super::step) supports other modes than `Skip`.
     pub on_duplicate: pb::OnDuplicate,
+    /// Whether the set that the job waits for may have no parts.
+    pub allows_empty_set: bool,
 }
 
 /// The rule that a new job breaks.
@@ -54,7 +56,7 @@ macro_rules! from_message {
             // No `..`, so that a field added to the message must be handled here.
             let pb::$message {
                 content, priority, delay_ms, group, key, headers, attempts, time_limit_ms, start_ms, on_duplicate,
-                tenant, part_of, after, $($other: _,)*
+                tenant, part_of, after, allow_empty_set, $($other: _,)*
             } = message;
             let priority = priority.unwrap_or(DEFAULT_PRIORITY.into());
             let job = Self {
@@ -68,6 +70,7 @@ macro_rules! from_message {
                 on_duplicate: on_duplicate.try_into().map_err(|_| {
                     InvalidJob::Option(format!("on_duplicate is {on_duplicate}, but must be SKIP, RUN_AFTER or REPLACE"))
                 })?,
+                allows_empty_set: allow_empty_set,
                 metadata: JobMetadata {
                     relations: Relations::new(&tenant, &part_of, &after),
                     group: Some(group).filter(|group| !group.is_empty()),
@@ -107,6 +110,7 @@ impl NewJob {
             due: None,
             metadata: JobMetadata::default(),
             on_duplicate: pb::OnDuplicate::Skip,
+            allows_empty_set: false,
         }
     }
 
@@ -151,6 +155,12 @@ impl NewJob {
                 "on_duplicate is {}, but the job has no deduplication key",
                 self.on_duplicate.as_str_name()
             )
+        } else if self.metadata.relations.after.is_some()
+            && self.metadata.relations.part_of.is_some()
+        {
+            "a job cannot have both after and part_of, because sets do not nest: put all parts in one \
+             set, or let the waiting job push the next batch"
+                .to_owned()
         } else if let Some(other) = self.conflict_with_after() {
             format!(
                 "a job cannot have both after and {other}: give {other} to a follow-up of the job"
@@ -164,7 +174,6 @@ impl NewJob {
     fn conflict_with_after(&self) -> Option<&'static str> {
         self.metadata.relations.after.as_ref()?;
         let options = [
-            ("part_of", self.metadata.relations.part_of.is_some()),
             ("a group", self.metadata.group.is_some()),
             ("a delay", self.due.is_some()),
             ("on_duplicate", self.on_duplicate != pb::OnDuplicate::Skip),

@@ -5,6 +5,7 @@ use baton_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use bytes::Bytes;
 
 use super::id;
+use super::policy::NEVER_DUE;
 use crate::name::{NameError, check_segment};
 use crate::txn;
 
@@ -47,13 +48,18 @@ pub enum Dir {
     Line,
     /// `config/policy` and `config/paused`: the queue's settings. `config/rate`: the state of its rate limit.
     Config,
-    /// `config/delivery/...`: the tenants' turns and the isolation budget, while the queue has
-    /// jobs. This and the next two are in `config/`, which no release's quotas count as jobs.
+    /// `config/delivery/...`: the tenants' turns and the state of isolation, while the queue has
+    /// jobs. This and the next four are in `config/`, which no release's quotas count as jobs.
     Delivery,
     /// `config/set/<tag>`: when a set was opened. Exists until a job waits for the set.
     OpenSet,
     /// `config/dead/<key>`: the ID of the dead job with the newest payload of a deduplication key.
     DeadKey,
+    /// `config/overfilled/<queue>`: exists while this queue's follow-ups keep that queue over its
+    /// capacity.
+    Overfilled,
+    /// `config/after/<id>`: the ID of the successor that waits for the job `<id>`.
+    Successor,
     /// `schedule/...`: the schedules that push to the queue.
     Schedule,
 }
@@ -93,6 +99,8 @@ impl Dir {
             Self::Delivery => "config/delivery",
             Self::OpenSet => "config/set",
             Self::DeadKey => "config/dead",
+            Self::Overfilled => "config/overfilled",
+            Self::Successor => "config/after",
             Self::Schedule => "schedule",
         }
     }
@@ -206,8 +214,7 @@ impl Keys {
 
     /// Returns the entry key of a job that is delayed until `due`.
     pub fn later(&self, due: u64, id: &str) -> Bytes {
-        // The latest due time that fits the key's 14 digits, in the year 5138.
-        let due = due.min(99_999_999_999_999);
+        let due = due.min(NEVER_DUE);
         self.key(Dir::Later, &format!("{due:014}-{}", id::to_segment(id)))
     }
 

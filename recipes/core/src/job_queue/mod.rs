@@ -37,7 +37,7 @@ pub mod step;
 mod stored_policy;
 
 pub use claim::{Candidate, Claimant, Claimed, promote};
-pub use dead_letter::{dead_letters, discard, revive, revive_among};
+pub use dead_letter::{dead_letters, discard, revive, revive_by_id};
 pub use event::JobEvent;
 pub use finish::{Disposition, Finish, HeldJob, finish};
 pub use job::{InvalidJob, JobMetadata, NewJob, independent_len};

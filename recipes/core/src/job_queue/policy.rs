@@ -36,6 +36,10 @@ pub const START_TIMEOUT_MS: u64 = 5000;
 /// Due time of a *parked* suspect, which waits for its queue's isolation budget.
 pub const PARKED: u64 = 0;
 
+/// The latest due time that fits a key's 14 digits, in the year 5138. A successor has it until its
+/// predecessor ends.
+pub const NEVER_DUE: u64 = 99_999_999_999_999;
+
 /// Visibility timeout of a worker that polls, unless it or the policy sets one.
 pub const DEFAULT_TIME_LIMIT_MS: u32 = 30_000;
 

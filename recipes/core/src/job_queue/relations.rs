@@ -66,7 +66,7 @@ pub struct Tags {
 
 impl Tags {
     /// Returns the tag of a name.
-    fn hash(name: &str) -> u64 {
+    pub(super) fn hash(name: &str) -> u64 {
         match name {
             "" => 0,
             _ => xxh3_64(name.as_bytes()).max(1),

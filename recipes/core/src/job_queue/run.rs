@@ -26,6 +26,9 @@ pub struct Run {
     /// Whether the job was delivered as a suspect.
     #[serde(skip_serializing_if = "is_default")]
     pub is_isolated: bool,
+    /// Whether the job is a suspect that runs beside other jobs, because similar ones have succeeded.
+    #[serde(skip_serializing_if = "is_default")]
+    pub is_on_trial: bool,
     /// Whether this is the last retry of a job that is not a suspect. A crash would dead-letter the job.
     #[serde(skip_serializing_if = "is_default")]
     pub is_last_retry: bool,
@@ -56,7 +59,11 @@ impl Run {
 
     /// Whether one of two runs on the same worker is a suspect whose crash would dead-letter the other.
     pub(super) fn conflicts_with(&self, other: &Self) -> bool {
-        self.is_isolated && other.is_last_retry || other.is_isolated && self.is_last_retry
+        self.is_suspect() && other.is_last_retry || other.is_suspect() && self.is_last_retry
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        self.is_isolated || self.is_on_trial
     }
 
     /// Starts the time limit, if there is one.

@@ -1,6 +1,6 @@
 //! Cancelling, promoting, purging and reviving jobs.
 
-use baton_recipes_core::job_queue::manage::{Action, Bulk, ById, Reader};
+use baton_recipes_core::job_queue::manage::{Action, Bulk, ById, Filter, Reader};
 use futures_util::future::BoxFuture;
 
 use super::jobs::JobState;
@@ -68,6 +68,8 @@ impl QueueView {
         BulkChange {
             view: self.clone(),
             selection,
+            tenant: None,
+            set: None,
             running: None,
             changed: 0,
         }
@@ -104,11 +106,26 @@ enum Selection {
 pub struct BulkChange {
     view: QueueView,
     selection: Selection,
+    tenant: Option<String>,
+    set: Option<String>,
     running: Option<Bulk>,
     changed: u64,
 }
 
 impl BulkChange {
+    /// Limits a [purge](QueueView::purge) to the jobs of this tenant.
+    pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
+        self.tenant = Some(tenant.into());
+        self
+    }
+
+    /// Limits a [purge](QueueView::purge) to the parts of this set and the jobs that wait for it,
+    /// which abandons a [batch](crate::Queue::push_batch).
+    pub fn set(mut self, set: impl Into<String>) -> Self {
+        self.set = Some(set.into());
+        self
+    }
+
     /// Changes the next batch of jobs and returns their number, or `None` at the end.
     ///
     /// # Errors
@@ -134,12 +151,27 @@ impl BulkChange {
     }
 
     async fn start(&self) -> Result<Bulk, Error> {
-        let keys = self.view.keys.clone();
+        let (keys, names) = (
+            self.view.keys.clone(),
+            [&self.tenant, &self.set].map(Option::as_deref),
+        );
+        // An empty name would select every job.
+        if names.contains(&Some("")) {
+            return Err(Error::Invalid(
+                "the tenant or set to purge must not be empty".to_owned(),
+            ));
+        }
+        if matches!(self.selection, Selection::Revive) && names != [None, None] {
+            let why =
+                "only a purge takes a tenant or a set: list the dead jobs, and revive them by ID";
+            return Err(Error::Invalid(why.to_owned()));
+        }
+        let [tenant, set] = names.map(Option::unwrap_or_default);
         let until = Bulk::revision(&self.view.reader(), &keys).await?;
         Ok(match &self.selection {
             Selection::Purge(states) => {
                 let states: Vec<_> = states.iter().map(|state| state.to_proto()).collect();
-                Bulk::purge(keys, &states, until)
+                Bulk::purge_matching(keys, &states, Filter::new(tenant, set), until)
             }
             Selection::Revive => Bulk::revive(keys, until),
         })

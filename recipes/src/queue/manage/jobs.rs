@@ -261,6 +261,19 @@ impl JobQuery {
         self
     }
 
+    /// Selects only the jobs of this tenant. As with [`error`](Self::error), a page can be empty.
+    pub fn tenant(mut self, tenant: impl Into<String>) -> Self {
+        self.0.tenant = tenant.into();
+        self
+    }
+
+    /// Selects only the parts of this set, and the jobs that wait or have waited for it. As with
+    /// [`error`](Self::error), a page can be empty.
+    pub fn set(mut self, set: impl Into<String>) -> Self {
+        self.0.set = set.into();
+        self
+    }
+
     /// Omits the payloads, outputs and stack traces.
     pub fn without_payloads(mut self) -> Self {
         self.0.without_content = true;

@@ -27,6 +27,8 @@ pub struct QueueStatus {
     pub tenants: Vec<TenantInfo>,
     /// Up to ten sets that a job waits for: first those with the most dead parts, then the largest.
     pub sets: Vec<JobSetInfo>,
+    /// A queue that this queue's follow-ups have overfilled. No job is delivered until it has room.
+    pub held_back_by: Option<String>,
 }
 
 /// The jobs of one [tenant](crate::NewJob::tenant) in a queue.
@@ -79,6 +81,7 @@ impl QueueStatus {
             paused: info.paused,
             tenants: tenants.collect(),
             sets: sets.collect(),
+            held_back_by: Some(info.held_back_by).filter(|name| !name.is_empty()),
         }
     }
 }

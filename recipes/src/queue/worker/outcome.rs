@@ -4,29 +4,22 @@ use std::time::Duration;
 
 use baton_client::Outcome;
 use baton_client::pb::RequestOp;
-use tokio::time::Instant;
 
 use super::handler::{ActiveJob, Settled, Verdict};
-use super::sources::Sources;
 use crate::queue::Job;
 use crate::queue::ack::request_ops;
 use crate::queue::ack_coalescing::AckCoalescer;
 use crate::queue::finish::Retry;
-use crate::queue::handle::Phase;
 use crate::queue::rpc::{is_full, is_refusal};
-use crate::retry::Backoff;
 use crate::{Error, LossReason};
 
-/// How long a job waits for room if its own worker may need the job's slot to make that room.
-const OWN_QUEUE_WAIT: Duration = Duration::from_secs(5);
-/// How long such a job is then postponed.
-const OWN_QUEUE_DELAY: Duration = Duration::from_secs(1);
+/// Delay of a job whose follow-ups an older cluster has refused because their queue is full.
+const FULL_QUEUE_DELAY: Duration = Duration::from_secs(1);
 
 /// Reports the verdict. With `claiming`, an acknowledgement also claims the next job of its queue, which is returned.
 pub(super) async fn settle(
     job: &ActiveJob,
     verdict: Verdict,
-    sources: &Sources,
     claiming: Option<&AckCoalescer>,
 ) -> (Settled, Option<Job>) {
     let verdict = match job.enclosing.is_lost() {
@@ -46,10 +39,8 @@ pub(super) async fn settle(
     };
     let mut next = None;
     let settled = match verdict {
-        Verdict::Ack => ack(job, Vec::new(), sources, claiming, &mut next).await,
-        Verdict::AckWith(results) => {
-            ack(job, request_ops(results), sources, claiming, &mut next).await
-        }
+        Verdict::Ack => ack(job, Vec::new(), claiming, &mut next).await,
+        Verdict::AckWith(results) => ack(job, request_ops(results), claiming, &mut next).await,
         Verdict::Fail(reason) => fail(job, &reason, Retry::ByPolicy).await,
         Verdict::RetryIn(delay, reason) => fail(job, &reason, Retry::After(delay)).await,
         Verdict::Bury(reason) => fail(job, &reason, Retry::Never).await,
@@ -67,7 +58,6 @@ pub(super) async fn settle(
 async fn ack(
     job: &ActiveJob,
     results: Vec<RequestOp>,
-    sources: &Sources,
     mut claiming: Option<&AckCoalescer>,
     next: &mut Option<Job>,
 ) -> Result<Settled, Error> {
@@ -89,41 +79,14 @@ async fn ack(
                 return Ok(Settled::Acked);
             }
             Err(error) if is_refusal(&error, is_full) => {
-                tracing::warn!(queue = job.queue(), job = %job.id(), "retrying the acknowledgement: {error}");
-                return Box::pin(wait_for_room(job, results, sources)).await;
+                tracing::warn!(queue = job.queue(), job = %job.id(), "postponing the job: {error}");
+                return postpone(job, FULL_QUEUE_DELAY).await;
             }
             // The refusal may concern the claim, or another job of the batch.
             Err(error) if is_refused(&error) && claiming.is_some() => claiming = None,
             Err(error) => return fail_if_refused(job, "acknowledgement", error).await,
         }
     }
-}
-
-/// Retries an acknowledgement while a follow-up's queue is full. The job keeps its slot, which
-/// slows the worker down. The first acknowledgement has already stopped the job's local timer.
-async fn wait_for_room(
-    job: &ActiveJob,
-    results: Vec<RequestOp>,
-    sources: &Sources,
-) -> Result<Settled, Error> {
-    let feeds_itself = job.claim.effects.lock().pushes_to(|it| sources.serves(it));
-    let (started, mut backoff, mut phase) = (Instant::now(), Backoff::new(), job.phase.clone());
-    while !feeds_itself || started.elapsed() < OWN_QUEUE_WAIT {
-        tokio::select! {
-            biased;
-            _ = phase.wait_for(|phase| *phase == Phase::Stopping) => {}
-            () = backoff.pause() => {}
-        }
-        if job.phase() == Phase::Stopping {
-            return job.report_release().await.map(|()| Settled::Released);
-        }
-        match job.report_success(results.clone(), 0).await {
-            Ok(_) => return Ok(Settled::Acked),
-            Err(error) if is_refusal(&error, is_full) => {}
-            Err(error) => return fail_if_refused(job, "acknowledgement", error).await,
-        }
-    }
-    postpone(job, OWN_QUEUE_DELAY).await
 }
 
 async fn postpone(job: &Job, delay: Duration) -> Result<Settled, Error> {

@@ -88,10 +88,6 @@ impl Sources {
         self.queues.len() == 1
     }
 
-    pub(super) fn serves(&self, queue: &str) -> bool {
-        self.queues.contains_key(queue)
-    }
-
     /// Waits for the next job. Cancel safe.
     pub(super) async fn pop(&self) -> Result<Job, Error> {
         let first = self.queues.values().next().expect("a worker has a queue");

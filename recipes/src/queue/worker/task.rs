@@ -149,7 +149,7 @@ impl Tasks {
             && self.sources.has_one_queue()
             && !(job.claim.is_isolated || self.isolation.has_suspect());
         let claiming = may_claim.then_some(&self.acks);
-        let (settled, next) = settle(job, verdict, &self.sources, claiming).await;
+        let (settled, next) = settle(job, verdict, claiming).await;
         match &settled {
             Settled::Error(error) => {
                 tracing::warn!(queue = job.queue(), job = %job.id(), "cannot report the job's outcome: {error}")

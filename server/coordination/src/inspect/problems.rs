@@ -232,6 +232,9 @@ fn backlog(info: &pb::QueueInfo, thresholds: Thresholds) -> Option<pb::Problem> 
         0 => "a delayed job that is due".to_owned(),
         free => count(free, "available job"),
     };
+    if !info.paused && !info.held_back_by.is_empty() {
+        return (age >= WORKERS_GRACE.min(thresholds.backlog)).then(|| held_back(info, &jobs));
+    }
     let (kind, rest) = match (info.paused, stats.taken + stats.waiting) {
         (false, 0) if age >= WORKERS_GRACE.min(thresholds.backlog) => {
             (Kind::NoWorkers, format!("has {jobs} and no workers"))
@@ -265,6 +268,20 @@ fn backlog(info: &pb::QueueInfo, thresholds: Thresholds) -> Option<pb::Problem> 
         of(&queue, kind, Severity::Warning, &rest),
         remedy,
     ))
+}
+
+fn held_back(info: &pb::QueueInfo, jobs: &str) -> pb::Problem {
+    let (queue, full) = (
+        resource::new(ResourceKind::Queue, &info.queue),
+        &info.held_back_by,
+    );
+    let rest =
+        format!("has {jobs}, but is held back by queue {full:?}, which is over its capacity");
+    let remedy = format!("Add workers to queue {full:?}, or raise its capacity.");
+    with_remedy(
+        of(&queue, Kind::Backlog, Severity::Warning, &rest),
+        Some(&remedy),
+    )
 }
 
 fn full_queue(info: &pb::QueueInfo) -> Option<pb::Problem> {
@@ -502,6 +519,17 @@ mod tests {
             };
             assert!(shard_group(&info).unwrap().remedy.contains(cause));
         }
+    }
+
+    #[test]
+    fn a_queue_that_is_held_back_names_the_full_queue() {
+        let info = pb::QueueInfo {
+            stats: Some(pb::QueueStatsResponse::default()),
+            held_back_by: "send".to_owned(),
+            ..Default::default()
+        };
+        let problem = held_back(&info, "1 available job");
+        assert!(problem.message.contains(r#"queue "send""#) && problem.remedy.contains("send"));
     }
 
     #[test]

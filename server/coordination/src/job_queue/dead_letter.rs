@@ -5,7 +5,7 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::manage::Bulk;
-use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_among};
+use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_by_id};
 use batond_replication::core::scan;
 
 use super::manage;
@@ -62,14 +62,19 @@ impl Queue {
         caller: &Caller,
         ids: &[String],
         all: bool,
+        force: bool,
     ) -> Result<u32, RpcError> {
+        if all && force {
+            let why = "`force` cannot be combined with `all`: list the superseded jobs in `ids`";
+            return Err(RpcError::InvalidQueueRequest(why.into()));
+        }
         if selects_all(ids, all)? {
             return self.change_all(coordinator, caller, Bulk::revive).await;
         }
         self.authorize(coordinator, caller)?;
         coordinator.core().read_barrier().await?;
         let order = manage::prepare_revival(coordinator, caller, self, ids).await?;
-        let revive = |id: &str, entry: &KeyValue| revive_among(ids.len(), &self.keys, id, entry);
+        let revive = |id: &str, entry: &KeyValue| revive_by_id(&self.keys, id, entry, force);
         self.change_dead(coordinator, caller, ids, order, revive)
             .await
     }

@@ -89,6 +89,7 @@ impl Queue {
                 results: results.collect::<Result<_, _>>()?,
                 output: job.output.map(parse_output).transpose()?,
                 follow_ups: self.parse_follow_ups(coordinator, job.follow_ups)?,
+                exceeds_capacity: job.exceed_capacity,
                 ..QueueFinish::default()
             };
             match { room }.take(&ack, 1) {

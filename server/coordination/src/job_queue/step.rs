@@ -2,11 +2,13 @@
 
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Caller, QueueFinish, QueueStep};
-use baton_recipes_core::job_queue::step::{needs_job_options, needs_relations, stored_bytes};
+use baton_recipes_core::job_queue::step::{
+    needs_job_options, needs_pipelines, needs_relations, stored_bytes,
+};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
 use batond_base::core_thread;
-use batond_base::feature_level::{self, WITH_JOB_RELATIONS, WITH_QUEUE_RULES};
+use batond_base::feature_level::{self, WITH_JOB_PIPELINES, WITH_JOB_RELATIONS, WITH_QUEUE_RULES};
 use batond_replication::core::admission::pair_cost;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use prost::Message;
@@ -36,7 +38,7 @@ pub(crate) fn has_job_options(coordinator: &Coordinator) -> bool {
 pub(crate) fn select_rules(coordinator: &Coordinator, step: &mut QueueStep) {
     let level = feature_level::of_cluster(&coordinator.core().state().read());
     step.has_job_options = level >= feature_level::WITH_JOB_OPTIONS;
-    let mut versions = [WITH_JOB_RELATIONS, WITH_QUEUE_RULES].into_iter();
+    let mut versions = [WITH_JOB_PIPELINES, WITH_JOB_RELATIONS, WITH_QUEUE_RULES].into_iter();
     step.rules = versions.find(|it| *it <= level).unwrap_or(0);
 }
 
@@ -90,14 +92,16 @@ impl Queue {
         note: &impl Message,
     ) -> Result<QueueStepOutcome, RpcError> {
         select_rules(coordinator, &mut step);
-        let lacks_relations =
-            |step: &QueueStep| step.rules < WITH_JOB_RELATIONS && needs_relations(step);
-        if !step.has_job_options || lacks_relations(&step) {
+        let lacks_rules = |step: &QueueStep| {
+            step.rules < WITH_JOB_RELATIONS && needs_relations(step)
+                || step.rules < WITH_JOB_PIPELINES && needs_pipelines(step)
+        };
+        if !step.has_job_options || lacks_rules(&step) {
             // A member that has not applied the latest versions would refuse the step, or drop the options of its jobs.
             Box::pin(coordinator.core().read_barrier()).await?;
             select_rules(coordinator, &mut step);
         }
-        if !step.has_job_options && needs_job_options(&step) || lacks_relations(&step) {
+        if !step.has_job_options && needs_job_options(&step) || lacks_rules(&step) {
             return Err(RpcError::MembersTooOld);
         }
         let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));

@@ -221,9 +221,12 @@ fn put_in(put: &PutRequest, is_move: bool) -> Checked {
     let tail = put.key.splitn(5, is_slash).nth(4).unwrap_or_default();
     match dir {
         Dir::Claim | Dir::Attempt | Dir::Run | Dir::Line => name("worker label", &put.value)?,
-        Dir::Config | Dir::Delivery | Dir::OpenSet | Dir::DeadKey => {
-            name("queue setting", &put.value)?
-        }
+        Dir::Config
+        | Dir::Delivery
+        | Dir::OpenSet
+        | Dir::DeadKey
+        | Dir::Overfilled
+        | Dir::Successor => name("queue setting", &put.value)?,
         _ if is_move => return Ok(()),
         Dir::Job | Dir::Body | Dir::Done | Dir::Schedule => name("queue", queue)?,
         Dir::Item | Dir::Later | Dir::Dead | Dir::Group | Dir::Dedup => {

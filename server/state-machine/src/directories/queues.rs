@@ -24,6 +24,8 @@ enum Role<'a> {
     DeadPart,
     Waiting(String),
     Delivery,
+    /// A key in `config/overfilled/`, and the target's name.
+    Overfilled(&'a str),
 }
 
 /// Returns the queue and the role of an indexed key.
@@ -43,6 +45,7 @@ fn parse(key: &[u8]) -> Option<(&[u8], Role<'_>, Tags)> {
         b"dead" if tags.part_of != 0 => Role::DeadPart,
         b"group" if tags.after != 0 => Role::Waiting(of_segment(text()?.strip_prefix('/')?)?),
         b"config" if tail.starts_with(b"delivery/") => Role::Delivery,
+        b"config" => Role::Overfilled(text()?.strip_prefix("overfilled/")?),
         b"later" => {
             let (due, segment) = text()?.split_once('-')?;
             let id = of_segment(segment)?;
@@ -66,6 +69,8 @@ pub(crate) struct QueueIndex {
     pub parked: BTreeSet<String>,
     /// Number of keys in `config/delivery/`.
     pub delivery_keys: u64,
+    /// The names in `config/overfilled/`.
+    pub overfilled: BTreeSet<Box<str>>,
     delayed: BTreeSet<(u32, u64, Box<str>)>,
     len: u64,
 }
@@ -91,6 +96,8 @@ impl QueueIndex {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Queues {
     by_name: BTreeMap<Box<[u8]>, QueueIndex>,
+    /// The target and the source of each key in a `config/overfilled/`.
+    sources: BTreeSet<(Box<str>, Box<[u8]>)>,
     /// Stands in for a queue without an index.
     empty: QueueIndex,
     key_memory: u64,
@@ -98,9 +105,23 @@ pub(crate) struct Queues {
 
 impl Queues {
     pub fn get(&self, keys: &Keys) -> &QueueIndex {
-        self.by_name
-            .get(keys.name().as_bytes())
-            .unwrap_or(&self.empty)
+        self.named(keys.name())
+    }
+
+    pub fn named(&self, queue: &str) -> &QueueIndex {
+        self.by_name.get(queue.as_bytes()).unwrap_or(&self.empty)
+    }
+
+    /// Returns the queues whose follow-ups have overfilled the queue `target`.
+    pub fn sources_of<'a>(&'a self, target: &'a str) -> impl Iterator<Item = &'a [u8]> {
+        // Most clusters have none, and a step then allocates nothing here.
+        let first = (!self.sources.is_empty()).then(|| (target.into(), Box::default()));
+        let sources = first
+            .into_iter()
+            .flat_map(|first| self.sources.range(first..));
+        sources
+            .take_while(move |it| *it.0 == *target)
+            .map(|it| &*it.1)
     }
 
     pub fn memory(&self) -> u64 {
@@ -142,6 +163,10 @@ impl Queues {
                 .sets
                 .update(tags.after, |set| include(&mut set.waiting, id, is_live)),
             Role::Delivery => count(&mut queue.delivery_keys, 1, is_live),
+            Role::Overfilled(target) => {
+                include(&mut queue.overfilled, target.into(), is_live);
+                include(&mut self.sources, (target.into(), name.into()), is_live);
+            }
         }
         // A tagged key may be the only one of its tenant or set.
         let entries = if tags == Tags::default() { 1 } else { 2 };

@@ -39,6 +39,12 @@ impl Sets {
         self.by_tag.values()
     }
 
+    /// Returns the tags of the sets that have dead parts, with the number of those parts.
+    pub fn with_dead_parts(&self) -> impl Iterator<Item = (u64, u64)> {
+        let counts = self.by_tag.iter().map(|(tag, set)| (*tag, set.dead));
+        counts.filter(|(_, dead)| *dead > 0)
+    }
+
     /// Returns the IDs of the jobs that wait for a finished set.
     pub fn unblocked(&self) -> impl Iterator<Item = &str> {
         let ids = self

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use baton_proto::log::{Caller, QueueStep};
 use baton_recipes_core::job_queue::Keys;
-use baton_recipes_core::job_queue::step::{Plan, Planner, View, follow_ups, len};
+use baton_recipes_core::job_queue::step::{Plan, Planner, View, follow_ups, len, overdue_records};
 use baton_recipes_core::txn::when;
 
 use super::staged::Staged;
@@ -31,15 +31,23 @@ impl State {
         let ops = plans.flat_map(|plan| &plan.txn.success);
         self.check_plan(caller, &when(Vec::new(), ops.cloned().collect()), archive)?;
         self.write_unchecked(plan, archive, changes);
+        let mut targets = BTreeMap::new();
         for (follow_up, mut push) in pushes {
             self.write_unchecked(&push, archive, changes);
+            if R::HAS_PIPELINES && push.result.duplicates.len() < follow_up.push.len() {
+                targets
+                    .entry(&follow_up.queue)
+                    .or_insert_with(|| keys_of(follow_up));
+            }
             report(follow_up, &mut push, changes);
         }
-        self.write_records(step, plan, archive, changes);
+        self.note_overfilled(&keys_of(step), targets.values(), archive, changes);
+        self.write_records::<R>(step, plan, archive, changes);
         Ok(())
     }
 
-    /// Plans the follow-ups of `plan` and adds them to its completions. Fails if they exceed the capacity of a queue.
+    /// Plans the follow-ups of `plan` and adds them to its completions. Fails if they exceed the capacity of
+    /// a queue without permission to.
     fn plan_follow_ups<'a, R: Executor>(
         &self,
         step: &'a QueueStep,
@@ -54,12 +62,18 @@ impl State {
         staged.add(self, &mut plan.txn.success);
         for completion in &mut plan.completions {
             let mut added = BTreeMap::new();
-            for follow_up in &step.finish[completion.index].follow_ups {
+            let finish = &step.finish[completion.index];
+            let is_limited = !(R::HAS_PIPELINES && finish.exceeds_capacity);
+            for follow_up in &finish.follow_ups {
                 let with_tenant = completion.with_tenant(follow_up);
                 let planner =
                     Planner::<R>::for_follow_ups(&with_tenant).expect("validated with its step");
                 let view = self.queue_view(planner.keys(), archive).after(&staged);
-                let capacity = view.policy().capacity;
+                let capacity = view.policy().capacity.filter(|_| is_limited);
+                if R::HAS_PIPELINES && follow_up.queue != step.queue {
+                    let checked = completion.check_sets(&view, follow_up, &finish.follow_ups);
+                    checked.map_err(|why| ApplyError::InvalidPush(why.into()))?;
+                }
                 let mut push = R::plan(&planner, view).unwrap_or_default();
                 check_refusal(&push)?;
                 if let Some(capacity) = capacity {
@@ -86,16 +100,23 @@ impl State {
     }
 
     /// A record is never refused, so that a queue at its quota can be drained. It takes room from later pushes.
-    pub(super) fn write_records(
+    pub(super) fn write_records<R: Executor>(
         &mut self,
         step: &QueueStep,
         plan: &mut Plan,
         archive: &dyn Archive,
         changes: &mut Changes,
     ) {
-        let keys = Keys::new(&step.queue).expect("validated with its step");
-        let (completions, mut records) = (plan.completions.drain(..), Plan::default());
-        records.txn.success = completions.filter_map(|it| it.into_op(&keys)).collect();
+        let (keys, mut records) = (keys_of(step), Plan::default());
+        if R::HAS_PIPELINES {
+            let view = self.queue_view(&keys, archive);
+            records.txn.success = overdue_records(&view, &keys, &plan.completions, step.now);
+        }
+        let completions = plan.completions.drain(..);
+        records
+            .txn
+            .success
+            .extend(completions.filter_map(|it| it.into_op(&keys)));
         self.write_unchecked(&records, archive, changes);
     }
 
@@ -108,6 +129,10 @@ impl State {
         let branches = Branches::decide(self, &plan.txn, archive);
         self.write_plan(plan, &branches, archive, changes);
     }
+}
+
+fn keys_of(step: &QueueStep) -> Keys {
+    Keys::new(&step.queue).expect("validated with its step")
 }
 
 fn oversized(queue: &str, capacity: u64) -> ApplyError {

@@ -1,4 +1,4 @@
-//! The rules of feature levels 12 to 19, as far as they differ from the current ones.
+//! The rules of feature levels 12 to 20, as far as they differ from the current ones.
 //!
 //! **Do not fix anything here.** These steps are in the WALs of earlier releases, and during an upgrade members of those releases
 //! apply them too. The golden tests pin their effect. A step without `has_job_options` has the rules of levels 12 and 13.
@@ -29,12 +29,22 @@ const DELAYED_PER_REVISION: usize = 256;
 /// Maximum number of entries that the search for a delayed job examines.
 const SEARCHED_MAX: usize = 4096;
 
+/// The rules of level 20.
+pub(super) struct Level20;
+
+impl Rules for Level20 {
+    const HAS_PIPELINES: bool = false;
+}
+
+impl Executor for Level20 {}
+
 /// The rules of levels 17 to 19.
 pub(super) struct Level17;
 
 impl Rules for Level17 {
     const HAS_RELATIONS: bool = false;
     const LIMITS_ISOLATION: bool = false;
+    const HAS_PIPELINES: bool = false;
 
     fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {
         promotions(planner, view)
@@ -113,6 +123,7 @@ impl Rules for Frozen {
     const PROTECTS_LAST_RETRY: bool = false;
     const HAS_RELATIONS: bool = false;
     const LIMITS_ISOLATION: bool = false;
+    const HAS_PIPELINES: bool = false;
 
     fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {
         promotions(planner, view)
@@ -195,7 +206,7 @@ impl Executor for Frozen {
                 completion.add_follow_ups(follow_up, &push.result);
             }
         }
-        state.write_records(step, plan, archive, changes);
+        state.write_records::<Self>(step, plan, archive, changes);
         Ok(())
     }
 }
@@ -386,6 +397,18 @@ impl View for FrozenView<'_> {
     }
 
     fn unblocked(&self) -> impl Iterator<Item = &str> {
+        empty()
+    }
+
+    fn overfilled_by(&self, _: &str) -> impl Iterator<Item = &str> {
+        empty()
+    }
+
+    fn is_over_capacity(&self, _: &str) -> bool {
+        false
+    }
+
+    fn ended_predecessors(&self) -> impl Iterator<Item = &str> {
         empty()
     }
 }

@@ -3,6 +3,7 @@
 //! The rules are in `baton_recipes_core::job_queue::step`. This module gives its planner a view of the state and runs its plans.
 
 mod available;
+mod backpressure;
 mod completion;
 mod cost;
 mod frozen;
@@ -21,7 +22,7 @@ use baton_recipes_core::job_queue::step::{
 use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run};
 
 pub(crate) use self::available::Cursors;
-use self::frozen::{Frozen, Level17};
+use self::frozen::{Frozen, Level17, Level20};
 use self::view::QueueView;
 use crate::applied::Changes;
 use crate::archive::{NoArchive, ResponseContext};
@@ -83,6 +84,7 @@ impl State {
     ) -> Result<Response, ApplyError> {
         match step.rules {
             RULES_LEVEL => self.run_step::<Current>(caller, step, context, changes),
+            20 => self.run_step::<Level20>(caller, step, context, changes),
             17 => self.run_step::<Level17>(caller, step, context, changes),
             0 => self.run_step::<Frozen>(caller, &frozen::effective(step), context, changes),
             _ => Err(ApplyError::Malformed),
@@ -142,6 +144,9 @@ impl State {
                 self.remember_handoff(waiter, delivery, changes);
             }
             is_first = changes.events.is_empty() && step.push.is_empty() && step.finish.is_empty();
+        }
+        if R::HAS_PIPELINES {
+            self.relieve_sources(planner.keys(), archive, changes);
         }
         let view = QueueView::new(self, planner.keys(), policy, archive);
         let mut jobs = Vec::new();
@@ -260,6 +265,26 @@ impl State {
     /// Whether a claim at `now` would find only suspects that exceed the isolation budget.
     pub fn has_only_excess_suspects(&self, keys: &Keys, now: u64, archive: &dyn Archive) -> bool {
         step::has_only_excess_suspects(&self.queue_view(keys, archive), keys, now)
+    }
+
+    /// Whether a job waits for a set, or the set is open because such a job may yet be pushed.
+    pub fn is_set_pending(&self, keys: &Keys, set: u64) -> bool {
+        QueueView::new(self, keys, Policy::default(), &NoArchive).is_awaited(set)
+            || self.exists(&keys.open_set(set))
+    }
+
+    /// Counts the dead jobs that retention spares. Visits every set.
+    pub fn dead_parts_of_pending_sets(&self, keys: &Keys) -> u64 {
+        let sets = self
+            .index
+            .directories()
+            .queues
+            .get(keys)
+            .sets
+            .with_dead_parts();
+        sets.filter(|(tag, _)| self.is_set_pending(keys, *tag))
+            .map(|(_, dead)| dead)
+            .sum()
     }
 
     /// Returns the time at which an empty step will change a queue, or 0 if it does at `now`.

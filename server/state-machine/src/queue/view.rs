@@ -220,4 +220,17 @@ impl View for QueueView<'_> {
     fn unblocked(&self) -> impl Iterator<Item = &str> {
         self.index.sets.unblocked()
     }
+
+    fn overfilled_by(&self, source: &str) -> impl Iterator<Item = &str> {
+        let queues = &self.state.index.directories().queues;
+        queues.named(source).overfilled.iter().map(|it| &**it)
+    }
+
+    fn is_over_capacity(&self, queue: &str) -> bool {
+        Keys::new(queue).is_ok_and(|keys| self.state.is_over_capacity(&keys, self.archive))
+    }
+
+    fn ended_predecessors(&self) -> impl Iterator<Item = &str> {
+        self.state.index.predecessors().ended(self.keys)
+    }
 }

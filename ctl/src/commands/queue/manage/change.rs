@@ -6,7 +6,7 @@ use baton_proto::v1 as pb;
 use baton_recipes::{BulkChange, JobId, JobState, QueueCounts};
 use clap::Args;
 
-use super::{job_count, state_parser, view};
+use super::{Filter, job_count, state_parser, view};
 use crate::commands::queue::with_queue;
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -45,13 +45,16 @@ Jobs that are pushed, or change their state, while the command runs are kept.
 
 Examples:
   batonctl queue purge mails
-  batonctl queue purge mails --state delayed,dead")]
+  batonctl queue purge mails --state delayed,dead
+  batonctl queue purge imports --set january")]
 pub struct Purge {
     /// Queue name
     name: String,
     /// Delete only jobs in these states [default: all except claimed]
     #[arg(long, value_parser = state_parser(), value_delimiter = ',', ignore_case = true)]
     state: Vec<JobState>,
+    #[command(flatten)]
+    filter: Filter,
 }
 
 impl Cancel {
@@ -135,13 +138,30 @@ impl Purge {
         let request = pb::PurgeQueueRequest {
             queue: self.name.clone(),
             states: self.state.iter().map(on_wire).collect(),
+            tenant: self.filter.tenant.clone().unwrap_or_default(),
+            set: self.filter.set.clone().unwrap_or_default(),
         };
-        let response = context.administer_bulk(async |it| it.purge_queue(request).await);
-        let purged = match response.await? {
+        let is_filtered = !(request.tenant.is_empty() && request.set.is_empty());
+        // An older member would ignore the filter.
+        let response = match is_filtered && !context.client.has_job_pipelines().await? {
+            true => None,
+            false => {
+                context
+                    .administer_bulk(async |it| it.purge_queue(request).await)
+                    .await?
+            }
+        };
+        let purged = match response {
             Some(response) => response.purged,
             None => {
                 let total = self.selected(queue.counts().await?);
-                count_with_progress(queue.purge(&self.state), "purged", total).await?
+                let purge = self
+                    .filter
+                    .tenant
+                    .iter()
+                    .fold(queue.purge(&self.state), BulkChange::tenant);
+                let purge = self.filter.set.iter().fold(purge, BulkChange::set);
+                count_with_progress(purge, "purged", total).await?
             }
         };
         match context.output.is_json() {
@@ -172,7 +192,7 @@ impl Purge {
 }
 
 /// Requeues dead jobs, or all of them if `jobs` is empty, and returns how many.
-pub async fn revive(context: &Context, name: &str, jobs: &[JobId]) -> Result<u64> {
+pub async fn revive(context: &Context, name: &str, jobs: &[JobId], force: bool) -> Result<u64> {
     let (queue, all) = (view(context, name)?, jobs.is_empty());
     // Only for progress and the warning. A denial must come from the action, which is audited.
     let dead = queue.counts().await.map_or(0, |counts| counts.dead);
@@ -180,11 +200,13 @@ pub async fn revive(context: &Context, name: &str, jobs: &[JobId]) -> Result<u64
         queue: name.to_owned(),
         ids: ids(jobs),
         all,
+        force,
     };
     let response = context.administer_bulk(async |it| it.revive_jobs(request).await);
     let revived = match response.await? {
         Some(response) => u64::from(response.revived),
         None if all => count_with_progress(queue.revive_all(), "revived", dead).await?,
+        None if force => with_queue(context, name, async |it| it.force_revive(jobs).await).await?,
         None => with_queue(context, name, async |it| it.revive(jobs).await).await?,
     };
     let requested = match all {
@@ -196,7 +218,7 @@ pub async fn revive(context: &Context, name: &str, jobs: &[JobId]) -> Result<u64
         output::print_stderr(format_args!(
             "batonctl: {skipped} not revived: a job is skipped if it is not dead-lettered, if \
              another job has the same deduplication key, or if a newer job has superseded it. To \
-             run a superseded job anyway, pass only its ID"
+             run a superseded job anyway, pass its ID and --force"
         ));
     }
     Ok(revived)

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use clap::Args;
 
 use super::job::{progress, timestamp, write_json};
-use super::{job_count, state_parser, view};
+use super::{Filter, job_count, state_parser, view};
 use crate::context::Context;
 use crate::error::Result;
 use crate::output::{self, Column, json_line, table_or_columns};
@@ -32,6 +32,8 @@ pub struct Jobs {
     /// List only jobs whose last error contains this text, ignoring case
     #[arg(long, value_name = "TEXT")]
     error: Option<String>,
+    #[command(flatten)]
+    filter: Filter,
     /// Maximum number of jobs per state; 0 lists all
     #[arg(long, value_name = "NUMBER", default_value_t = 100)]
     limit: u32,
@@ -83,7 +85,10 @@ impl Jobs {
         } else {
             self.limit
         };
-        let mut query = JobQuery::new(state).error(self.error.as_deref().unwrap_or_default());
+        let mut query = JobQuery::new(state)
+            .error(self.error.as_deref().unwrap_or_default())
+            .tenant(self.filter.tenant.as_deref().unwrap_or_default())
+            .set(self.filter.set.as_deref().unwrap_or_default());
         loop {
             let page = queue.jobs(query.clone().limit(left)).await?;
             for mut job in page.jobs {

@@ -9,6 +9,7 @@ mod queues;
 
 use baton_recipes::{JobState, QueueView};
 use clap::Subcommand;
+use clap::builder::NonEmptyStringValueParser;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::context::Context;
@@ -77,4 +78,15 @@ fn state_parser() -> impl TypedValueParser<Value = JobState> {
 /// Formats a number of jobs, such as `1 job`.
 fn job_count(count: u64) -> String {
     format!("{count} job{}", if count == 1 { "" } else { "s" })
+}
+
+/// Selects the jobs of a tenant or a set.
+#[derive(clap::Args, Debug)]
+struct Filter {
+    /// Select only the jobs of this tenant
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    tenant: Option<String>,
+    /// Select only the parts of this set, and the jobs that wait for it
+    #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
+    set: Option<String>,
 }

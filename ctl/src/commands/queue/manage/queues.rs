@@ -34,6 +34,9 @@ pub async fn list_queues(context: &Context, is_wanted: &dyn Fn(&str) -> bool) ->
                     }
                     json.field("completed").plain(queue.counts.completed);
                     json.field("paused").plain(queue.paused);
+                    if let Some(full) = &queue.held_back_by {
+                        json.field("held_back_by").text(full);
+                    }
                     policy::write_json(json.field("policy"), &queue.policy);
                 });
             });
@@ -58,7 +61,11 @@ pub async fn list_queues(context: &Context, is_wanted: &dyn Fn(&str) -> bool) ->
     let row = |queue: &QueueStatus| {
         let mut row = vec![queue.name.clone()];
         row.extend(counts(queue).map(|(_, count)| count.to_string()));
-        row.push(if queue.paused { "paused" } else { "active" }.to_owned());
+        row.push(match &queue.held_back_by {
+            _ if queue.paused => "paused".to_owned(),
+            Some(full) => format!("held back by {full:?}"),
+            None => "active".to_owned(),
+        });
         row.extend(has_completed.then(|| queue.counts.completed.to_string()));
         row
     };

@@ -6,6 +6,7 @@ use baton_proto::etcdserverpb::{RangeRequest, TxnRequest, TxnResponse};
 use baton_proto::v1::JobState;
 
 use super::entry::{Entry, sort_for_removal};
+use super::filter::Filter;
 use super::reader::{Reader, key_only, read_each, read_one};
 use super::remove::{BATCH_JOBS, removals, take_batch};
 use super::revival::{Revival, Selection};
@@ -37,6 +38,7 @@ enum Phase {
 #[derive(Debug)]
 struct Purge {
     keys: Keys,
+    filter: Filter,
     /// Reads the open sets that the purge forgets, if any.
     open_sets: Option<RangeRequest>,
     walks: VecDeque<Walk>,
@@ -59,6 +61,11 @@ impl Bulk {
 
     /// Deletes the jobs in `states`, or all unclaimed jobs if `states` is empty.
     pub fn purge(keys: Keys, states: &[JobState], until: i64) -> Self {
+        Self::purge_matching(keys, states, Filter::default(), until)
+    }
+
+    /// Like [`purge`](Self::purge), for the jobs that `filter` selects.
+    pub fn purge_matching(keys: Keys, states: &[JobState], filter: Filter, until: i64) -> Self {
         let selects = |state| match states {
             [] => state != JobState::Claimed,
             _ => states.contains(&state),
@@ -80,12 +87,19 @@ impl Bulk {
             Walk::by_key(&keys, dir, "", until).skip_claimed(skips_claimed)
         });
         let walks = walks.collect();
-        let open_sets = (available && selects(JobState::Blocked)).then(|| RangeRequest {
+        let forgotten = filter
+            .whole_set()
+            .filter(|_| available && selects(JobState::Blocked));
+        let open_sets = forgotten.map(|set| RangeRequest {
             max_create_revision: until,
-            ..keys.first(Dir::OpenSet, BATCH_JOBS)
+            ..match set {
+                0 => keys.first(Dir::OpenSet, BATCH_JOBS),
+                set => key_only(keys.open_set(set)),
+            }
         });
         Self(Phase::Purging(Box::new(Purge {
             keys,
+            filter,
             open_sets,
             walks,
             page: Vec::new(),
@@ -166,6 +180,7 @@ impl Purge {
                 Some(page) => self.page = page,
                 None => drop(self.walks.pop_front()),
             }
+            self.page.retain(|entry| self.filter.selects(&entry.id));
             sort_for_removal(&mut self.page);
         }
         let batch = take_batch(&mut self.page, BATCH_JOBS);

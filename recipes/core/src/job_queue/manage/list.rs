@@ -9,7 +9,8 @@ use super::entry::Entry;
 use super::locate::locate;
 use super::reader::{Read, Reader, key_only, read_each, read_one, with_value};
 use super::walk::{DeliveryOrder, INDEXED_KEYS, Walk};
-use super::{ManageError, check_id, page_size};
+use super::{Filter, ManageError, check_id, page_size};
+use crate::job_queue::policy::NEVER_DUE;
 use crate::job_queue::{Candidate, Dir, HeldJob, Keys, Run, id};
 
 /// Maximum size of a page with more than one job. gRPC clients accept 4 MiB by default.
@@ -66,6 +67,7 @@ pub async fn jobs<R: Reader>(
     let limit = page_size(request.most);
     let mut page = pb::ListJobsResponse::default();
     let (mut bytes, mut largest, mut examined) = (0, 0, 0);
+    let filter = Filter::new(&request.tenant, &request.set);
     let wanted = request.error.to_lowercase();
     let matches = |error: &str| wanted.is_empty() || error.to_lowercase().contains(&wanted);
     let mut read_len = limit.max(READ_JOBS) + 1;
@@ -77,6 +79,7 @@ pub async fn jobs<R: Reader>(
         }
         examined += entries.len();
         let last = entries.last().map(|entry| cursor(keys, state, entry));
+        entries.retain(|it| filter.selects(&it.id));
         // The error of a completed job is known only once its record is read.
         entries.retain(|it| {
             it.dir == Dir::Done || matches(it.metadata.error.as_deref().unwrap_or_default())
@@ -236,12 +239,13 @@ fn job_info(keys: &Keys, entry: &Entry, reads: [Read; 5], now: u64) -> Option<pb
         run.describe(&mut job);
     }
     let claim = claim.unwrap_or_default();
+    let due = keys.parse_later(&entry.pair.key).map(|(due, _)| due);
     job.fencing_token = claim.create_revision;
     Some(pb::JobInfo {
         job: Some(job),
         state: state.into(),
         priority: id::priority(id).unwrap_or_default(),
-        due_ms: keys.parse_later(&entry.pair.key).map_or(0, |(due, _)| due),
+        due_ms: due.filter(|it| *it != NEVER_DUE).unwrap_or(0),
         died_ms: metadata.died.unwrap_or_default(),
         worker: String::from_utf8_lossy(&claim.value).into_owned(),
         session: claim.lease,

@@ -29,6 +29,12 @@ pub trait Reader: Sync {
         ids: &[String],
     ) -> impl Future<Output = Result<Option<Vec<Bytes>>, Self::Error>> + Send;
 
+    /// Whether a job waits for the set with this tag, or may yet be pushed to wait for it. A store
+    /// without an index of sets must assume so.
+    fn is_set_pending(&self, _keys: &Keys, _set: u64) -> bool {
+        true
+    }
+
     /// Converts an error of the operation itself.
     fn error(error: ManageError) -> Self::Error;
 }

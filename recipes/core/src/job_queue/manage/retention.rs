@@ -17,7 +17,8 @@ use crate::txn::{delete, if_modified, nested, when};
 /// A pass over the expired dead or completed jobs of one queue. The executor runs each [`next`](Self::next) transaction.
 ///
 /// The pass reads only the oldest jobs of each priority, so its cost does not depend on the number of jobs that it keeps.
-/// The exception is the dead parts of sets, which never expire: a set would finish without them.
+/// The exception is the dead parts of a pending set, which do not expire: the set would finish
+/// without them.
 #[derive(Debug)]
 pub struct Expiry {
     keys: Keys,
@@ -93,9 +94,10 @@ impl Expiry {
         let candidates = loop {
             let mut found = read_one(reader, request.clone()).await?;
             let last = found.kvs.last().map_or(0, |pair| pair.create_revision);
-            found
-                .kvs
-                .retain(|pair| self.dir == Dir::Done || Tags::of(&pair.key).part_of == 0);
+            found.kvs.retain(|pair| {
+                let set = Tags::of(&pair.key).part_of;
+                self.dir == Dir::Done || set == 0 || !reader.is_set_pending(&self.keys, set)
+            });
             if !found.kvs.is_empty() || !found.more {
                 break found.kvs;
             }

@@ -12,7 +12,8 @@ use super::finish::held;
 use super::isolation::{Budget, next_parked};
 use super::promotion::delayed;
 use super::rate::RateLimit;
-use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
+use super::trials::Trials;
+use super::{Phase, Plan, Planner, Rules, View, held_back_by, run_of, with_attempts};
 use crate::job_queue::policy::{BATCH_MAX, PARKED};
 use crate::job_queue::{
     Candidate, Dir, Disposition, HeldJob, JobEvent, JobMetadata, Keys, Run, Tags, id,
@@ -36,7 +37,7 @@ enum Obstacle {
     Superseded,
     /// Workers have abandoned the job too often.
     Overdue(Box<Disposition>),
-    /// The job's predecessor has not ended. Contains the time of the next check.
+    /// The job's predecessor has not ended. Contains the due time for the wait.
     Predecessor(u64),
     /// The job is a suspect, and the isolation budget is used up.
     Budget,
@@ -49,7 +50,7 @@ enum Obstacle {
 pub struct Outlook {
     /// Number of jobs that are available or that a claim would promote, up to the requested limit.
     pub available: usize,
-    /// Number of further claims that the queue allows: 0 while it is paused, and `usize::MAX` without a concurrency or rate limit.
+    /// Number of further claims that the queue allows: 0 while it is paused or held back, and `usize::MAX` without a concurrency or rate limit.
     pub slots: usize,
     /// When the rate limit allows the next claim, as Unix time in milliseconds. `None` if it allows one now.
     pub next_slot: Option<u64>,
@@ -64,11 +65,15 @@ pub fn outlook(view: &impl View, keys: &Keys, now: u64, limit: usize) -> Outlook
     let promoted = due
         .map(drop)
         .chain(view.unblocked().map(drop))
+        .chain(view.ended_predecessors().map(drop))
         .chain(next_parked(view, keys).map(drop));
     let rate = RateLimit::of(view, keys, now);
     Outlook {
         available: available + promoted.take(limit - available).count(),
-        slots: slots(view, rate.as_ref()),
+        slots: match held_back_by(view, keys.name()) {
+            Some(_) => 0,
+            None => slots(view, rate.as_ref()),
+        },
         next_slot: rate.and_then(|rate| Some(now.saturating_add(rate.wait_ms()?))),
         next_due: delayed(view, keys).next().map(|(due, ..)| due),
     }
@@ -162,7 +167,7 @@ impl<R: Rules> Planner<'_, R> {
         let rate = RateLimit::of(view, keys, self.step.now);
         let wanted = limit.min(slots(view, rate.as_ref()));
         let mut ids = Vec::new();
-        if wanted == 0 {
+        if wanted == 0 || R::HAS_PIPELINES && held_back_by(view, keys.name()).is_some() {
             return ids;
         }
         let policy = with_attempts(view, claim.attempts);
@@ -175,12 +180,18 @@ impl<R: Rules> Planner<'_, R> {
                 || budget.get_or_init(read).has_seat(view)
                 || !has_other_work(view, keys, policy.attempts)
         });
+        let mut trials = Trials::new(keys, self.step.now);
+        let has_trial = |trials: &Trials<'_>, job: &HeldJob| {
+            R::HAS_PIPELINES
+                && !job.is_last_attempt(policy.attempts)
+                && trials.has_one(view, job.crashes())
+        };
         let mut available = view.available().peekable();
         let parked = next_parked(view, keys).filter(|parked| {
             available
                 .peek()
                 .is_none_or(|first| parked.order() < first.order())
-                && *may_isolate
+                && (*may_isolate || has_trial(&trials, &as_held(view, parked, None)))
         });
         let is_parked = parked.is_some();
         plan.txn
@@ -192,10 +203,17 @@ impl<R: Rules> Planner<'_, R> {
             let job = (earlier.is_some() || !candidate.is_plain)
                 .then(|| as_held(view, &candidate, earlier.as_ref()));
             let last_worker = || view.value(&attempt).unwrap_or_default();
-            let run = self.new_run(&policy, claim, job.as_ref());
+            let mut run = self.new_run(&policy, claim, job.as_ref());
+            if let Some((run, job)) = run.as_mut().zip(job.as_ref())
+                && run.is_isolated
+                && has_trial(&trials, job)
+            {
+                (run.is_isolated, run.is_on_trial) = (false, true);
+                run.start(self.step.now);
+            }
             let is_suspect = run.as_ref().is_some_and(|run| run.is_isolated);
             let conflicts = |run: &Run| {
-                (run.is_isolated || run.is_last_retry)
+                (run.is_suspect() || run.is_last_retry)
                     && neighbours.iter().any(|other| run.conflicts_with(other))
             };
             let obstacle = job.as_ref().and_then(|job| {
@@ -238,6 +256,10 @@ impl<R: Rules> Planner<'_, R> {
                     if let Some(job) = job.as_ref().filter(|_| is_parked) {
                         ops.push(put(&keys.key(Dir::Item, &job.id), job.metadata.encode(), 0));
                     }
+                    if let Some(job) = job.as_ref().filter(|_| run.iter().any(|it| it.is_on_trial))
+                    {
+                        trials.take(view, job.crashes());
+                    }
                     suspect = job.filter(|_| is_isolated);
                     ops.push(put(&claim_key, claim.label.clone(), claim.lease));
                     // The attempt of a suspect counts only once it starts, because another job may crash the worker first.
@@ -262,6 +284,7 @@ impl<R: Rules> Planner<'_, R> {
             }
             plan.txn.success.extend(budget.into_op(keys));
         }
+        plan.txn.success.extend(trials.ops());
         if view.has_tenants() && !is_parked {
             plan.txn.success.extend(self.pass_turns(view, &ids));
         }

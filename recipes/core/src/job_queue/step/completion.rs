@@ -1,6 +1,7 @@
 //! The completion of an acknowledged job: its follow-ups, and the record that the policy retains.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::log::{QueueFinish, QueueStep, QueueStepResult};
@@ -13,12 +14,16 @@ use super::claim::payload_key;
 use super::push::{priority, pushed, tags};
 use super::{Plan, Planner, Rules, View};
 use crate::job_queue::policy::OUTPUT_BYTES_MAX;
-use crate::job_queue::{Dir, HeldJob, Keys, id};
-use crate::txn::put;
+use crate::job_queue::{Dir, HeldJob, Keys, Tags, id};
+use crate::txn::{delete, put};
 
 /// Maximum number of records per step that keep a large payload, so that applying the step stays short.
 const LARGE_RECORDS_MAX: usize = 256;
 const SMALL_PAYLOAD_BYTES: usize = 1 << 10;
+
+/// Time after its retention at which a record is overdue. It covers the pause of the leader's sweep,
+/// and the differences between the members' clocks.
+const OVERDUE_MS: u64 = 2000;
 
 /// An acknowledged job. Its follow-ups are pushed in later revisions of the same log entry, and then its record is written.
 #[derive(Debug)]
@@ -26,6 +31,7 @@ pub struct Completion {
     /// Index of the acknowledgement in its step.
     pub index: usize,
     tenant: Option<String>,
+    part_of: Option<String>,
     record: Option<Box<pb::JobInfo>>,
 }
 
@@ -42,6 +48,38 @@ impl Completion {
             jobs.for_each(|job| job.tenant.clone_from(tenant));
         }
         step
+    }
+
+    /// Checks the acknowledgement's follow-up `step` to another queue, which `view` shows. The job
+    /// that waits for a set does not wait for a part in another queue.
+    ///
+    /// # Errors
+    /// A follow-up names the acknowledged job's set, and no job waits for that name in its queue.
+    pub fn check_sets(
+        &self,
+        view: &impl View,
+        step: &QueueStep,
+        all: &[QueueStep],
+    ) -> Result<(), String> {
+        let Some(set) = self
+            .part_of
+            .as_ref()
+            .filter(|set| step.push.iter().any(|it| it.part_of == **set))
+        else {
+            return Ok(());
+        };
+        let mut pushes = all
+            .iter()
+            .filter(|it| it.queue == step.queue)
+            .flat_map(|it| &it.push);
+        if view.is_awaited(Tags::hash(set)) || pushes.any(|it| it.after == *set) {
+            return Ok(());
+        }
+        Err(format!(
+            "a follow-up in queue {:?} has part_of {set:?}, but that set is in the job's own queue, \
+             and a set cannot span queues: push the part to the job's queue",
+            step.queue
+        ))
     }
 
     /// Adds the jobs that one of the acknowledgement's follow-up steps has pushed to the record.
@@ -65,6 +103,36 @@ impl Completion {
     }
 }
 
+/// Returns the operations that delete as many overdue records as `completions` add. Retention then
+/// keeps up with any rate of completions, however little time the leader's sweep gets.
+pub fn overdue_records(
+    view: &impl View,
+    keys: &Keys,
+    completions: &[Completion],
+    now: u64,
+) -> Vec<RequestOp> {
+    let retention = view.policy().completed_retention_ms;
+    let Some(cutoff) = retention.and_then(|it| now.checked_sub(it.saturating_add(OVERDUE_MS)))
+    else {
+        return Vec::new();
+    };
+    let mut added = BTreeMap::new();
+    for record in completions.iter().filter_map(|it| it.record.as_ref()) {
+        *added.entry(record.priority).or_insert(0) += 1;
+    }
+    let is_overdue = |key: &Bytes| {
+        let record = view.value(key).and_then(|it| pb::JobInfo::decode(it).ok());
+        record.is_some_and(|it| it.completed_ms <= cutoff)
+    };
+    let oldest = added.into_iter().map(|(priority, count)| {
+        let directory = keys.path(Dir::Done, &id::prefix(priority));
+        view.oldest(directory.trim_end_matches('/').as_bytes(), count)
+    });
+    // Only the newest of them is read, because a record may be on disk.
+    let overdue = oldest.filter(|keys| keys.last().is_some_and(is_overdue));
+    overdue.flatten().map(|key| delete(&key)).collect()
+}
+
 impl<R: Rules> Planner<'_, R> {
     /// Adds a completion to the plan if the job that the acknowledgement at `index` is for needs one.
     pub(super) fn complete(&self, view: &impl View, index: usize, job: &HeldJob, plan: &mut Plan) {
@@ -82,6 +150,7 @@ impl<R: Rules> Planner<'_, R> {
         plan.completions.push(Completion {
             index,
             tenant,
+            part_of: job.metadata.relations.part_of.clone(),
             record,
         });
     }

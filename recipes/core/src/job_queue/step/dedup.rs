@@ -1,8 +1,8 @@
 //! The deduplication modes: successors that wait for a running job with the same key, and replacement of a waiting job.
 //!
-//! A successor takes over the deduplication key and waits as a delayed job. The step that ends its predecessor makes it available.
-//! A predecessor can also be cancelled, or finished by a plain transaction, so the successor is due after [`RECHECK_MS`] in any case.
-//! A step that then finds the predecessor alive delays the successor again.
+//! A successor takes over the deduplication key and waits as a delayed job that is never due. The
+//! step that ends its predecessor makes it available. A predecessor can also be cancelled, or
+//! finished by a plain transaction. The next step then finds the successor through [`Dir::Successor`].
 
 use baton_proto::etcdserverpb::RequestOp;
 use baton_proto::v1::OnDuplicate;
@@ -10,10 +10,11 @@ use bytes::Bytes;
 
 use super::{Planner, Rules, View};
 use crate::job_queue::options::Predecessor;
-use crate::job_queue::{Dir, HeldJob, JobMetadata, NewJob, Relations};
+use crate::job_queue::policy::NEVER_DUE;
+use crate::job_queue::{Dir, JobMetadata, NewJob, Relations};
 use crate::txn::{delete, put};
 
-/// Delay of a successor whose predecessor has not ended.
+/// Delay of a successor that earlier rules have pushed, which has no key in [`Dir::Successor`].
 const RECHECK_MS: u64 = 10_000;
 
 /// Maximum number of delayed jobs with a deduplication key that a push creates in one revision. It bounds the search for one by
@@ -52,20 +53,45 @@ impl<R: Rules> Planner<'_, R> {
     pub(super) fn blocked_until(&self, view: &impl View, metadata: &JobMetadata) -> Option<u64> {
         let Predecessor { id, due } = metadata.options.after.as_ref()?;
         let exists = |dir| view.find(&self.keys.key(dir, id)).is_some();
-        (exists(Dir::Body) && !exists(Dir::Dead))
-            .then(|| self.step.now.saturating_add(RECHECK_MS).max(*due))
+        let due = || match R::HAS_PIPELINES && exists(Dir::Successor) {
+            true => NEVER_DUE,
+            false => self.step.now.saturating_add(RECHECK_MS).max(*due),
+        };
+        (exists(Dir::Body) && !exists(Dir::Dead)).then(due)
     }
 
-    /// Makes `job` the successor of `holder`. The caller pushes it without its key, which `holder` still has.
-    pub(super) fn succeed(&self, view: &impl View, job: &mut NewJob, holder: String) {
+    /// Makes `job` the successor of `holder`, and returns the write of its key in [`Dir::Successor`].
+    /// The caller pushes the job as `id` without its deduplication key, which `holder` still has.
+    pub(super) fn succeed(
+        &self,
+        view: &impl View,
+        id: &str,
+        job: &mut NewJob,
+        holder: String,
+    ) -> Option<RequestOp> {
+        let key = self.keys.key(Dir::Successor, &holder);
         job.metadata.options.after = Some(Predecessor {
             id: holder,
             due: job.due.unwrap_or_default(),
         });
-        // A job joins its group first, and is delayed when it reaches the head.
-        if job.metadata.group.is_none() {
-            job.due = self.blocked_until(view, &job.metadata).or(job.due);
+        // A job first waits in its group or for its set, and is delayed afterwards.
+        if job.metadata.group.is_none() && job.metadata.relations.after.is_none() {
+            let due = self.blocked_until(view, &job.metadata);
+            job.due = due
+                .map(|due| if R::HAS_PIPELINES { NEVER_DUE } else { due })
+                .or(job.due);
         }
+        R::HAS_PIPELINES.then(|| put(&key, id.to_owned().into(), 0))
+    }
+
+    /// Returns the operations that end the wait for the job `ended`, unless its step has done so.
+    pub(super) fn release_successor(&self, view: &impl View, ended: &str) -> Vec<RequestOp> {
+        let key = self.keys.key(Dir::Successor, ended);
+        let successor = view.value(&key).unwrap_or_default();
+        let successor = String::from_utf8_lossy(&successor);
+        let mut ops = self.unblock(view, &successor, ended, &JobMetadata::default());
+        ops.push(delete(&key));
+        ops
     }
 
     /// Returns the operations that end the wait of `successor`, if it waits for the job `ending`.
@@ -73,19 +99,16 @@ impl<R: Rules> Planner<'_, R> {
         &self,
         view: &impl View,
         successor: &str,
-        ending: &HeldJob,
+        ending: &str,
+        hint: &JobMetadata,
     ) -> Vec<RequestOp> {
-        let entry = view.waiting_entry(successor, &ending.metadata);
+        let entry = view.waiting_entry(successor, hint);
         let Some(entry) = entry.filter(|key| self.keys.tail(Dir::Later, key).is_some()) else {
             return Vec::new();
         };
         let mut metadata = view.metadata(&entry).unwrap_or_default();
-        match metadata
-            .options
-            .after
-            .take_if(|after| after.id == ending.id)
-        {
-            Some(after) => self.move_entry(successor, &entry, &metadata, after.due),
+        match metadata.options.after.take_if(|after| after.id == ending) {
+            Some(after) => self.move_entry(view, successor, &entry, &metadata, after.due),
             None => Vec::new(),
         }
     }
@@ -117,13 +140,20 @@ impl<R: Rules> Planner<'_, R> {
         let due = job.due.unwrap_or_default();
         metadata.options.after = old.options.after.map(|it| Predecessor { due, ..it });
         let due = self.blocked_until(view, &metadata).unwrap_or(due);
-        ops.extend(self.move_entry(id, &entry, &metadata, due));
+        ops.extend(self.move_entry(view, id, &entry, &metadata, due));
         ops.push(delete(&keys.key(Dir::Attempt, id)));
         ops
     }
 
-    /// Returns the operations that rewrite the entry of an unclaimed job that has its deduplication key, for the start time `due`.
-    fn move_entry(&self, id: &str, from: &Bytes, job: &JobMetadata, due: u64) -> Vec<RequestOp> {
+    /// Returns the operations that rewrite the entry of an unclaimed job, for the start time `due`.
+    fn move_entry(
+        &self,
+        view: &impl View,
+        id: &str,
+        from: &Bytes,
+        job: &JobMetadata,
+        due: u64,
+    ) -> Vec<RequestOp> {
         let is_delayed = due > self.step.now;
         let to = match is_delayed {
             true => self.keys.later(due, id),
@@ -133,7 +163,16 @@ impl<R: Rules> Planner<'_, R> {
         // An entry that stays keeps its position, and its create revision.
         if to != *from {
             ops.push(delete(from));
-            ops.extend(job.key.iter().map(|key| self.hold(key, id)));
+            // A job that has waited for a set may have a successor of its own.
+            let is_holder = |key: &&String| {
+                !R::HAS_PIPELINES || self.holder(view, key).is_none_or(|holder| holder == id)
+            };
+            ops.extend(
+                job.key
+                    .iter()
+                    .filter(is_holder)
+                    .map(|key| self.hold(key, id)),
+            );
         }
         ops
     }

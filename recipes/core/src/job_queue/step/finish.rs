@@ -8,6 +8,7 @@ use baton_proto::log::{QueueFinish, QueueFinished};
 use baton_proto::v1 as pb;
 use bytes::Bytes;
 
+use super::trials::Trials;
 use super::{Phase, Plan, Planner, Rules, View, run_of, with_attempts};
 use crate::job_queue::{Dir, Disposition, Finish, HeldJob, JobEvent, JobMetadata, Keys, id};
 use crate::txn::{delete, put};
@@ -44,12 +45,21 @@ impl<R: Rules> Planner<'_, R> {
         };
         plan.result.finished.reserve_exact(self.step.finish.len());
         let mut earlier: BTreeMap<&str, Action> = BTreeMap::new();
+        let mut trials = Trials::new(&self.keys, self.step.now);
         for (index, finish) in self.step.finish.iter().enumerate() {
             let job = held(view, &self.keys, &finish.id, finish.fencing_token);
             let outcome = match (job, earlier.get(finish.id.as_str())) {
                 (Some(job), None) => {
                     if index + 1 < self.step.finish.len() {
                         earlier.insert(&finish.id, finish.action());
+                    }
+                    if R::HAS_PIPELINES
+                        && finish.action() == Action::Acknowledge
+                        && job.crashes() > 1
+                        && run_of(view, &self.keys, &job.id, job.token)
+                            .is_some_and(|it| it.is_suspect())
+                    {
+                        trials.note_success(view, job.crashes());
                     }
                     self.finish_one(view, finish, job, index, &mut plan)
                 }
@@ -65,6 +75,7 @@ impl<R: Rules> Planner<'_, R> {
             };
             plan.result.finished.push(outcome);
         }
+        plan.txn.success.extend(trials.ops());
         plan
     }
 
@@ -294,7 +305,7 @@ impl<R: Rules> Planner<'_, R> {
             (true, true) => vec![self.hold(key, &job.id)],
             (true, false) | (false, true) => Vec::new(),
             (false, false) => {
-                let ops = self.unblock(view, &holder, job);
+                let ops = self.unblock(view, &holder, &job.id, &job.metadata);
                 job.metadata.key = None;
                 ops
             }

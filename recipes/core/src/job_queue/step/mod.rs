@@ -7,6 +7,7 @@
 //! new feature level. That includes the rules that the planner shares with portable clients: keys, ids, metadata, policy and
 //! backoff. A golden test in the state machine pins them. Older log entries follow older [`Rules`].
 
+mod backpressure;
 mod claim;
 mod completion;
 mod dedup;
@@ -19,6 +20,7 @@ mod rules;
 mod run;
 mod sets;
 mod supersession;
+mod trials;
 mod view;
 
 use std::marker::PhantomData;
@@ -29,8 +31,9 @@ use baton_proto::log::{
     QueueClaim, QueueDelivery, QueueFinish, QueuePush, QueueStep, QueueStepResult,
 };
 
+pub use backpressure::held_back_by;
 pub use claim::{Outlook, delivered, has_only_excess_suspects, outlook};
-pub use completion::Completion;
+pub use completion::{Completion, overdue_records};
 pub use promotion::PROMOTE_MAX;
 pub use push::{push_op, pushed};
 pub use rules::{Current, RULES_LEVEL, Rules};
@@ -254,6 +257,13 @@ pub fn needs_relations(step: &QueueStep) -> bool {
         .iter()
         .any(|job| push::tags(job) != Tags::default())
         || follow_ups(step).any(needs_relations)
+}
+
+/// Whether a step may exceed a capacity or wait for an empty set, which earlier rules would refuse.
+pub fn needs_pipelines(step: &QueueStep) -> bool {
+    step.push.iter().any(|job| job.allows_empty_set)
+        || step.finish.iter().any(|finish| finish.exceeds_capacity)
+        || follow_ups(step).any(needs_pipelines)
 }
 
 fn merge(result: &mut QueueStepResult, part: QueueStepResult) {

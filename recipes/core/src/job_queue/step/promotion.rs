@@ -1,5 +1,5 @@
-//! Plans the transitions that no call asks for: jobs that are due or whose set has finished become
-//! available, isolations end, and obsolete keys are deleted.
+//! Plans the transitions that no call asks for: jobs that are due or whose set or predecessor has
+//! ended become available, isolations end, and obsolete keys are deleted.
 //!
 //! They follow from the state alone, and each step makes a bounded number. The leader proposes
 //! empty steps for the rest, so that they do not depend on a worker.
@@ -8,7 +8,7 @@ use baton_proto::etcdserverpb::RequestOp;
 use bytes::Bytes;
 
 use super::isolation::Budget;
-use super::{Planner, Rules, View, sets};
+use super::{Planner, Rules, View, backpressure, sets};
 use crate::job_queue::policy::PARKED;
 use crate::job_queue::{Dir, JobMetadata, Keys, Tags};
 use crate::txn::{delete, put};
@@ -42,6 +42,11 @@ impl<R: Rules> Planner<'_, R> {
             ops.extend(self.make_available(view, id, &keys.waiting(id)));
             ops.push(delete(&keys.open_set(Tags::of(id).after)));
         }
+        if R::HAS_PIPELINES {
+            for ended in view.ended_predecessors().take(PROMOTE_MAX) {
+                ops.extend(self.release_successor(view, ended));
+            }
+        }
         if view.has_delivery_keys() {
             match super::len(view) {
                 0 => ops.extend(clear(view, Dir::Delivery)),
@@ -57,6 +62,9 @@ impl<R: Rules> Planner<'_, R> {
     /// Adds the transitions that are too rare to look for in every step.
     fn upkeep(&self, view: &impl View, ops: &mut Vec<RequestOp>) {
         ops.extend(sets::expired(view, &self.keys, self.step.now, PROMOTE_MAX));
+        if R::HAS_PIPELINES {
+            ops.extend(backpressure::relieved(view, &self.keys));
+        }
         // Clients of earlier releases discard a dead job without this key.
         if view.count(Dir::Dead) == 0 {
             ops.extend(clear(view, Dir::DeadKey));

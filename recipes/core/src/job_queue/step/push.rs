@@ -27,6 +27,7 @@ impl From<NewJob> for QueuePush {
             tenant: job.metadata.relations.tenant.unwrap_or_default(),
             part_of: job.metadata.relations.part_of.unwrap_or_default(),
             after: job.metadata.relations.after.unwrap_or_default(),
+            allows_empty_set: job.allows_empty_set,
         }
     }
 }
@@ -50,6 +51,7 @@ fn new_job(job: &QueuePush) -> NewJob {
             ..JobMetadata::default()
         },
         on_duplicate: on_duplicate(job),
+        allows_empty_set: job.allows_empty_set,
     }
 }
 
@@ -172,7 +174,10 @@ impl<R: Rules> Planner<'_, R> {
             if !job.key.is_empty() && existing.is_none() {
                 self.limit_delayed(job, mode, &mut delayed, &mut plan);
                 match (self.holder(view, &job.key), other) {
-                    (Some(holder), _) if self.needs_successor(view, &holder, mode) => {
+                    (Some(holder), _)
+                        if self.needs_successor(view, &holder, mode)
+                            || self.would_miss_parts(view, job, &holder, &named) =>
+                    {
                         predecessor = Some(holder)
                     }
                     (Some(holder), Some(other)) if mode == OnDuplicate::Replace => {
@@ -224,7 +229,7 @@ impl<R: Rules> Planner<'_, R> {
                         new.metadata.relations.replaces = R::HAS_RELATIONS;
                         ops.extend(R::supersede(self, view, &holder));
                     }
-                    self.succeed(view, &mut new, holder);
+                    ops.extend(self.succeed(view, &id, &mut new, holder));
                     ops.extend(new.create(&self.keys, &id, is_blocked));
                     ops.push(self.hold(&job.key, &id));
                 }

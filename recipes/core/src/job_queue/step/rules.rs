@@ -11,7 +11,7 @@ use super::{Plan, Planner, View};
 use crate::job_queue::{Disposition, HeldJob};
 
 /// The feature level that introduced the [`Current`] rules, and the value of `QueueStep::rules` that selects them.
-pub const RULES_LEVEL: u32 = 20;
+pub const RULES_LEVEL: u32 = 21;
 
 /// The rules of this release.
 #[derive(Debug)]
@@ -29,6 +29,10 @@ pub trait Rules: Sized {
 
     /// Whether isolation has a budget.
     const LIMITS_ISOLATION: bool = true;
+
+    /// Whether the rules of feature level 21 apply: backpressure, empty batches, trials of
+    /// suspects, successors that are not polled, and retention that keeps up with completions.
+    const HAS_PIPELINES: bool = true;
 
     /// See [`Planner::promotions`].
     fn promotions(planner: &Planner<'_, Self>, view: &impl View) -> Vec<RequestOp> {

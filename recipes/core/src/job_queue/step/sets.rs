@@ -50,6 +50,27 @@ pub(super) fn expired(view: &impl View, keys: &Keys, now: u64, limit: usize) -> 
 }
 
 impl<R: Rules> Planner<'_, R> {
+    /// Whether a set has parts that no released job has waited for.
+    fn has_begun(&self, view: &impl View, set: u64) -> bool {
+        view.has_parts(set) || view.find(&self.keys.open_set(set)).is_some()
+    }
+
+    /// Whether the job `holder`, which has the deduplication key of `job`, was released before the
+    /// latest parts of their set. It then cannot stand in for `job`.
+    pub(super) fn would_miss_parts(
+        &self,
+        view: &impl View,
+        job: &QueuePush,
+        holder: &str,
+        named: &Named,
+    ) -> bool {
+        let set = tags(job).after;
+        R::HAS_PIPELINES
+            && set != 0
+            && view.find(&self.keys.waiting(holder)).is_none()
+            && (named.contains_key(&set) || self.has_begun(view, set))
+    }
+
     /// Adds the set of a new job to `named`. Fails if a waiting job could start too early.
     pub(super) fn name_set(
         &self,
@@ -66,12 +87,12 @@ impl<R: Rules> Planner<'_, R> {
         }
         if after != 0
             && named.insert(after, true).is_none()
-            && !view.has_parts(after)
-            && view.find(&self.keys.open_set(after)).is_none()
+            && !self.has_begun(view, after)
+            && !(R::HAS_PIPELINES && job.allows_empty_set)
         {
             return Err(format!(
                 "after is {:?}, but queue {:?} has no such set: push its parts first, with \
-                 part_of, or omit after if there are none",
+                 part_of, or push the parts and this job as one batch, which may be empty",
                 job.after, self.step.queue
             ));
         }

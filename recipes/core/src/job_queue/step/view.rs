@@ -80,6 +80,15 @@ pub trait View {
     /// Returns the IDs of the jobs that wait for a set without parts.
     fn unblocked(&self) -> impl Iterator<Item = &str>;
 
+    /// Returns the queues that the follow-ups of the queue `source` have overfilled at some time.
+    fn overfilled_by(&self, source: &str) -> impl Iterator<Item = &str>;
+
+    /// Whether the queue with this name has more jobs than its capacity.
+    fn is_over_capacity(&self, queue: &str) -> bool;
+
+    /// Returns the IDs of the jobs that have ended, but still have a key in [`Dir::Successor`].
+    fn ended_predecessors(&self) -> impl Iterator<Item = &str>;
+
     /// Returns a whole pair.
     fn pair(&self, key: Bytes) -> Option<KeyValue> {
         let found = self.find(&key)?;

@@ -4,7 +4,9 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1::{self as pb, JobState};
 use baton_recipes_core::job_queue::Keys;
-use baton_recipes_core::job_queue::manage::{Action, Bulk, ById, ManageError, Reader, Revival};
+use baton_recipes_core::job_queue::manage::{
+    Action, Bulk, ById, Filter, ManageError, Reader, Revival,
+};
 use prost::Message;
 
 use super::local::Local;
@@ -100,7 +102,8 @@ pub async fn purge(
         .iter()
         .map(parse)
         .collect::<Result<Vec<_>, _>>()?;
-    let start = |keys, until| Bulk::purge(keys, &states, until);
+    let filter = Filter::new(&request.tenant, &request.set);
+    let start = |keys, until| Bulk::purge_matching(keys, &states, filter, until);
     let purged = bulk(coordinator, caller, &queue, start).await?;
     Ok(pb::PurgeQueueResponse { purged })
 }

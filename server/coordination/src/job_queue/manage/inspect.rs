@@ -34,10 +34,11 @@ async fn info(
     // Each job may have a tenant or a set of its own.
     core_thread::leave_to_visit((stats.taken + stats.delayed + stats.behind + stats.dead) as usize)
         .await;
-    (info.tenants, info.sets) = read_state(coordinator, |state, values| {
+    (info.tenants, info.sets, info.held_back_by) = read_state(coordinator, |state, values| {
         (
             state.largest_tenants(keys, values),
             state.awaited_sets(keys, values),
+            state.held_back_by(keys, values).unwrap_or_default(),
         )
     })?;
     Ok(info)

@@ -64,6 +64,10 @@ impl Reader for Local<'_> {
         Ok(Some(found))
     }
 
+    fn is_set_pending(&self, keys: &Keys, set: u64) -> bool {
+        self.core.state().read().is_set_pending(keys, set)
+    }
+
     fn error(error: ManageError) -> RpcError {
         let text = error.to_string().into();
         match error {

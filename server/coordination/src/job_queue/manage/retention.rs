@@ -57,7 +57,12 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
 /// Deletes some of a queue's expired jobs, and returns whether more may remain.
 async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bool, RpcError> {
     let (core, keys) = (coordinator.core(), &queue.keys);
-    if queue.count(coordinator, dir) == 0 {
+    let count = queue.count(coordinator, dir) as u64;
+    let spared = match dir {
+        Dir::Dead if count > 0 => core.state().read().dead_parts_of_pending_sets(keys),
+        _ => 0,
+    };
+    if count <= spared {
         return Ok(false);
     }
     let local = Local::internal(coordinator);

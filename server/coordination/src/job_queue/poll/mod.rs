@@ -19,6 +19,7 @@ use baton_proto::log::{Caller, QueueClaim, QueueFinish};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::Policy;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
+use batond_base::feature_level::{self, WITH_JOB_OPTIONS, WITH_JOB_PIPELINES};
 use tonic::{Code, Response};
 
 use self::state::Poll;
@@ -26,7 +27,6 @@ use super::claim::ClaimedJob;
 use super::finish::Acknowledged;
 use super::idle::Turn;
 use super::queue::Queue;
-use super::step::has_job_options;
 use super::visibility::Visibility;
 use crate::Coordinator;
 use crate::common::dedup::{after_partial_effect, without_id};
@@ -69,7 +69,8 @@ pub async fn next(
     queue.authorize_worker(coordinator, &caller)?;
     let acks = std::mem::take(&mut request.acknowledge);
     let acks = queue.parse_acks(coordinator, &identified, acks).await?;
-    let has_job_options = has_job_options(coordinator);
+    let level = feature_level::of_cluster(&coordinator.core().state().read());
+    let has_job_options = level >= WITH_JOB_OPTIONS;
     // Without `client_renews`, the time limit is the TTL of the lease.
     let enforces = has_job_options && request.client_renews && request.enforce_time_limit;
     let mut poll = Poll {
@@ -86,6 +87,7 @@ pub async fn next(
             ..QueueClaim::default()
         },
         has_job_options,
+        has_job_pipelines: level >= WITH_JOB_PIPELINES,
         wait: Duration::from_millis(request.wait_ms.into()),
         session: request.session,
         resumed: None,
@@ -166,6 +168,7 @@ impl Poll<'_> {
             policy: (policy != Policy::default()).then(|| policy.into()),
             revision: self.acknowledged.revision,
             has_job_options: self.has_job_options,
+            has_job_pipelines: self.has_job_pipelines,
         });
         if !claims.is_empty() {
             let receipt = Receipt::new(move || claims.iter().for_each(KeyRef::keep));

@@ -23,6 +23,7 @@ pub(super) struct Poll<'a> {
     pub claim: QueueClaim,
     /// Whether the cluster had job options when `claim` was built.
     pub has_job_options: bool,
+    pub has_job_pipelines: bool,
     pub wait: Duration,
     /// The session that the request names, or 0.
     pub session: i64,

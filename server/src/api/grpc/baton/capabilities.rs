@@ -5,14 +5,14 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use batond_base::config::BATON_VERSION;
 use batond_base::feature_level::{
-    self, WITH_CALLS, WITH_COUNTER_ADDITIONS, WITH_GUARDS, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS,
-    WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSION_PRIORITIES, WITH_SESSIONS,
+    self, WITH_CALLS, WITH_COUNTER_ADDITIONS, WITH_GUARDS, WITH_JOB_OPTIONS, WITH_JOB_PIPELINES,
+    WITH_JOB_RELATIONS, WITH_QUEUE_STEPS, WITH_QUOTAS, WITH_SESSION_PRIORITIES, WITH_SESSIONS,
 };
 use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 
 /// Each feature, in alphabetical order, with the cluster feature level that it needs. 0 means that it depends only on this member.
-const FEATURES: [(&str, u32); 21] = [
+const FEATURES: [(&str, u32); 22] = [
     ("batches", 0),
     ("client-renewed-claims", WITH_QUEUE_STEPS),
     ("counter-additions", WITH_COUNTER_ADDITIONS),
@@ -21,6 +21,7 @@ const FEATURES: [(&str, u32); 21] = [
     ("hold-history", WITH_GUARDS),
     ("inspection", 0),
     ("job-options", WITH_JOB_OPTIONS),
+    ("job-pipelines", WITH_JOB_PIPELINES),
     ("job-relations", WITH_JOB_RELATIONS),
     ("keep-on-disconnect", 0),
     ("loss-codes", 0),

@@ -129,6 +129,7 @@ pub(super) async fn acknowledge(
         results: request.results,
         output: request.output,
         follow_ups: request.follow_ups,
+        exceed_capacity: request.exceed_capacity,
     };
     let lost = queue.acknowledge(coordinator, caller, vec![job]).await?;
     match lost.is_empty() {
@@ -184,7 +185,13 @@ pub(super) async fn revive(
 ) -> Result<pb::ReviveJobsResponse, RpcError> {
     let queue = Queue::new(request.queue)?;
     let revived = queue
-        .revive(coordinator, caller, &request.ids, request.all)
+        .revive(
+            coordinator,
+            caller,
+            &request.ids,
+            request.all,
+            request.force,
+        )
         .await?;
     Ok(pb::ReviveJobsResponse { revived })
 }

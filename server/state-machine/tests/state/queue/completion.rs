@@ -140,3 +140,14 @@ fn a_completed_job_takes_room_from_later_pushes() {
         ApplyError::QuotaExceeded(_)
     ));
 }
+
+#[test]
+fn a_completion_deletes_an_overdue_record() {
+    let (mut world, mut jobs) = running(retaining(), job("a"));
+    for (after, records) in [(0, 1), (2999, 2), (3000, 2)] {
+        world.step_after(after, finish(&jobs, Action::Acknowledge));
+        assert_eq!(world.count(Dir::Done), records);
+        world.step_after(after, push([job("next")]));
+        jobs = world.take_after(after);
+    }
+}

@@ -254,3 +254,15 @@ fn a_dead_job_whose_key_was_pushed_again_is_revived_only_by_its_id() {
     world.revive(&dead[0].id);
     assert_eq!(world.drain(0), ["v1"]);
 }
+
+#[test]
+fn a_successor_writes_nothing_until_its_predecessor_is_cancelled() {
+    let (mut world, running) = replaced(RULES_LEVEL);
+    let revision = world.state.revision();
+    assert_eq!(world.take_after(3_600_000), []);
+    assert_eq!(world.state.revision(), revision);
+    world.cancel(&running[0].id);
+    world.state = world.reloaded();
+    assert_eq!(world.drain(0).len(), 1);
+    assert_eq!(world.state.key_count(), 0);
+}

@@ -1,4 +1,4 @@
-//! Pins what steps write at feature levels 12, 14, 17 and 20. Members of different releases must apply an entry identically, so if a test
+//! Pins what steps write at feature levels 12, 14, 17, 20 and 21. Members of different releases must apply an entry identically, so if a test
 //! here fails, do not update it: keep the behavior for existing entries and introduce a new feature level.
 
 use baton_state_machine::{Event, EventKind};
@@ -104,6 +104,18 @@ fn a_long_history_at_level_20_has_this_checksum() {
         assert!(events.iter().any(covers), "the history lacks {part}");
     }
     assert_eq!(checksum, 2_408_969_269);
+}
+
+#[test]
+fn a_long_history_at_level_21_has_this_checksum() {
+    let (checksum, events) = run(History::next_with_pipelines);
+    for part in ["/overfilled/", "/config/after/", "/done/"] {
+        let covers = |it: &Event| {
+            it.kind == EventKind::Delete && String::from_utf8_lossy(&it.kv.key).contains(part)
+        };
+        assert!(events.iter().any(covers), "the history lacks {part}");
+    }
+    assert_eq!(checksum, 0);
 }
 
 type Random = Box<dyn FnMut(u64) -> u64>;

@@ -200,3 +200,25 @@ fn a_queue_yields_to_other_queues_while_it_has_only_suspects_and_no_seat() {
     world.step(push([job("other")]));
     assert!(!yields(&world));
 }
+
+#[test]
+fn each_suspect_that_succeeds_lets_two_more_run_together() {
+    let mut world = world();
+    world.step(push((0..9).map(|_| job("healthy"))));
+    for _ in 0..2 {
+        world.take(60);
+        world.crash();
+    }
+    // This claim only delays the abandoned jobs.
+    world.take(60);
+    let mut step = claim(60);
+    step.claims[0].isolate = true;
+    let mut sizes = Vec::new();
+    for _ in 0..3 {
+        let jobs = world.step_after(60_000, step.clone()).jobs;
+        sizes.push((jobs.len(), jobs[0].isolated));
+        world.step_after(60_000, finish(&jobs, Action::Start));
+        world.step_after(60_000, finish(&jobs, Action::Acknowledge));
+    }
+    assert_eq!(sizes, [(1, true), (2, false), (4, false)]);
+}

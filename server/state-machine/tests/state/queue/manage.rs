@@ -13,7 +13,7 @@ use baton_recipes_core::job_queue::manage::{
     self, Action, Bulk, ById, Expiry, ManageError, Names, Reader,
 };
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use baton_recipes_core::job_queue::{Dir, Keys, Policy, Tags, revive_among};
+use baton_recipes_core::job_queue::{Dir, Keys, Policy, Tags, revive_by_id};
 use baton_state_machine::{KeyRange, Response, State};
 use bytes::Bytes;
 use rand::rngs::StdRng;
@@ -149,6 +149,10 @@ impl Reader for Store {
             found.extend(shared.world.state.job_keys(keys, Dir::Group, id));
         }
         Ok(shared.has_index.then_some(found))
+    }
+
+    fn is_set_pending(&self, keys: &Keys, set: u64) -> bool {
+        self.shared().world.state.is_set_pending(keys, set)
     }
 
     fn error(error: ManageError) -> ManageError {
@@ -316,9 +320,14 @@ impl World {
         self.manage(|store| store.run(Bulk::purge(keys(), states, store.revision())));
     }
 
+    pub(super) fn purge_matching(&mut self, tenant: &str, set: &str) -> u64 {
+        let filter = baton_recipes_core::job_queue::manage::Filter::new(tenant, set);
+        self.manage(|store| store.run(Bulk::purge_matching(keys(), &[], filter, store.revision())))
+    }
+
     pub(super) fn revive(&mut self, id: &str) {
         let entry = self.kv(&keys().path(Dir::Dead, id));
-        self.apply(revive_among(1, &keys(), id, &entry).unwrap());
+        self.apply(revive_by_id(&keys(), id, &entry, true).unwrap());
     }
 
     pub(super) fn revive_all(&mut self) -> u64 {

@@ -12,6 +12,7 @@ mod manage;
 mod model;
 mod options;
 mod oracle;
+mod pipelines;
 mod pushes;
 mod reference;
 mod sets;
@@ -65,7 +66,8 @@ fn at_level(level: u32, step: QueueStep) -> QueueStep {
         rules: match level {
             ..17 => 0,
             17..20 => 17,
-            20.. => 20,
+            20 => 20,
+            21.. => 21,
         },
         ..step
     }

@@ -193,6 +193,48 @@ impl<R: FnMut(u64) -> u64> History<R> {
         request
     }
 
+    /// Returns a request with everything that feature level 21 adds.
+    pub fn next_with_pipelines(&mut self) -> Request {
+        if self.below(50) == 0 {
+            return put(
+                "baton.recipes/queue/full/config/policy",
+                r#"{"capacity":1}"#,
+            )
+            .into();
+        }
+        if self.below(30) == 0 {
+            return crate::world::delete_range(
+                "baton.recipes/queue/full/",
+                "baton.recipes/queue/full0",
+            )
+            .into();
+        }
+        if self.below(20) == 0 {
+            let policy = r#"{"attempts":9,"completed_retention_ms":1}"#;
+            return put(&keys().path(Dir::Config, "policy"), policy).into();
+        }
+        let mut request = self.next_with_relations();
+        if let Some(Op::QueueStep(step)) = &mut request.0 {
+            step.rules = 21;
+            step.push
+                .iter_mut()
+                .for_each(|it| it.allows_empty_set = true);
+            for finish in &mut step.finish {
+                finish.exceeds_capacity = true;
+                if finish.action() == Action::Acknowledge && self.below(10) == 0 {
+                    let (queue, seed) = ("full".into(), (self.random)(u64::MAX));
+                    let follow_ups = push([job("a"), job("b")]);
+                    finish.follow_ups.push(QueueStep {
+                        queue,
+                        seed,
+                        ..follow_ups
+                    });
+                }
+            }
+        }
+        request
+    }
+
     fn add_options(&mut self, job: &mut QueuePush) {
         if self.below(3) == 0 {
             (job.key, job.on_duplicate) = (format!("k{}", self.below(6)), self.below(3) as i32);
@@ -228,7 +270,7 @@ fn scan(world: &World) -> Vec<String> {
 
 #[test]
 fn restarts_and_caches_do_not_change_what_steps_do() {
-    let levels: [&[u32]; 5] = [&[12], &[16], &[17], &[20], &[12, 16, 17, 20]];
+    let levels: [&[u32]; 6] = [&[12], &[16], &[17], &[20], &[21], &[12, 16, 17, 20, 21]];
     for (seed, levels) in (0..12).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut requests = StdRng::seed_from_u64(!seed);
@@ -266,7 +308,7 @@ fn restarts_and_caches_do_not_change_what_steps_do() {
 #[test]
 #[ignore = "slow"]
 fn a_history_with_options_never_runs_a_key_twice_at_once_and_leaves_nothing_behind() {
-    let levels: [&[u32]; 4] = [&[16], &[17], &[16, 17], &[20]];
+    let levels: [&[u32]; 5] = [&[16], &[17], &[16, 17], &[20], &[21]];
     for (seed, levels) in (0..18).zip(levels.into_iter().cycle()) {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut history = History::new(|limit| rng.random_range(0..limit));

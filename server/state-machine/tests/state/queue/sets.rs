@@ -140,3 +140,71 @@ fn pushing_a_dead_part_again_continues_its_set() {
     world.step(push([part(keyed("again", Skip))]));
     assert_eq!(world.drain(0), ["again", "waiter"]);
 }
+
+#[test]
+fn the_waiting_job_of_an_empty_batch_starts_at_once() {
+    let mut world = world();
+    let mut job = waiter();
+    job.allows_empty_set = true;
+    world.step(push([job]));
+    assert_eq!(world.drain(0), ["waiter"]);
+    assert_eq!(world.state.key_count(), 0);
+}
+
+#[test]
+fn a_repeated_batch_runs_its_waiting_job_last_although_the_first_was_released() {
+    let mut world = world();
+    let mut last = waiter();
+    last.key = "last".into();
+    for _ in 0..3 {
+        world.step(push([part(job("part")), last.clone()]));
+        let jobs = world.take(9);
+        let parts: Vec<_> = jobs
+            .into_iter()
+            .filter(|it| !it.part_of.is_empty())
+            .collect();
+        world.step(finish(&parts, Action::Acknowledge));
+    }
+    world.crash();
+    world.step(push([part(job("late")), last]));
+    assert_eq!(
+        world.drain(WEEK_MS),
+        ["waiter", "late", "waiter", "waiter", "waiter"]
+    );
+    assert_eq!(world.state.key_count(), 0);
+}
+
+#[test]
+fn a_part_cannot_add_a_part_in_another_queue() {
+    let (mut world, running) = awaited();
+    let mut step = continue_with(&running, [part(job("elsewhere"))]);
+    step.finish[0].follow_ups[0].queue = "other".into();
+    assert_refuses(&mut world, step, "cannot span queues");
+}
+
+#[test]
+fn a_dead_part_expires_once_no_job_waits_for_its_set() {
+    let (mut world, running) = awaited();
+    world.set_policy(Policy {
+        dead_retention_ms: Some(1),
+        ..Policy::default()
+    });
+    world.step(fail_fatally(&running));
+    world.purge(&[pb::JobState::Blocked]);
+    world.expire_dead(NOW + 1);
+    assert_eq!(world.count(Dir::Dead), 0);
+}
+
+#[test]
+fn a_purge_of_a_set_or_a_tenant_spares_the_other_jobs() {
+    let mut world = world();
+    let mut tenants = job("tenant's");
+    tenants.tenant = "t".into();
+    world.step(push([job("other"), tenants, part(job("part")), waiter()]));
+    assert_eq!(world.purge_matching("t", "s"), 0);
+    assert_eq!(
+        [world.purge_matching("", "s"), world.purge_matching("t", "")],
+        [2, 1]
+    );
+    assert_eq!(world.drain(0), ["other"]);
+}
