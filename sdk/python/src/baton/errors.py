@@ -14,7 +14,7 @@ class BatonError(Exception):
     """Base class of all errors. `reason` is the server's `Error.Reason`, or empty if the client raised the error."""
 
     pushed: Sequence[Pushed] = ()
-    """For an error of `push_many`, the results of the leading jobs that are known to be enqueued."""
+    """For `push_many` and `push_batch`, the results of the leading jobs known to be enqueued."""
 
     def __init__(self, message: str, reason: str = "") -> None:
         super().__init__(message)

@@ -110,7 +110,7 @@ class Instance:
 
 @dataclass(frozen=True)
 class NewJob:
-    """A job for `Queue.push_many`. See `PushOptions` for the fields."""
+    """A job for `Queue.push_many` or a batch. See `PushOptions` for the fields."""
 
     payload: Content
     priority: int | None = None
@@ -133,6 +133,16 @@ class Pushed:
 
     id: str
     existed: bool
+
+
+@dataclass(frozen=True)
+class PushedBatch:
+    """The result of `Queue.push_batch`, with one item for each part and each waiting job."""
+
+    set: str
+    """Name of the batch's set, for `Queue.jobs` and `Queue.purge`."""
+    parts: list[Pushed]
+    then: list[Pushed]
 
 
 @dataclass(frozen=True)
@@ -209,7 +219,7 @@ class JobInfo:
     """The last five failed attempts, oldest first."""
     enqueued_at: datetime | None
     due_at: datetime | None
-    """When a delayed job becomes available. `None` for a suspect that waits for isolation."""
+    """When a delayed job becomes available. `None` for a waiting suspect or successor."""
     finished_at: datetime | None
     """When the job was completed or dead-lettered."""
     worker: str
@@ -311,6 +321,8 @@ class QueueInfo:
     """The ten largest tenants, largest first."""
     sets: tuple[JobSetInfo, ...] = ()
     """Up to ten sets: first those with the most dead parts, then the largest."""
+    held_back_by: str = ""
+    """A queue that this queue's follow-ups have overfilled. Claims resume when it has room."""
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ T = TypeVar("T")
 
 JOB_OPTIONS = "job-options"
 JOB_RELATIONS = "job-relations"
+JOB_PIPELINES = "job-pipelines"
 
 _ERRORS: dict[str, type[errors.BatonError]] = {
     "INVALID_ARGUMENT": errors.Invalid,
@@ -136,7 +137,7 @@ def count(name: str, value: int) -> int:
 
 def many(name: str, items: Iterable[T]) -> list[T]:
     """Validates a collection, so that a single string is not taken for its characters."""
-    if isinstance(items, (str, bytes, dict)):
+    if isinstance(items, (str, bytes, bytearray, dict)):
         raise errors.Invalid(f"invalid {name} {items!r:.60}: expected a list")
     return list(items)
 

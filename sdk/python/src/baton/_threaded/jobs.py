@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from .. import aio
 from .._core import stop_signals, wire
-from ..aio._push import PushOptions, order_names
+from ..aio._push import Batch, PushOptions, order_names
 from ..aio._worker import WorkerOptions
 from ..records import (
     Content,
@@ -22,6 +22,7 @@ from ..records import (
     NewJob,
     Overlap,
     Pushed,
+    PushedBatch,
     QueueInfo,
     QueuePolicy,
     QueueStats,
@@ -127,15 +128,30 @@ class Queue:
         encoded, names = [self._inner._encode(job) for job in listed], order_names(self._inner._name, listed)
         return self._run(lambda: self._inner._push_many(encoded, names))
 
+    def push_batch(self, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> PushedBatch:
+        """Enqueues `parts`, and the jobs in `then`, which start once no part is unfinished.
+
+        There may be no parts. A dead part blocks the waiting jobs until it is revived or deleted.
+        A large batch takes several requests, as in `push_many`, and the waiting jobs go last. Give
+        the jobs keys to make the call safe to repeat: unfinished jobs are then not added twice.
+        """
+        batch = Batch(parts, then)
+        return batch.result(self.push_many(batch))
+
     def job(self, job_id: str) -> JobInfo:
         """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
         return self._run(lambda: self._inner.job(job_id))
 
-    def jobs(self, state: JobState = "AVAILABLE", *, error: str = "") -> Iterator[JobInfo]:
-        """Yields the jobs in a state whose last error contains `error`, ignoring case. Not a snapshot."""
+    def jobs(
+        self, state: JobState = "AVAILABLE", *, error: str = "", tenant: str | None = None, set: str | None = None
+    ) -> Iterator[JobInfo]:
+        """Yields the jobs in a state whose last error contains `error`, ignoring case. Not a snapshot.
+
+        `tenant` selects the jobs of one tenant, and `set` the parts and waiting jobs of one batch.
+        """
         after = ""
         while True:
-            page, after = self._run(functools.partial(self._inner._list_jobs, state, error, after))
+            page, after = self._run(functools.partial(self._inner._list_jobs, state, error, tenant, set, after))
             yield from page
             if not after:
                 return
@@ -163,13 +179,16 @@ class Queue:
         """Resumes the delivery of jobs."""
         self._run(self._inner.resume)
 
-    def purge(self, states: Iterable[JobState] | None = None) -> int:
+    def purge(
+        self, states: Iterable[JobState] | None = None, *, tenant: str | None = None, set: str | None = None
+    ) -> int:
         """Deletes the jobs in the given states, by default all but the claimed ones. Returns how many were deleted.
 
+        `tenant` and `set` restrict the call as in `jobs`.
         Keeps the policy and the schedules. A call that fails may have deleted some jobs.
         """
         listed = None if states is None else wire.many("states", states)
-        return self._run(lambda: self._inner.purge(listed))
+        return self._run(lambda: self._inner.purge(listed, tenant=tenant, set=set))
 
     def set_policy(self, policy: QueuePolicy, *, reset: bool = False) -> QueuePolicy:
         """Stores the specified settings and returns the whole policy. `reset` restores the others to their default."""
@@ -179,13 +198,14 @@ class Queue:
         """Returns one page of the dead-letter queue. `after` is the last ID of the previous page."""
         return self._run(lambda: self._inner.dead(after=after, limit=limit))
 
-    def revive(self, ids: Iterable[str] | None = None) -> int:
+    def revive(self, ids: Iterable[str] | None = None, *, force: bool = False) -> int:
         """Requeues the given dead-lettered jobs, or all of them. Returns how many were requeued.
 
-        A superseded job is requeued only if it is the only one in `ids`.
+        A superseded job is requeued only with `force`, which needs `ids`. Its older payload then
+        runs after the newer one.
         """
         listed = None if ids is None else wire.many("ids", ids)
-        return self._run(lambda: self._inner.revive(listed))
+        return self._run(lambda: self._inner.revive(listed, force=force))
 
     def cancel(self, job_id: str) -> bool:
         """Deletes a job in any state and returns whether it existed. A running handler is signalled."""

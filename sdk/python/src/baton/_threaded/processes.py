@@ -154,7 +154,7 @@ class _Child:
         claim, state = job._claim, _claim_state(job._claim)
         self.job = job
         self._reply = reply = asyncio.get_running_loop().create_future()
-        origin = [job.queue, job._origin.has_job_options]
+        origin = [job.queue, job._origin.has_job_options, job._origin.has_job_pipelines]
         self._send({"type": "run", "job": job._message, "claim": state, "origin": origin})
         endings = (self.ended, job._overdue, job._abandoned)
         deadline = math.inf

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from .._core import wire
 from .._core.log import log
-from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
+from .._core.timing import Interrupted, Signal, now, uncancellable, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
 from ..errors import BatonError, Invalid, Lost, Postpone, QueueFull, Unsupported
@@ -29,10 +29,8 @@ _EXTENSION_TIMEOUT = 1.0
 _HUNG_AFTER = 2.0
 # Time for the task that waits for an abandoned thread or process to end.
 _DETACH_TIMEOUT = 0.1
-# A worker may need the job's slot to drain a full queue of its own. It therefore waits only this
-# long for room, and then postpones the job.
-_OWN_QUEUE_TIMEOUT = 5.0
-_OWN_QUEUE_DELAY_MS = 1000
+# Keeps a job whose follow-ups an older cluster has refused from running again in a tight loop.
+_QUEUE_FULL_DELAY_MS = 1000
 
 
 @dataclass(frozen=True)
@@ -276,30 +274,22 @@ class Attempt:
         return self._classify(verdict, None)
 
     async def _acknowledge_with_follow_ups(self, body: Json) -> Verdict | None:
-        """Retries while a queue is full. Returns the outcome to send instead if it gives up."""
-        worker, refusals, deadline = self._worker, 0, math.inf
-        while now() < deadline:
-            try:
-                await worker._deliver("/v1/queue/acknowledge", body, request_id())
-                return None
-            except Invalid as error:
-                # `then_push` does no IO, so it cannot check the capability.
-                if "unknown field" in str(error):
-                    missing = wire.unsupported(wire.JOB_RELATIONS, "a follow-up with a tenant or a set")
-                    raise Unsupported(str(missing), "UNSUPPORTED") from None
-                raise
-            except QueueFull as error:
-                if not refusals:
-                    waiting = QueueFull(f"job {self.job.id} waits to push its follow-ups: {error}", error.reason)
-                    worker._report(waiting, queue=self._terms.queue)
-                    if any(each["queue"] in worker._queues for each in body["follow_ups"]):
-                        deadline = now() + _OWN_QUEUE_TIMEOUT
-                await worker._grace_over.wait(backoff(refusals))
-                # A lost session is about to expire, which would count the attempt.
-                if worker._grace_over.is_set() or self._claim.session.error() or worker._enclosure.loss():
-                    return Verdict("return", error)
-                refusals += 1
-        return Verdict("return", delay_ms=_OWN_QUEUE_DELAY_MS)
+        """Returns the outcome to send instead if an older cluster refuses them for a full queue."""
+        if self._terms.has_job_pipelines:
+            body["exceed_capacity"] = True
+        try:
+            await self._worker._deliver("/v1/queue/acknowledge", body, request_id())
+        except Invalid as error:
+            # `then_push` does no IO, so it cannot check the capability.
+            if "unknown field" in str(error):
+                missing = wire.unsupported(wire.JOB_RELATIONS, "a follow-up with a tenant or a set")
+                raise Unsupported(str(missing), "UNSUPPORTED") from None
+            raise
+        except QueueFull as error:
+            refusal = QueueFull(f"job {self.job.id} will run again: its follow-ups were refused: {error}", error.reason)
+            self._worker._report(refusal, queue=self._terms.queue)
+            return Verdict("return", refusal, _QUEUE_FULL_DELAY_MS)
+        return None
 
     async def _fail_refused(self, refusal: BatonError) -> None:
         body = {**self.job._identity(), **_outcome.failure(refusal, self._max_attempts, with_stack_trace=False)}

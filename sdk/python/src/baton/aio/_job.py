@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from abc import ABC, abstractmethod
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Protocol
@@ -36,6 +37,7 @@ class Origin:
 
     queue: str = ""
     has_job_options: bool = False
+    has_job_pipelines: bool = False
     push_middleware: tuple[PushMiddleware, ...] = ()
 
 
@@ -143,23 +145,38 @@ class BaseJob(ABC):
         """Adds a follow-up: a job that is pushed atomically with the acknowledgement of this one. Does no IO.
 
         An empty `queue` means the job's own. Raises `Invalid` beyond 1000 follow-ups or 1 MiB in total. If the server
-        refuses a follow-up, none is pushed and the attempt fails. A full queue is the exception:
-        the worker keeps the job and waits for room.
+        refuses a follow-up, none is pushed and the attempt fails. A full queue accepts follow-ups,
+        and the server then withholds the next jobs of this job's queue until there is room.
         """
         if not self._origin.has_job_options:
             raise wire.unsupported(wire.JOB_OPTIONS, "then_push")
-        job, middleware = NewJob(payload, **options), self._origin.push_middleware
-        follow_up, size = _push.encode_follow_up(queue or self.queue, job, middleware, self.headers)
-        self._check_running("then_push")
-        if len(self._effects.get("follow_ups", ())) >= _FOLLOW_UPS:
+        self._add_follow_ups("then_push", queue, [NewJob(payload, **options)])
+
+    def then_push_batch(self, queue: str, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> str:
+        """Like `Queue.push_batch`, as follow-ups. Returns the name of the batch's set. Does no IO.
+
+        The limits of `then_push` apply. A call that raises adds no follow-up.
+        """
+        if not self._origin.has_job_pipelines:
+            raise wire.unsupported(wire.JOB_PIPELINES, "then_push_batch")
+        batch = _push.Batch(parts, then)
+        self._add_follow_ups("then_push_batch", queue, batch)
+        return batch.set
+
+    def _add_follow_ups(self, call: str, queue: str, jobs: Iterable[NewJob]) -> None:
+        """Adds all of the jobs or none, because the handler may catch the error and succeed."""
+        middleware = self._origin.push_middleware
+        encoded = [_push.encode_follow_up(queue or self.queue, job, middleware, self.headers) for job in jobs]
+        self._check_running(call)
+        if len(self._effects.get("follow_ups", ())) + len(encoded) > _FOLLOW_UPS:
             raise Invalid(f"a job must have at most {_FOLLOW_UPS} follow-ups; {_FOLLOW_UP_REMEDY}")
-        if (total := self._follow_up_bytes + size) > _FOLLOW_UP_BYTES:
+        if (total := self._follow_up_bytes + sum(size for _, size in encoded)) > _FOLLOW_UP_BYTES:
             raise Invalid(
                 f"the follow-ups would have {total} bytes, but must have at most {_FOLLOW_UP_BYTES}; "
                 f"use smaller payloads, or {_FOLLOW_UP_REMEDY}"
             )
-        self._follow_up_bytes += size
-        self._effects.setdefault("follow_ups", []).append(follow_up)
+        self._follow_up_bytes = total
+        self._effects.setdefault("follow_ups", []).extend(follow_up for follow_up, _ in encoded)
 
     def _check_running(self, call: str) -> None:
         # Not `check`: a handler that succeeds after the loss signal is still acknowledged.

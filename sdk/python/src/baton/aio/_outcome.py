@@ -24,12 +24,12 @@ class Verdict:
     verb: Literal["acknowledge", "fail", "return"]
     cause: BaseException | None = None
     delay_ms: int = 0
-    """For how long a `return` postpones the job, or a `fail` delays its retry. 0 unless the handler has postponed."""
+    """For how long a `return` postpones the job, or a `fail` delays its retry."""
 
     @property
     def is_success(self) -> bool:
-        """Whether this is an acknowledgement or a postponement."""
-        return self.verb == "acknowledge" or (self.verb == "return" and self.delay_ms > 0)
+        """Whether this is an acknowledgement, or a postponement that the handler asked for."""
+        return self.verb == "acknowledge" or (self.verb == "return" and self.delay_ms > 0 and self.cause is None)
 
 
 class ChildFailed(JobFailed):

@@ -5,7 +5,8 @@ from __future__ import annotations
 import base64
 import dataclasses
 import json
-from collections.abc import Iterable, Mapping, Sequence
+import os
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -15,7 +16,7 @@ from uuid import UUID
 from .._core import wire
 from .._core.wire import Json
 from ..errors import Invalid
-from ..records import Content, Duration, NewJob, OnDuplicate, PushMiddleware
+from ..records import Content, Duration, NewJob, OnDuplicate, Pushed, PushedBatch, PushMiddleware
 
 # The fields of a job that need the capability `job-options`, and the option that sets each.
 GATED_OPTIONS = {
@@ -56,14 +57,47 @@ class PushOptions(TypedDict, total=False):
     tenant: str
     """Within a priority, tenants take turns. A follow-up inherits the tenant by default."""
     part_of: str
-    """Adds the job to the set with this name, in the job's queue."""
+    """Adds the job to the set with this name, in the job's queue. `push_batch` creates a set."""
     after: str
-    """Blocks the job until this set has no unfinished part. Finish pushing the parts first."""
+    """Blocks the job until this set has no unfinished part. Prefer `push_batch`."""
+
+
+class _WaitingJob(NewJob):
+    """A waiting job of a batch. Its set may be empty, because the batch has all of the parts."""
+
+
+class Batch:
+    """Parts, and the jobs that wait for them. See "Batches" in `docs/worker-protocol.md`."""
+
+    def __init__(self, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> None:
+        self._parts, self._then = wire.many("parts", parts), wire.many("then", then)
+        if not self._then:
+            raise Invalid("then must not be empty: a batch needs a job that waits for its parts")
+        self.with_options = [job for job in (*self._then, *self._parts) if isinstance(job, NewJob)]
+        if any(job.part_of or job.after for job in self.with_options):
+            raise Invalid("a job of a batch must not have part_of or after: the batch names its own set")
+        # A repeated batch must name the same set, or its keys would belong to another one.
+        keys = (wire.text("key", job.key) for job in self.with_options if job.key)
+        self.set = next(keys, None) or os.urandom(16).hex()
+
+    def __iter__(self) -> Iterator[NewJob]:
+        """Yields the waiting jobs last, so that none starts before the last part is pushed."""
+        for job in self._parts:
+            yield dataclasses.replace(new_job(job), part_of=self.set)
+        for job in self._then:
+            yield dataclasses.replace(_WaitingJob(**vars(new_job(job))), after=self.set)
+
+    def result(self, pushed: list[Pushed]) -> PushedBatch:
+        return PushedBatch(self.set, pushed[: len(self._parts)], pushed[len(self._parts) :])
+
+
+def new_job(job: NewJob | Content) -> NewJob:
+    return job if isinstance(job, NewJob) else NewJob(job)
 
 
 def _to_json(value: object) -> object:
     if isinstance(value, NewJob):
-        raise TypeError("NewJob is only for push_many")
+        raise TypeError("NewJob is only for push_many and batches")
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
     if isinstance(value, (date, time)):
@@ -111,6 +145,8 @@ def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) ->
     for field in RELATIONS:
         if (name := getattr(job, field)) != "":
             body[field] = wire.text(field, name)
+    if isinstance(job, _WaitingJob):
+        body["allow_empty_set"] = True
     if (job.headers or middleware) and (headers := _headers(queue, job.headers or {}, middleware)):
         body["headers"] = headers
     return body

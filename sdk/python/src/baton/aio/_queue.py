@@ -40,6 +40,7 @@ from ..records import (
     NewJob,
     Overlap,
     Pushed,
+    PushedBatch,
     QueueInfo,
     QueuePolicy,
     QueueStats,
@@ -63,7 +64,7 @@ _GATED_SETTINGS = {
     "rate_period": wire.JOB_OPTIONS,
     "tenant_concurrency": wire.JOB_RELATIONS,
 }
-_PURGE_WAIT = 25
+_BULK_WAIT = 25
 # A batch of up to this many bytes of JSON fits the server's default request limit, and is not split.
 _BATCH_BYTES = 2 << 20
 # The parts of a larger batch stay well below the limits of the server and of common proxies.
@@ -93,10 +94,20 @@ class Queue:
         listed = wire.many("jobs", jobs)
         return await self._push_many(map(self._encode, listed), _push.order_names(self._name, listed))
 
+    async def push_batch(self, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> PushedBatch:
+        """Enqueues `parts`, and the jobs in `then`, which start once no part is unfinished.
+
+        There may be no parts. A dead part blocks the waiting jobs until it is revived or deleted.
+        A large batch takes several requests, as in `push_many`, and the waiting jobs go last. Give
+        the jobs keys to make the call safe to repeat: unfinished jobs are then not added twice.
+        """
+        batch = _push.Batch(parts, then)
+        names = _push.order_names(self._name, batch.with_options)
+        return batch.result(await self._push_many(map(self._encode, batch), names))
+
     def _encode(self, job: NewJob | Content) -> Json:
         """Runs the push middleware, so it must be called in the application's thread and context."""
-        job = job if isinstance(job, NewJob) else NewJob(job)
-        return _push.encode_job(self._name, job, self._engine.push_middleware)
+        return _push.encode_job(self._name, _push.new_job(job), self._engine.push_middleware)
 
     async def _push(self, job: Json, names: Collection[str]) -> Pushed:
         async def send() -> Pushed:
@@ -142,7 +153,9 @@ class Queue:
             pushed += map(_pushed, response.get("jobs", ()))
         return pushed
 
-    async def _require_options(self, fields: Iterable[str]) -> None:
+    async def _require_options(self, fields: Collection[str]) -> None:
+        if "allow_empty_set" in fields:
+            await self._engine().require(wire.JOB_PIPELINES, "push_batch")
         for field in fields:
             if option := _push.GATED_OPTIONS.get(field):
                 await self._engine().require(wire.JOB_OPTIONS, f"a job with {option}")
@@ -153,25 +166,42 @@ class Queue:
         """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
         return await self._look_up(Request("/v1/queue/job", {"queue": self._name, "id": job_id}))
 
-    async def jobs(self, state: JobState = "AVAILABLE", *, error: str = "") -> AsyncIterator[JobInfo]:
-        """Yields the jobs in a state whose last error contains `error`, ignoring case. Not a snapshot."""
+    async def jobs(
+        self, state: JobState = "AVAILABLE", *, error: str = "", tenant: str | None = None, set: str | None = None
+    ) -> AsyncIterator[JobInfo]:
+        """Yields the jobs in a state whose last error contains `error`, ignoring case. Not a snapshot.
+
+        `tenant` selects the jobs of one tenant, and `set` the parts and waiting jobs of one batch.
+        """
         after = ""
         while True:
-            page, after = await self._list_jobs(state, error, after)
+            page, after = await self._list_jobs(state, error, tenant, set, after)
             for job in page:
                 yield job
             if not after:
                 return
 
-    async def _list_jobs(self, state: JobState, error: str, after: str) -> tuple[list[JobInfo], str]:
+    async def _list_jobs(
+        self, state: JobState, error: str, tenant: str | None, job_set: str | None, after: str
+    ) -> tuple[list[JobInfo], str]:
         """Returns one page and the cursor of the next."""
         await self._require_state(state)
-        body = {"queue": self._name, "state": state, "after": after}
+        body = {"queue": self._name, "state": state, "after": after, **await self._filters(tenant, job_set)}
         if error:
             await self._engine().require(wire.JOB_OPTIONS, "filtering jobs by error")
             body["error"] = error
         page = await self._engine().read("/v1/queue/jobs", body)
         return [job_info(job) for job in page.get("jobs", ())], page.get("next", "")
+
+    async def _filters(self, tenant: str | None, job_set: str | None) -> Json:
+        filters = {field: name for field, name in (("tenant", tenant), ("set", job_set)) if name is not None}
+        # An empty name, or a member that ignores the field, would select the whole queue.
+        for field, name in filters.items():
+            if not wire.text(field, name):
+                raise Invalid(f"{field} must not be empty; omit it to select all jobs")
+        if filters:
+            await self._engine().require(wire.JOB_PIPELINES, "filtering jobs by tenant or set")
+        return filters
 
     async def _require_state(self, state: JobState) -> None:
         if wire.choice("state", state, get_args(JobState)) == "COMPLETED":
@@ -222,7 +252,8 @@ class Queue:
         info = await self._engine().read("/v1/queue/get", {"queue": self._name})
         age = int(info["oldest_age_ms"]) / 1000 if "oldest_age_ms" in info else None
         tenants, sets = tuple(map(_tenant, info.get("tenants", ()))), tuple(map(_job_set, info.get("sets", ())))
-        return QueueInfo(_stats(info.get("stats", {})), _policy(info), bool(info.get("paused")), age, tenants, sets)
+        stats, paused = _stats(info.get("stats", {})), bool(info.get("paused"))
+        return QueueInfo(stats, _policy(info), paused, age, tenants, sets, info.get("held_back_by", ""))
 
     async def pause(self) -> None:
         """Stops the delivery of jobs until `resume`. Pushes are still accepted, and running jobs can finish."""
@@ -232,9 +263,12 @@ class Queue:
         """Resumes the delivery of jobs."""
         await self._engine().write("/v1/queue/resume", {"queue": self._name})
 
-    async def purge(self, states: Iterable[JobState] | None = None) -> int:
+    async def purge(
+        self, states: Iterable[JobState] | None = None, *, tenant: str | None = None, set: str | None = None
+    ) -> int:
         """Deletes the jobs in the given states, by default all but the claimed ones. Returns how many were deleted.
 
+        `tenant` and `set` restrict the call as in `jobs`.
         Keeps the policy and the schedules. A call that fails may have deleted some jobs.
         """
         listed = [] if states is None else wire.many("states", states)
@@ -243,11 +277,14 @@ class Queue:
             return 0
         for state in listed:
             await self._require_state(state)
-        # The server responds only after it has deleted every batch.
-        engine, body = self._engine(), {"queue": self._name, "states": listed}
-        deadline = now() + _PURGE_WAIT + engine.config.command_timeout
-        request = Request("/v1/queue/purge", body, request_id(), write=True, deadline=deadline, wait=_PURGE_WAIT)
-        return int((await engine.send(request)).get("purged", 0))
+        response = await self._bulk_write("/v1/queue/purge", {"states": listed, **await self._filters(tenant, set)})
+        return int(response.get("purged", 0))
+
+    async def _bulk_write(self, path: str, fields: Json) -> Json:
+        # The server responds only after the last job, and a retry counts only its own changes.
+        engine, body = self._engine(), {"queue": self._name, **fields}
+        deadline = now() + _BULK_WAIT + engine.config.command_timeout
+        return await engine.send(Request(path, body, request_id(), write=True, deadline=deadline, wait=_BULK_WAIT))
 
     async def set_policy(self, policy: QueuePolicy, *, reset: bool = False) -> QueuePolicy:
         """Stores the specified settings and returns the whole policy. `reset` restores the others to their default."""
@@ -270,14 +307,17 @@ class Queue:
         jobs = [dead["job"] for dead in (await self._engine().read("/v1/queue/dead", body)).get("jobs", ())]
         return list(map(_dead_job, jobs))
 
-    async def revive(self, ids: Iterable[str] | None = None) -> int:
+    async def revive(self, ids: Iterable[str] | None = None, *, force: bool = False) -> int:
         """Requeues the given dead-lettered jobs, or all of them. Returns how many were requeued.
 
-        A superseded job is requeued only if it is the only one in `ids`.
+        A superseded job is requeued only with `force`, which needs `ids`. Its older payload then
+        runs after the newer one.
         """
         selection: Json = {"all": True} if ids is None else {"ids": wire.many("ids", ids)}
-        response = await self._engine().write("/v1/queue/revive", {"queue": self._name, **selection})
-        return int(response.get("revived", 0))
+        # An older member rejects the field, even if it is false.
+        if force:
+            selection["force"] = True
+        return int((await self._bulk_write("/v1/queue/revive", selection)).get("revived", 0))
 
     async def cancel(self, job_id: str) -> bool:
         """Deletes a job in any state and returns whether it existed. A running handler is signalled."""

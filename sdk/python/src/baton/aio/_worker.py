@@ -94,7 +94,6 @@ class Worker:
         attempts, time_limit = options.get("attempts"), options.get("time_limit")
         self._engine = engine
         self._queue = queue
-        self._queues = set(weights or [queue])
         # Empty for a single queue, which needs no selection.
         self._weights = (
             [{"queue": name, "weight": weight} for name, weight in weights.items()]
@@ -337,6 +336,7 @@ class Worker:
         return Terms(
             queue,
             bool(response.get("has_job_options")),
+            bool(response.get("has_job_pipelines")),
             self._engine.push_middleware,
             self._max_attempts or (0 if policy.get("attempts") else _DEFAULT_ATTEMPTS),
             self._time_limit or int(policy.get("time_limit_ms", 0)) / 1000 or math.inf,
