@@ -217,3 +217,33 @@ async fn a_revive_explains_why_it_skips_a_superseded_job() {
     );
     assert!(server.ok("queue dead q").await.out.contains("superseded"));
 }
+
+#[tokio::test]
+async fn a_superseded_job_is_revived_only_with_force() {
+    let server = Server::start().await;
+    let id = server.ok("queue push q old --unique=k").await.out;
+    server.ctl("queue pop q --attempts=1 -- false").await;
+    server.ok("queue push q new --unique=k").await;
+    server.ok("queue pop q").await;
+    let revive = format!("queue revive q {}", id.trim());
+    assert!(server.ctl(&revive).await.err.contains("--force"));
+    server.ok(&format!("{revive} --force")).await;
+    assert!(server.ok("queue pop q").await.out.contains("old"));
+}
+
+#[tokio::test]
+async fn a_purge_of_one_tenant_spares_the_others() {
+    let server = with_jobs(&["one --tenant=a", "two --tenant=b"]).await;
+    assert!(
+        !server
+            .ok("queue jobs q --tenant=a")
+            .await
+            .out
+            .contains("two")
+    );
+    assert_eq!(
+        server.ok("queue purge q --tenant=a").await.out,
+        "1 job purged\n"
+    );
+    assert!(server.ok("queue jobs q").await.out.contains("two"));
+}

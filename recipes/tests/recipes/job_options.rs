@@ -366,3 +366,54 @@ fn a_denied_push_does_not_fail_those_that_were_combined_with_it() {
         assert!(a.is_ok() && denied.is_err() && b.is_ok());
     });
 }
+
+#[test]
+fn the_waiting_job_of_a_batch_runs_after_its_parts_however_many_there_are() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        // The last batch takes several requests.
+        for parts in [0, 1, 3] {
+            let payloads = vec![vec![0; 600 << 10]; parts];
+            let batch = queue.push_batch(payloads, ["sum"]).await.unwrap();
+            for pushed in batch.parts.iter().chain(&batch.then) {
+                let job = queue.pop().await.unwrap();
+                assert_eq!(*job.id(), pushed.id);
+                let is_last_part = batch.parts.last() == Some(pushed);
+                assert!(!is_last_part || queue.try_pop().await.unwrap().is_none());
+                job.ack().await.unwrap();
+            }
+        }
+    });
+}
+
+#[test]
+fn a_repeated_batch_with_keys_adds_no_job() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        for _ in 0..2 {
+            let (part, sum) = (NewJob::new("a").key("a"), NewJob::new("sum").key("sum"));
+            queue.push_batch([part], [sum]).await.unwrap();
+        }
+        assert_eq!(queue.len().await.unwrap(), 2);
+    });
+}
+
+#[test]
+fn a_batch_of_follow_ups_can_be_listed_and_abandoned() {
+    run_test(baton(), async |server| {
+        let queue = mail(&server).await;
+        let job = claimed(&queue, "split").await;
+        let set = job
+            .then_push_batch(queue.name(), ["a", "b"], ["sum"])
+            .unwrap();
+        job.ack().await.unwrap();
+        queue.push("other").await.unwrap();
+        let listed = queue
+            .view()
+            .jobs(JobQuery::new(JobState::Available).set(&set))
+            .await;
+        assert_eq!(listed.unwrap().jobs.len(), 2);
+        assert_eq!(queue.view().purge(&[]).set(set).await.unwrap(), 3);
+        assert_eq!(queue.len().await.unwrap(), 1);
+    });
+}

@@ -9,6 +9,7 @@ use baton_recipes::{
     ActiveJob, Error, Failed, LossReason, NewJob, Queue, QueueView, Settled, Stop, Verdict, Worker,
 };
 use baton_test_cluster::grpc_proxy::Action;
+use baton_test_cluster::process::Program;
 use tokio::sync::{Barrier, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -406,45 +407,40 @@ async fn overflowing(server: &Server, queue: &Queue, target: &'static str) -> (R
     (worker, view)
 }
 
-/// Runs `then` once a worker is retrying an acknowledgement because the queue `next` is full.
-async fn under_backpressure(server: &Server, then: impl AsyncFnOnce(Running, QueueView)) {
-    let (proxy, session) = server.proxied_session(HOUR).await;
-    let (count, mut sent) = tokio::sync::watch::channel(0_usize);
-    proxy.rule(move |path, message| {
-        count.send_modify(|it| *it += usize::from(acks(path, message)));
-        Action::Pass
-    });
-    let (worker, next) = overflowing(server, &session.queue("mail").unwrap(), "next").await;
-    sent.wait_for(|it| *it >= 3).await.unwrap();
-    then(worker, next).await;
-}
-
 #[test]
-fn a_job_is_acknowledged_once_its_follow_ups_have_room() {
+fn follow_ups_overfill_a_queue_which_then_holds_back_their_source() {
     run_test(baton(), async |server| {
-        under_backpressure(&server, async |mut worker, next| {
-            next.update_policy(|it| it.capacity = None).await.unwrap();
-            assert!(matches!(worker.next().await, Settled::Acked));
-            assert_eq!(next.counts().await.unwrap().free, 2);
-        })
-        .await;
+        let queue = mail(&server).await;
+        let (mut worker, next) = overflowing(&server, &queue, "next").await;
+        assert!(matches!(worker.next().await, Settled::Acked));
+        queue.push("held back").await.unwrap();
+        let status = queue.view().status().await.unwrap();
+        assert_eq!(
+            (status.held_back_by.as_deref(), status.counts.free),
+            (Some("next"), 1)
+        );
+        next.purge(&[]).await.unwrap();
+        assert!(matches!(worker.next().await, Settled::Acked));
     });
 }
 
 #[test]
-fn a_shutdown_releases_a_job_that_waits_for_room() {
-    run_test(baton(), async |server| {
-        under_backpressure(&server, async |mut worker, _| worker.stop().await).await;
-        let job = mail(&server).await.try_pop().await.unwrap().unwrap();
-        assert_eq!(job.attempt(), 1);
-    });
-}
-
-#[test]
-#[ignore = "real time"]
-fn a_job_that_overflows_its_workers_own_queue_is_postponed() {
+fn a_job_may_overfill_its_own_queue() {
     run_test(baton(), async |server| {
         let (mut worker, _) = overflowing(&server, &mail(&server).await, "mail").await;
+        for _ in 0..3 {
+            assert!(matches!(worker.next().await, Settled::Acked));
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs the last release"]
+fn a_job_is_postponed_if_an_older_cluster_refuses_its_follow_ups() {
+    let previous = std::env::var_os("BATON_BEFORE");
+    let previous = previous.expect("set BATON_BEFORE to the batond of the last release");
+    run_test(Program::new(previous), async |server| {
+        let (mut worker, _) = overflowing(&server, &mail(&server).await, "next").await;
         assert!(matches!(worker.next().await, Settled::Postponed));
     });
 }
