@@ -214,6 +214,123 @@ test("a job's page shows its error and its exact payload, and revives it", async
     await ui.shows("Available")
 })
 
+/**
+ * Pushes a job with a deduplication key and acknowledges it, which supersedes a dead job with that key.
+ * @param {string} queue
+ * @param {string} key
+ */
+async function supersede(queue, key) {
+    await cluster.call("/v1/queue/push", { queue, key, text: "newer" })
+    const [{ id, fencing_token } = {}] = await cluster.claim(queue, 1)
+    await cluster.call("/v1/queue/acknowledge", { queue, id, fencing_token })
+}
+
+/**
+ * Records the `force` field of each revival that the UI sends during a test.
+ * @param {import("node:test").TestContext} context
+ */
+function recordForce(context) {
+    /** @type {unknown[]} */
+    const sent = []
+    /** @param {import("playwright-core").Request} request */
+    const record = request => request.url().endsWith("/v1/queue/revive") && sent.push(request.postDataJSON().force)
+    ui.page.on("request", record)
+    context.after(() => ui.page.off("request", record))
+    return sent
+}
+
+test("a superseded job is revived only after a confirmation, from its row, its page or a selection", async context => {
+    const queue = "superseded"
+    const keys = ["row", "page", "selection", "current", "plain"]
+    await cluster.push(queue, keys.length, index => ({ key: keys[index], text: `old ${keys[index]}` }))
+    await cluster.deadLetter(queue, keys.length, "timeout")
+    for (const key of keys.slice(0, 3)) await supersede(queue, key)
+    const sent = recordForce(context)
+    await ui.go(`queue/${queue}?state=dead`)
+
+    await ui.click("Revive…", ui.row("old row"))
+    await ui.shows("Revive a superseded job?")
+    await ui.page.keyboard.press("Enter")
+    await ui.page.getByRole("dialog").waitFor({ state: "detached" })
+    await ui.click("Revive", ui.row("old plain"))
+    await ui.row("old plain").waitFor({ state: "detached" })
+    assert.deepEqual(sent, [undefined])
+
+    await ui.confirm("Revive", { within: ui.row("old row") })
+    await ui.row("old current").getByRole("checkbox").check()
+    await ui.main.getByRole("button", { name: "Revive selected", exact: true }).waitFor()
+    await ui.row("old selection").getByRole("checkbox").check()
+    await ui.click("Revive selected…")
+    await ui.shows("Revive 2 jobs, including 1 superseded?")
+    await ui.click("Revive anyway", ui.page.getByRole("dialog"))
+    await ui.shows("Revived 2 jobs.")
+
+    await ui.row("old page").getByRole("link").click()
+    await ui.shows("Deduplication key page")
+    await ui.confirm("Revive")
+    assert.deepEqual(sent, [undefined, true, true, true])
+    assert.deepEqual(await cluster.call("/v1/queue/stats", { queue }), { free: "5" })
+})
+
+test("a schedule's last run needs a confirmation only if it is superseded", async context => {
+    let tries = 0
+    // If a second tick is skipped before the pause, the claimed job is no longer the last run.
+    const {
+        queue,
+        id,
+        fencing_token,
+        key = "",
+    } = await eventually(async () => {
+        const queue = `ticks-${++tries}`
+        await cluster.call("/v1/schedule/set", {
+            schedule: { queue, name: "tick", cron: "@every 1s", overlap: "FORBID", text: "tick" },
+        })
+        const [job] = await cluster.claim(queue, 1)
+        await cluster.call("/v1/schedule/set", { schedule: { queue, name: "tick", paused: true } })
+        const { schedules = [] } = await cluster.call("/v1/schedule/list", { queue })
+        assert.equal(schedules[0]?.last_run?.result, "RUNNING")
+        return { ...job, queue }
+    })
+    await cluster.call("/v1/queue/fail", { queue, id, fencing_token, attempts: 1 })
+    const sent = recordForce(context)
+    await ui.go(`schedule/tick?queue=${queue}`)
+    await ui.click("Revive last run")
+    await cluster.deadLetter(queue, 1, "timeout")
+    await supersede(queue, key)
+    await ui.confirm("Revive last run")
+    assert.deepEqual(sent, [undefined, true])
+    assert.deepEqual(await cluster.call("/v1/queue/stats", { queue }), { free: "1" })
+})
+
+test("a successor says that it waits for a job with its key", async () => {
+    const job = { queue: "successors", key: "report" }
+    await cluster.call("/v1/queue/push", job)
+    await cluster.claim(job.queue, 1)
+    await cluster.call("/v1/queue/push", { ...job, on_duplicate: "RUN_AFTER" })
+    await ui.go(`queue/${job.queue}?state=delayed`)
+    await ui.hasRows("Delayed jobs", ["Due"], ["Waits for a job with its key"])
+})
+
+test("a queue that is held back links to the full queue, with its name as text", async () => {
+    const queue = "upstream"
+    await cluster.call("/v1/queue/policy", { queue: MARKUP, policy: { capacity: "1" } })
+    await cluster.push(queue, 2)
+    const [{ id, fencing_token } = {}] = await cluster.claim(queue, 1)
+    const follow_ups = ["first", "second"].map(text => ({ queue: MARKUP, job: { text } }))
+    await cluster.call("/v1/queue/acknowledge", { queue, id, fencing_token, follow_ups, exceed_capacity: true })
+    for (const route of [`queues?q=${queue}`, `queue/${queue}`]) {
+        await ui.go(route)
+        await ui.shows(`Held back by ${MARKUP}`)
+        assert.equal(await ui.main.locator("img").count(), 0)
+        await ui.main.getByRole("link", { name: MARKUP, exact: true }).click()
+        await ui.hasRows("Available jobs", ["Payload"], ["first", "second"])
+    }
+    await cluster.call("/v1/queue/purge", { queue: MARKUP, states: ["AVAILABLE"] })
+    await ui.go(`queue/${queue}`)
+    await ui.main.getByRole("link", { name: "Available 1" }).waitFor()
+    await ui.main.getByText("Held back", { exact: true }).waitFor({ state: "detached" })
+})
+
 test("an unset policy shows its default value", async () => {
     await cluster.push("defaults", 1)
     await ui.go("queue/defaults")

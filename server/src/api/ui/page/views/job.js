@@ -18,7 +18,7 @@ export function jobPage(path) {
     const header = pageHeader(code(id), {
         parent: [pageLink("queues", "Queues"), " / ", nameLink("queue", queue, { state: state?.title.toLowerCase() })],
         status: state && [badge(state.tone, state.title), supersededBadge(result.value?.job)],
-        tools: state && jobActions(queue, state.state, [id]),
+        tools: state && result.value && jobActions(queue, state.state, [result.value]),
     })
     if (result.error?.reason === "NOT_FOUND") {
         const hint = "It was deleted, was never pushed, or has completed and is not retained by the queue's policy."

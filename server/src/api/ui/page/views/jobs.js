@@ -23,7 +23,7 @@ export const STATES = [
         title: "Delayed",
         stat: "delayed",
         tone: "warn",
-        meaning: "Delayed jobs are not due yet, are in retry backoff, or wait for isolation.",
+        meaning: "Delayed jobs are not due yet, are in retry backoff, or wait for isolation or for a job with their key.",
     },
     {
         state: "BLOCKED",
@@ -67,8 +67,14 @@ export const progressView = ({ percent = 0, message }) => [
 export const timeLeft = ({ time_left_ms }) =>
     time_left_ms !== undefined && (int(time_left_ms) > 0 ? duration(time_left_ms) : h("span", { class: "bad" }, "Expired"))
 
-/** @param {pb.JobInfo} info */
-export const dueTime = ({ due_ms }) => (due_ms ? relativeTime(due_ms) : "Waits for isolation")
+/**
+ * A delayed job without a due time is a successor, which has never run, or a suspect.
+ * @param {pb.JobInfo} info
+ */
+export function dueTime({ due_ms, job }) {
+    if (due_ms) return relativeTime(due_ms)
+    return job?.key && !job.attempt ? "Waits for a job with its key" : "Waits for isolation"
+}
 
 /** @param {pb.Job | undefined} job */
 export const supersededBadge = job =>
@@ -101,10 +107,34 @@ const outcome = (verb, done, ids) =>
 /**
  * @param {string} queue
  * @param {string[]} [ids] Default: all dead jobs.
+ * @param {true} [force] Also revives the superseded jobs in `ids`.
  */
-export async function reviveJobs(queue, ids) {
-    const { revived } = await call("/v1/queue/revive", { queue, ids, all: !ids }, BULK)
+async function reviveJobs(queue, ids, force) {
+    const { revived } = await call("/v1/queue/revive", { queue, ids, all: !ids, force }, BULK)
     return outcome("Revived", revived, ids)
+}
+
+/**
+ * A button that revives dead jobs. If any of them is superseded, it asks for confirmation and then sends `force`.
+ * @param {string} label
+ * @param {string} queue
+ * @param {pb.Job[]} jobs
+ */
+export function reviveButton(label, queue, jobs) {
+    const ids = jobs.map(({ id = "" }) => id)
+    const superseded = jobs.filter(job => job.superseded).length
+    if (superseded === 0) return actionButton(label, () => reviveJobs(queue, ids))
+    const title =
+        jobs.length === 1
+            ? "Revive a superseded job?"
+            : `Revive ${count(jobs.length, "job")}, including ${number(superseded)} superseded?`
+    return dialogButton(label, {
+        title,
+        text: "A superseded job has an older payload than another job with its deduplication key. Running it can overwrite newer data.",
+        submit: "Revive anyway",
+        danger: true,
+        run: () => reviveJobs(queue, ids, true),
+    })
 }
 
 /**
@@ -120,15 +150,17 @@ async function discardJobs(queue, ids) {
  * The buttons for some jobs in one state.
  * @param {string} queue
  * @param {pb.JobState | undefined} state
- * @param {string[]} ids
+ * @param {pb.JobInfo[]} infos
  */
-export function jobActions(queue, state, ids, suffix = "") {
+export function jobActions(queue, state, infos, suffix = "") {
     if (state === "COMPLETED") return undefined
+    const ids = infos.map(idOf)
     const jobs = ids.length === 1 ? "this job" : count(ids.length, "job")
     if (state === "DEAD") {
         const discard = { title: `Discard ${jobs}?`, text: "Discarded jobs cannot be recovered.", danger: true }
+        const dead = infos.map(({ job = {} }) => job)
         return [
-            actionButton(`Revive${suffix}`, () => reviveJobs(queue, ids)),
+            reviveButton(`Revive${suffix}`, queue, dead),
             dialogButton(`Discard${suffix}`, { ...discard, run: () => discardJobs(queue, ids) }),
         ]
     }
@@ -190,7 +222,7 @@ export function jobList(queue, state, total) {
     const { after, q: error } = route().parameters
     const request = { queue, state: state.state, after, most: PAGE_SIZE }
     const result = query("/v1/queue/jobs", { ...request, error }, { name: `jobs ${JSON.stringify(request)}` })
-    const selected = (result.value?.jobs ?? []).map(idOf).filter(id => selection.ids.has(id))
+    const selected = (result.value?.jobs ?? []).filter(info => selection.ids.has(idOf(info)))
     // A bulk action would also affect the jobs that the filter hides.
     const tools =
         selected.length > 0
@@ -253,7 +285,7 @@ function jobTable(label, queue, state, jobs) {
         state === "DEAD" || state === "COMPLETED"
             ? { title: state === "DEAD" ? "Died" : "Completed", cell: info => relativeTime(info.died_ms ?? info.completed_ms) }
             : { title: "Enqueued", class: "minor", cell: info => relativeTime(info.job?.enqueued_ms) },
-        state !== "COMPLETED" && actionsColumn(info => jobActions(queue, state, [idOf(info)])),
+        state !== "COMPLETED" && actionsColumn(info => jobActions(queue, state, [info])),
     ])
 }
 

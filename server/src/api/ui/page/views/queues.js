@@ -32,8 +32,13 @@ const jobCount = ({ stats }, { stat, state }) => tally(stats?.[stat], state === 
 const oldestAge = ({ oldest_age_ms }) => (oldest_age_ms === undefined ? muted("–") : duration(oldest_age_ms))
 
 /** @param {pb.QueueInfo} info */
-function status({ queue, paused, stats }) {
+function status({ queue, paused, stats, held_back_by }) {
     if (paused) return badge("warn", "Paused")
+    if (held_back_by) {
+        const why =
+            "This queue's follow-ups have overfilled another queue. Delivery resumes when that queue is within its capacity."
+        return h("span", null, badge("warn", "Held back", why), " by ", nameLink("queue", held_back_by))
+    }
     const problem = problemsAt("queue", queue).find(problem => problem.kind !== "DEAD_JOBS")
     if (problem) return badge(toneOf(problem), titleOf(problem))
     return stats?.taken ? badge("good", "Working") : badge("neutral", stats?.free ? "Pending" : "Idle")

@@ -11,7 +11,7 @@ import { route } from "../core/route.js"
 import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
 import { badge, code, commandHint, detail, empty, facts, loaded, muted, nameLink, pageHeader } from "../core/widgets.js"
 import { pageLink, relativeTime, section, tally } from "../core/widgets.js"
-import { jobLink, payloadOf, reviveJobs } from "./jobs.js"
+import { jobLink, payloadOf, reviveButton } from "./jobs.js"
 import { problemCallouts, problemsAt } from "./problems.js"
 
 /** @type {Record<pb.ScheduleRun.Result, import("../core/widgets.js").Tone>} */
@@ -112,12 +112,22 @@ async function findSchedule(queue, name) {
     return null
 }
 
+/**
+ * The job of a schedule that forbids overlap has a deduplication key, so it can be superseded.
+ * @param {string} queue
+ * @param {string} id
+ */
+function reviveRunButton(queue, id) {
+    const { job = { id } } = query("/v1/queue/job", { queue, id }, { seconds: 5 }).value ?? {}
+    return reviveButton("Revive last run", queue, [job])
+}
+
 /** @param {pb.ScheduleInfo} info */
 function scheduleActions({ schedule = {}, last_run: run }) {
     const { queue, name, text, data, priority } = schedule
     const job = run?.result === "FAILED" && run.job
     return [
-        queue && job && actionButton("Revive last run", () => reviveJobs(queue, [job])),
+        queue && job && reviveRunButton(queue, job),
         queue &&
             dialogButton("Run now", {
                 title: `Run ${escapeText(name)} now?`,
