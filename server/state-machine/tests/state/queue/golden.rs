@@ -115,7 +115,7 @@ fn a_long_history_at_level_21_has_this_checksum() {
         };
         assert!(events.iter().any(covers), "the history lacks {part}");
     }
-    assert_eq!(checksum, 0);
+    assert_eq!(checksum, 3_290_317_103);
 }
 
 type Random = Box<dyn FnMut(u64) -> u64>;

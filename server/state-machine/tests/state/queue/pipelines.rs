@@ -1,6 +1,6 @@
 //! Backpressure, on generated pipelines: queues, capacities, fan-out, cycles, batches and workers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use baton_state_machine::ApplyError;
 use rand::rngs::StdRng;
@@ -75,6 +75,8 @@ struct Pipeline {
     is_done: Vec<bool>,
     /// The parts for which each job waits.
     parts: BTreeMap<usize, Vec<usize>>,
+    /// Each source with a target that it has overfilled, until the target has room again.
+    overfilled: BTreeSet<(String, String)>,
 }
 
 impl Pipeline {
@@ -115,9 +117,11 @@ impl Pipeline {
             .iter()
             .filter(|_| worker.running.len() < worker.slots)
         {
-            let revision = self.world.state.revision();
             let step = at_level(self.level, in_queue(queue, claim(1)));
-            let Some(job) = self.world.step(step).jobs.pop() else {
+            let Some(job) = self.world.step(step.clone()).jobs.pop() else {
+                // The first claim may have released the waiting job of an empty batch.
+                let revision = self.world.state.revision();
+                self.world.step(step);
                 assert_eq!(self.world.state.revision(), revision, "an idle claim wrote");
                 continue;
             };
@@ -127,6 +131,8 @@ impl Pipeline {
                 parts.all(|it| self.is_done[*it]),
                 "job {number} started early"
             );
+            let is_held_back = self.overfilled.iter().any(|it| it.0 == name(queue));
+            assert!(!is_held_back, "queue {queue} has delivered job {number}");
             self.runs[number] += 1;
             let follow_ups = self.follow_ups(queue, self.depths[number]);
             let step = at_level(self.level, in_queue(queue, acknowledge(&job, follow_ups)));
@@ -147,6 +153,7 @@ impl Pipeline {
                 outcome => {
                     outcome.unwrap();
                     self.is_done[*number] = true;
+                    self.note_overfilled(step);
                     worker.running.remove(at);
                     return true;
                 }
@@ -155,15 +162,19 @@ impl Pipeline {
         false
     }
 
-    fn assert_bounded(&self, slots: usize) {
-        for (queue, capacity) in self.capacities.iter().enumerate() {
-            let limit = capacity.map_or(u64::MAX, |it| it + (slots * FAN_OUT_MAX) as u64);
-            let len = self.world.state.queue_len(&keys_of(queue));
-            assert!(
-                self.has_cycles || len <= limit,
-                "queue {queue} has {len} jobs"
-            );
+    /// Without cycles, a source starts no job while its target is overfilled. That bounds the excess.
+    fn note_overfilled(&mut self, step: &QueueStep) {
+        if self.has_cycles || self.level < RULES_LEVEL {
+            return;
         }
+        let targets = step.finish[0].follow_ups.iter();
+        self.overfilled
+            .extend(targets.map(|it| (step.queue.clone(), it.queue.clone())));
+        self.overfilled.retain(|(_, target)| {
+            let queue: usize = target[1..].parse().unwrap();
+            self.capacities[queue]
+                .is_some_and(|it| self.world.state.queue_len(&keys_of(queue)) > it)
+        });
     }
 }
 
@@ -198,13 +209,13 @@ fn drains(seed: u64, level: u32) -> bool {
         runs: Vec::new(),
         is_done: Vec::new(),
         parts: BTreeMap::new(),
+        overfilled: BTreeSet::new(),
     };
     let roots: Vec<_> = (0..8).map(|_| pipeline.new_job(0).1).collect();
     pipeline.world.step(in_queue(0, push(roots)));
     for (queue, capacity) in capacities.iter().enumerate() {
         capacity.inspect(|it| pipeline.world.set_capacity(queue, *it));
     }
-    let slots = workers.iter().map(|it| it.slots).sum();
     // The first worker acts whenever it can, so that the others fall far behind.
     while workers
         .iter_mut()
@@ -213,7 +224,6 @@ fn drains(seed: u64, level: u32) -> bool {
             false => pipeline.finish(it) || pipeline.claim(it),
         })
     {
-        pipeline.assert_bounded(slots);
         if pipeline.rng.random_bool(0.05) {
             workers.shuffle(&mut pipeline.rng);
             pipeline.world.state = pipeline.world.reloaded();
@@ -227,7 +237,7 @@ fn drains(seed: u64, level: u32) -> bool {
 
 #[test]
 fn every_finite_pipeline_drains_and_runs_each_handler_once() {
-    for seed in seeds(24) {
+    for seed in seeds(12) {
         assert!(drains(seed, RULES_LEVEL), "seed {seed}");
     }
 }

@@ -169,7 +169,7 @@ fn a_repeated_batch_runs_its_waiting_job_last_although_the_first_was_released() 
     world.step(push([part(job("late")), last]));
     assert_eq!(
         world.drain(WEEK_MS),
-        ["waiter", "late", "waiter", "waiter", "waiter"]
+        ["waiter late", "waiter", "waiter", "waiter"]
     );
     assert_eq!(world.state.key_count(), 0);
 }

@@ -229,8 +229,17 @@ impl Episode {
             (3, _) | (_, None) => {
                 self.world.expire_dead(self.now);
                 let cutoff = self.now - self.model.policy.dead_retention_ms.unwrap();
+                let waiting = self.model.jobs.iter().filter(|it| it.awaits_set);
+                let mut pending: BTreeSet<_> = waiting.map(|it| it.spec.after.clone()).collect();
+                pending.extend(
+                    self.model
+                        .open_sets
+                        .iter()
+                        .filter(|it| !it.is_empty())
+                        .cloned(),
+                );
                 self.model.jobs.retain(|it| {
-                    !it.spec.part_of.is_empty() || it.died.is_none_or(|at| at > cutoff)
+                    pending.contains(&it.spec.part_of) || it.died.is_none_or(|at| at > cutoff)
                 });
             }
             (4..8, Some(job)) if state == Dead => {
