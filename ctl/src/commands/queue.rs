@@ -204,6 +204,9 @@ async fn list(context: &Context, name: &str) -> Result<()> {
                 if status.paused {
                     json.field("paused").plain(true);
                 }
+                if let Some(full) = &status.held_back_by {
+                    json.field("held_back_by").text(full);
+                }
                 json.list("tenants", &status.tenants, |json, it| {
                     json.object(|json| {
                         json.field("tenant").text(&it.tenant);
@@ -250,6 +253,11 @@ async fn list(context: &Context, name: &str) -> Result<()> {
         }
         if status.paused {
             output::print("the queue is paused\n")?;
+        }
+        if let Some(full) = &status.held_back_by {
+            output::print(format!(
+                "held back by queue {full:?}, which is over its capacity\n"
+            ))?;
         }
     }
     print_tenants_and_sets(context, &status)?;

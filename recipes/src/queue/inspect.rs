@@ -59,7 +59,7 @@ pub struct QueueCounts {
     /// Claimed by workers.
     #[doc(alias = "claimed")]
     pub taken: u64,
-    /// Pushed with a delay, in retry backoff, or waiting for isolation.
+    /// Pushed with a delay, in retry backoff, or waiting for isolation or for a predecessor.
     pub delayed: u64,
     /// Blocked by an earlier job of their group, or by the parts of a set.
     #[doc(alias = "blocked")]

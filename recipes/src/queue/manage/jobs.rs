@@ -24,7 +24,7 @@ pub enum JobState {
     Available,
     /// Claimed by a worker.
     Claimed,
-    /// Pushed with a delay, in retry backoff, or waiting for isolation.
+    /// Pushed with a delay, in retry backoff, or waiting for isolation or for a predecessor.
     Delayed,
     /// Blocked by an earlier job of its group, or by the parts of a set.
     Blocked,
@@ -85,7 +85,7 @@ pub struct JobInfo {
     pub group: Option<String>,
     /// The job's [deduplication key](crate::NewJob::key).
     pub key: Option<String>,
-    /// When a delayed job becomes available; `None` if it waits for isolation.
+    /// When a delayed job becomes available; `None` if it waits for isolation or a predecessor.
     pub due: Option<SystemTime>,
     /// When a dead job was dead-lettered.
     pub died: Option<SystemTime>,

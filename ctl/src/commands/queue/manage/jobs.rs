@@ -115,10 +115,15 @@ fn preview(text: &str) -> String {
 }
 
 fn row(job: &JobInfo) -> Vec<String> {
-    let awaits_isolation = job.state == JobState::Delayed && job.due.is_none();
+    // A successor has never run, unlike a suspect.
+    let wait = match job.key.is_some() && job.attempts == 0 {
+        true => "waits for a job with its key",
+        false => "waits for isolation",
+    };
+    let has_no_due_time = job.state == JobState::Delayed && job.due.is_none();
     let details = [
         job.is_superseded.then(|| "superseded".to_owned()),
-        awaits_isolation.then(|| "waits for isolation".to_owned()),
+        has_no_due_time.then(|| wait.to_owned()),
         job.due.map(|due| format!("due {}", timestamp(due))),
         job.claim.as_ref().map(|claim| match &*claim.label {
             "" => format!("session {}", claim.session),
