@@ -27,6 +27,8 @@ enum Next {
     /// Runs the callback again in the same term.
     Resume(Hold),
     Campaign,
+    /// Campaigns after a pause, however long the term was.
+    Pause,
     Return(Result<(), Error>),
 }
 
@@ -75,15 +77,27 @@ impl Election {
                 Ok(leadership) => leadership,
                 Err(error) => return ok_if_closed(Err(error)),
             };
-            let Ok(_running) = leadership.begin_work() else {
+            let Ok(running) = leadership.begin_work() else {
                 continue;
             };
             let result = leadership.perform(work(leadership.clone())).await;
             let result = result.map(|it| it.map_err(Error::of_application));
-            match leadership.conclude(result).await {
+            let next = leadership.conclude(result).await;
+            drop(running);
+            match next {
                 Next::Resume(hold) => terms.resumed = Some(hold),
                 Next::Campaign => {}
-                Next::Return(result) => return Enclosing::current().check().and(result),
+                Next::Pause => {
+                    terms.last_began = None;
+                    pause().await;
+                }
+                Next::Return(result) => {
+                    // The caller may restart a failed candidate at once.
+                    if result.is_err() {
+                        terms.pause_if_short().await;
+                    }
+                    return Enclosing::current().check().and(result);
+                }
             }
         }
     }
@@ -136,14 +150,18 @@ impl<'a> Terms<'a> {
         }
     }
 
+    async fn pause_if_short(&self) {
+        if self.last_began.is_some_and(|at| at.elapsed() < SHORT_TERM) {
+            pause().await;
+        }
+    }
+
     /// Waits until the candidate leads.
     async fn next(&mut self) -> Result<Arc<Leadership>, Error> {
         if let Some(hold) = self.resumed.take() {
             return Ok(Arc::new(Leadership { hold }));
         }
-        if self.last_began.is_some_and(|at| at.elapsed() < SHORT_TERM) {
-            pause().await;
-        }
+        self.pause_if_short().await;
         let (election, value) = (self.election, &self.value);
         let campaign = |session| election.campaign_in(&session, value).into_future();
         let leadership = loop {
@@ -204,10 +222,7 @@ impl Leadership {
             && is_caused_by_outage(error)
         {
             log(error);
-            return self
-                .confirm_or_resign()
-                .await
-                .map_or(Next::Campaign, Next::Resume);
+            return self.confirm_or_resign().await;
         }
         match self.hold.release().await {
             // The leadership was lost before the callback ended, but its signal had not arrived.
@@ -219,19 +234,20 @@ impl Leadership {
         }
     }
 
-    /// Pauses after an outage error. Returns the hold if a grace period has saved the term.
-    async fn confirm_or_resign(&self) -> Option<Hold> {
+    /// Keeps the term after an outage error if the session has a grace period.
+    async fn confirm_or_resign(&self) -> Next {
         if self.session().shared().grace.is_zero() {
             let _ = self.hold.release().await;
-            pause().await;
-            return None;
+            return Next::Pause;
         }
-        let hold = self.hold.regranted().await.ok()?;
+        let Ok(hold) = self.hold.regranted().await else {
+            return Next::Campaign;
+        };
         pause().await;
-        let resumed = hold.resumed().await.ok();
-        if resumed.is_none() {
-            let _ = hold.release().await;
+        if let Ok(resumed) = hold.resumed().await {
+            return Next::Resume(resumed);
         }
-        resumed
+        let _ = hold.release().await;
+        Next::Campaign
     }
 }

@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
-use baton_recipes::{Baton, Client, Delete, Error, Grant, LossReason, NewJob, Session};
+use baton_recipes::{
+    Baton, Client, Delete, Error, Grant, LossReason, NewJob, Session,
+};
 use futures_util::future::join_all;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use crate::support::{Server, is_unavailable, on_both, spawn_waiter};
 
@@ -167,6 +170,15 @@ on_both! {
         assert!(!error.is_transient());
         assert!(matches!(AppError::from(error), AppError::OutOfStock));
         assert_eq!(server.count("e/").await, 0);
+    }
+
+    async fn a_restarted_leader_that_fails_at_once_backs_off(server: Server) {
+        let (baton, began) = (handle(&server.client), Instant::now());
+        for _ in 0..3 {
+            let election = baton.election("e");
+            election.run("", async |_| anyhow::bail!("the database is down")).await.unwrap_err();
+        }
+        assert!(began.elapsed() >= 3 * Duration::from_millis(200));
     }
 
     async fn a_leader_campaigns_again_after_a_wrapped_outage_error(server: Server) {
