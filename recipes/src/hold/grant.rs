@@ -75,7 +75,8 @@ impl Holder for GrantInner {
     fn loss(&self) -> Option<LossReason> {
         let own = *self.signals.lost.borrow();
         own.or_else(|| self.deadlines.limit.loss())
-            .or_else(|| self.signals.period.loss())
+            // Final, so that work that has stopped for this loss does not appear to have finished.
+            .or_else(|| self.signals.period.expire())
     }
 
     fn lost(&self) -> Lost {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use baton_recipes::{
-    Baton, Client, Delete, Error, Grant, LossReason, NewJob, Session,
+    Baton, Client, Delete, Error, Grant, LossReason, NewJob, Session, SessionState,
 };
 use futures_util::future::join_all;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
@@ -179,6 +179,22 @@ on_both! {
             election.run("", async |_| anyhow::bail!("the database is down")).await.unwrap_err();
         }
         assert!(began.elapsed() >= 3 * Duration::from_millis(200));
+    }
+
+    async fn a_check_after_the_deadline_makes_the_loss_final(server: Server) {
+        let (baton, (done, state)) = (handle(&server.client), oneshot::channel());
+        std::thread::spawn(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+            runtime.unwrap().block_on(async {
+                let guard = baton.mutex("m").lock().await.unwrap();
+                while guard.is_held() {
+                    #[allow(clippy::disallowed_methods, reason = "blocks the keep-alive task")]
+                    std::thread::sleep(guard.remaining());
+                }
+                done.send(*guard.session().state().borrow()).unwrap();
+            });
+        });
+        assert_eq!(state.await.unwrap(), SessionState::Lost(LossReason::DeadlinePassed));
     }
 
     async fn a_leader_campaigns_again_after_a_wrapped_outage_error(server: Server) {
