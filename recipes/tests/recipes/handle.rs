@@ -197,6 +197,19 @@ on_both! {
         assert_eq!(state.await.unwrap(), SessionState::Lost(LossReason::DeadlinePassed));
     }
 
+    async fn a_worker_stops_without_its_handle(server: Server) {
+        let (queue, (stop, stopped)) = (handle(&server.client).queue("q").unwrap(), oneshot::channel::<()>());
+        let (handled, mut jobs) = unbounded_channel();
+        let worker = queue.worker().until(async { _ = stopped.await });
+        let worker = tokio::spawn(worker.work(async move |_| Ok(handled.send(())?)));
+        queue.push("first").await.unwrap();
+        jobs.recv().await.unwrap();
+        drop(stop);
+        worker.await.unwrap().unwrap();
+        queue.push("second").await.unwrap();
+        assert_eq!(queue.len().await.unwrap(), 1);
+    }
+
     async fn a_leader_campaigns_again_after_a_wrapped_outage_error(server: Server) {
         let wrapped = Err::<(), _>(outage_error()).context("saving").unwrap_err();
         let (_task, mut runs) = candidate(&handle(&server.client), vec![outage_error().into(), wrapped]);

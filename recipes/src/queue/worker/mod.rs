@@ -12,6 +12,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::{BoxFuture, Shared};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use tokio::sync::watch;
@@ -62,6 +63,7 @@ pub struct Worker {
     observer: Option<Observer>,
     middleware: Vec<Middleware>,
     stops_on_signal: bool,
+    until: Shared<BoxFuture<'static, ()>>,
 }
 
 /// Stops the handlers when it is dropped.
@@ -95,6 +97,7 @@ impl Queue {
             observer: None,
             middleware: Vec::new(),
             stops_on_signal: false,
+            until: pending().boxed().shared(),
         }
     }
 }
@@ -171,6 +174,13 @@ impl Worker {
     /// terminate it. After the first signal, every further worker with this option returns at once.
     pub fn until_signal(mut self) -> Self {
         self.stops_on_signal = true;
+        self
+    }
+
+    /// Makes [`work`](Self::work) shut down when `shutdown` resolves. The handle's other recipes
+    /// continue.
+    pub fn until(mut self, shutdown: impl Future<Output = ()> + Send + 'static) -> Self {
+        self.until = shutdown.boxed().shared();
         self
     }
 
@@ -281,6 +291,13 @@ impl Worker {
             ));
         }
         let handler = self.middleware.iter().cloned().rfold(handler, wrap);
+        let shutdown = async {
+            tokio::select! {
+                biased;
+                () = shutdown => {}
+                () = self.until.clone() => {}
+            }
+        };
         let (shutdown, cutoff) = (shutdown.shared(), cutoff.shared());
         let (binding, mut backoff) = (&self.queue.binding, Backoff::new());
         loop {
