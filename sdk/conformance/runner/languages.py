@@ -20,8 +20,6 @@ class Language:
     interrupts: bool = False
     #: The runtime reads the clock through the C library, where libfaketime intercepts it.
     libc_clock: bool = True
-    #: A leader's callback can end with an error, which the SDK then sees.
-    leader_errors: bool = True
 
 
 LANGUAGES = (
@@ -30,7 +28,7 @@ LANGUAGES = (
     Language("go", SDK / "go/driver/run", libc_clock=False),
     Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
     Language("java", SDK / "java/driver/run", interrupts=True),
-    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, leader_errors=False),
+    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True),
 )
 
 #: Holds a lock for as long as a connection lasts. The runner's tests use it to show that the scenarios detect an unsafe client.

@@ -1,37 +1,47 @@
-//! The session manager, which the driver gives up at `close` so that its connections end.
+//! The handle, which the driver gives up at `close` so that its connections end.
 
-use baton_client::Client;
-use baton_recipes::{Error, Session, SessionManager};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+use baton_recipes::{Baton, Error};
 use parking_lot::Mutex;
 
 use crate::protocol::Failure;
 
-pub struct Connection(Mutex<Option<SessionManager>>);
+pub struct Connection {
+    baton: Mutex<Option<Baton>>,
+    is_closing: AtomicBool,
+}
 
 impl Connection {
     pub fn from_environment() -> Result<Self, Error> {
-        Ok(Self(Mutex::new(Some(baton_recipes::connect()?))))
+        Ok(Self {
+            baton: Mutex::new(Some(baton_recipes::connect()?)),
+            is_closing: AtomicBool::new(false),
+        })
     }
 
-    pub fn sessions(&self) -> Result<SessionManager, Failure> {
-        self.0.lock().clone().ok_or_else(closed)
+    pub fn baton(&self) -> Result<Baton, Failure> {
+        match self.is_closing.load(Relaxed) {
+            true => Err(closed()),
+            false => self.baton_for_running_work(),
+        }
     }
 
-    pub fn client(&self) -> Result<Client, Failure> {
-        Ok(self.sessions()?.client().clone())
-    }
-
-    pub async fn session(&self) -> Result<Session, Failure> {
-        Ok(self.sessions()?.session().await?)
+    /// Like [`baton`](Self::baton), but succeeds until the shutdown has finished.
+    pub fn baton_for_running_work(&self) -> Result<Baton, Failure> {
+        self.baton.lock().clone().ok_or_else(closed)
     }
 
     /// Returns whether the shutdown has finished, which it has not inside running work.
     pub async fn close(&self) -> Result<bool, Error> {
-        let Some(sessions) = self.0.lock().take() else {
+        self.is_closing.store(true, Relaxed);
+        let Ok(baton) = self.baton_for_running_work() else {
             return Ok(true);
         };
-        sessions.shutdown().await?;
-        Ok(!sessions.current().is_some_and(|it| it.is_alive()))
+        baton.shutdown().await?;
+        let has_finished = !baton.current().is_some_and(|it| it.is_alive());
+        self.baton.lock().take_if(|_| has_finished);
+        Ok(has_finished)
     }
 }
 

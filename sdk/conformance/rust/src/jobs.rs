@@ -4,30 +4,24 @@ use std::fmt;
 use std::time::Duration;
 
 use baton_client::Put;
-use baton_recipes::{ActiveJob, Error, NewJob, OnDuplicate, Session, Verdict};
+use baton_recipes::{ActiveJob, Baton, Error, NewJob, OnDuplicate, Verdict, anyhow};
 use serde_json::{Value, json};
 
 use crate::protocol::{Ending, Outcome, Push, to_bytes};
 
 const POSTPONE_DELAY: Duration = Duration::from_millis(50);
 
-/// The error of a handler. Without a message, printing it fails.
-pub struct HandlerError(Option<String>);
+#[derive(Debug)]
+struct Unprintable;
 
-impl fmt::Display for HandlerError {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.write_str(self.0.as_ref().ok_or(fmt::Error)?)
-    }
-}
-
-impl From<Error> for HandlerError {
-    fn from(error: Error) -> Self {
-        Self(Some(error.to_string()))
+impl fmt::Display for Unprintable {
+    fn fmt(&self, _: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Err(fmt::Error)
     }
 }
 
 /// Returns the fields of the `done` event.
-pub async fn push(session: &Session, push: Push) -> Result<Value, Error> {
+pub async fn push(baton: &Baton, push: Push) -> Result<Value, Error> {
     let mut job = NewJob::new(to_bytes(&push.payload));
     if let Some(group) = push.group {
         job = job.group(group);
@@ -50,12 +44,12 @@ pub async fn push(session: &Session, push: Push) -> Result<Value, Error> {
     if push.replace {
         job = job.on_duplicate(OnDuplicate::Replace);
     }
-    let pushed = &session.queue(push.queue)?.push_all([job]).await?[0];
+    let pushed = &baton.queue(push.queue)?.push_all([job]).await?[0];
     Ok(json!({"job": pushed.id.to_string(), "existed": !pushed.is_new}))
 }
 
 /// Ends a handler as `finish` asks.
-pub fn conclude(job: &ActiveJob, ending: Ending) -> Result<Verdict, HandlerError> {
+pub fn conclude(job: &ActiveJob, ending: Ending) -> anyhow::Result<Verdict> {
     if ending.echo {
         job.set_output(job.json::<Value>()?.to_string())?;
     }
@@ -74,7 +68,9 @@ pub fn conclude(job: &ActiveJob, ending: Ending) -> Result<Verdict, HandlerError
         }),
         Outcome::Permanent => Ok(Verdict::Bury(message)),
         Outcome::Postpone => Ok(Verdict::Postpone(POSTPONE_DELAY)),
-        Outcome::Unprintable => Err(HandlerError(None)),
-        Outcome::Fail | Outcome::Rethrow | Outcome::Stop => Err(HandlerError(Some(message))),
+        Outcome::Unprintable => Err(anyhow::Error::msg(Unprintable)),
+        Outcome::Fail | Outcome::Rethrow | Outcome::Wrap | Outcome::Stop => {
+            Err(anyhow::Error::msg(message))
+        }
     }
 }

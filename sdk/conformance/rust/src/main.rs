@@ -7,20 +7,18 @@ mod protocol;
 mod work;
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use baton_client::Watch;
-use baton_recipes::{ActiveJob, Config, Error, LeaderEvent, Settled};
-use baton_recipes::{LossReason, Session, ShardConfig, ShardGroup, shard_of};
+use baton_recipes::{Baton, Error, Grant, LeaderEvent, LossReason, Settled};
+use baton_recipes::{Config, ShardConfig, anyhow, shard_of};
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::time::Instant;
 
 use connection::Connection;
 use guard::Guard;
@@ -84,7 +82,7 @@ impl Driver {
     /// Returns the fields of the command's `done` event.
     async fn execute(self: &Arc<Self>, id: u64, command: Command) -> Result<Value, Failure> {
         match command {
-            Command::Lock(lock) => self.lock(id, None, lock).await?,
+            Command::Lock(lock) => self.lock(id, self.connection.baton()?, lock).await?,
             Command::Acquire(acquire) => self.acquire(id, acquire).await?,
             Command::Resume { work } => {
                 let grant = self.works.get(work).resume().await?;
@@ -121,15 +119,19 @@ impl Driver {
                     return Err(Failure::new("Lost", "is_held() returned false"));
                 }
             }
-            Command::Put { work, key, value } => match self.works.get(work).held() {
-                Held::Lock(grant) => _ = grant.put(key, value).await?,
-                Held::Shard(shard) => _ = shard.put(key, value).await?,
-                Held::Job(_) => unreachable!("job handlers do not write"),
-            },
+            Command::Put { work, key, value } => {
+                let work = self.works.get(work);
+                let written = match work.held() {
+                    Held::Lock(grant) => grant.put(key, value).await,
+                    Held::Shard(shard) => shard.put(key, value).await,
+                    Held::Job(_) => unreachable!("job handlers do not write"),
+                };
+                work.record(written.map(drop).map_err(Failure::from))?;
+            }
             Command::Nest { work, run, fields } => {
                 let (reply, result) = oneshot::channel();
                 let outer = self.works.get(work);
-                let nested = self.clone().nested(id, outer.held(), run, fields);
+                let nested = self.clone().nested(id, run, fields);
                 let _ = outer
                     .instructions
                     .send(Instruction::Nest(Box::pin(async move {
@@ -138,11 +140,13 @@ impl Driver {
                 let result = result.await;
                 // A worker that was dropped with the outer block stops its handlers in the background.
                 self.works.ended(id).await;
-                result.map_err(|_| Failure::new("Lost", "the outer block has ended"))??;
+                outer.record(
+                    result.map_err(|_| Failure::new("Lost", "the outer block has ended"))?,
+                )?;
             }
-            Command::Lead { name, value } => self.lead(id, &name, &value).await?,
+            Command::Lead { name, value } => self.clone().lead(id, name, value).await?,
             Command::Config { prefix } => {
-                let client = self.connection.client()?;
+                let client = self.connection.baton()?.client().clone();
                 let mut config = Config::<BTreeMap<String, String>>::open(&client, prefix).await?;
                 let mut values = config.get();
                 loop {
@@ -153,7 +157,7 @@ impl Driver {
             Command::Observe { name } => self.observe(id, name).await?,
             Command::Watch { prefix, revision } => self.watch(id, prefix, revision).await?,
             Command::Push(push) => {
-                return Ok(jobs::push(&self.connection.session().await?, push).await?);
+                return Ok(jobs::push(&self.connection.baton()?, push).await?);
             }
             Command::Work {
                 queue,
@@ -170,7 +174,7 @@ impl Driver {
                 return Ok(json!({"shard": shard_of(key.as_bytes(), count).to_string()}));
             }
             Command::OwnerOf { group, key } => {
-                let group = ShardGroup::new(&self.connection.client()?, group)?;
+                let group = self.connection.baton()?.shard_group(group)?;
                 if let Some(owner) = group.owner_of(&key).await? {
                     return Ok(json!({
                         "shard": owner.shard,
@@ -222,64 +226,55 @@ impl Driver {
     fn nested(
         self: Arc<Self>,
         id: u64,
-        outer: Held,
         run: Option<String>,
         mut fields: Map<String, Value>,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         Box::pin(async move {
-            let session = match outer {
-                Held::Lock(grant) => grant.session().clone(),
-                Held::Shard(shard) => shard.session().clone(),
-                Held::Job(_) => self.connection.session().await?,
-            };
+            let baton = self.connection.baton_for_running_work()?;
             if let Some(op) = run {
                 fields.insert("op".to_owned(), op.into());
                 let command = serde_json::from_value(Value::Object(fields))
                     .map_err(|error| Failure::new("Other", error))?;
                 return match command {
-                    Command::Lock(lock) => self.lock(id, Some(session), lock).await,
+                    Command::Lock(lock) => self.lock(id, baton, lock).await,
                     command => self.execute(id, command).await.map(drop),
                 };
             }
             let name = fields["name"].as_str().unwrap_or_default().to_owned();
-            Ok(session.mutex(name).run(async |_| ()).await?)
+            Ok(baton.mutex(name).with(async |_| Ok(())).await?)
         })
     }
 
-    async fn lead(&self, id: u64, name: &str, value: &str) -> Result<(), Failure> {
-        let term = |leadership: Arc<baton_recipes::Leadership>| {
-            let work = self
-                .works
-                .start(id, Held::Lock(leadership.grant().clone()), None);
-            async {
-                match work.run(false).await.outcome {
-                    Outcome::Fail => ControlFlow::Break(Failure::new("Failed", "boom")),
-                    // `lead` never sees an error: the application decides whether to continue.
-                    _ => ControlFlow::Continue(()),
-                }
-            }
-        };
-        let candidate = |session: Session| async move {
-            session.election(name.to_owned()).lead(value, term).await
-        };
-        Err(self.connection.sessions()?.run(candidate).await?)
+    /// Runs a block or a leader callback.
+    async fn perform(&self, id: u64, grant: Grant, blind: bool) -> anyhow::Result<()> {
+        let work = self.works.start(id, Held::Lock(grant), None);
+        let handle = self.works.get(work.number);
+        handle.conclude(work.run(blind).await.outcome)
     }
 
-    async fn cancelled(&self, id: u64) {
+    async fn lead(self: Arc<Self>, id: u64, name: String, value: String) -> Result<(), Failure> {
+        let election = self.connection.baton()?.election(name);
+        let led = election.run(value, async move |leader| {
+            self.perform(id, leader.grant().clone(), false).await
+        });
+        Ok(led.await?)
+    }
+
+    fn cancelled(&self, id: u64) -> impl Future<Output = ()> + use<> {
         let mut cancellation = self.cancellations.lock()[&id].subscribe();
-        let _ = cancellation.wait_for(|cancelled| *cancelled).await;
+        async move { _ = cancellation.wait_for(|cancelled| *cancelled).await }
     }
 
     async fn acquire(&self, id: u64, acquire: Acquire) -> Result<(), Failure> {
-        let session = self.connection.session().await?;
+        let baton = self.connection.baton()?;
         let guard = if acquire.election {
-            let campaign = session.election(acquire.name).campaign(acquire.value);
+            let campaign = baton.election(acquire.name).campaign(acquire.value);
             Guard::Leader(match acquire.priority {
                 Some(priority) => campaign.priority(priority).await?,
                 None => campaign.await?,
             })
         } else {
-            Guard::Exclusive(session.mutex(acquire.name).lock().await?)
+            Guard::Exclusive(baton.mutex(acquire.name).lock().await?)
         };
         let work = self
             .works
@@ -290,71 +285,52 @@ impl Driver {
         Ok(())
     }
 
-    /// `outer` is the session of the work that the block is nested in.
-    async fn lock(&self, id: u64, outer: Option<Session>, lock: Lock) -> Result<(), Failure> {
-        let deadline = lock
-            .timeout_ms
-            .map(|ms| Instant::now() + Duration::from_millis(ms));
-        let session = async {
-            match (outer, deadline) {
-                (Some(session), _) => Ok(session),
-                (None, Some(deadline)) => {
-                    Ok(self.connection.sessions()?.session_by(deadline).await?)
-                }
-                (None, None) => self.connection.session().await,
-            }
-        };
-        // `run` is the block form, but it drops its body on a loss. Work that is slow to stop needs
-        // a guard.
-        let ending = if lock.blind || lock.nests {
-            let (session, has_started) = (session.await?, AtomicBool::new(false));
+    async fn lock(&self, id: u64, baton: Baton, lock: Lock) -> Result<(), Failure> {
+        let timeout = lock.timeout_ms.map(Duration::from_millis);
+        // `with` is the block form, but it drops its body on a loss. Work that is slow to stop
+        // needs a guard.
+        if lock.blind || lock.nests {
+            let has_started = AtomicBool::new(false);
             let body = |grant| {
                 has_started.store(true, Relaxed);
-                self.works
-                    .start(id, Held::Lock(grant), None)
-                    .run(lock.blind)
+                self.perform(id, grant, lock.blind)
             };
-            let deadline = deadline.or_else(|| lock.is_try.then(Instant::now));
+            let timeout = timeout.or(lock.is_try.then_some(Duration::ZERO));
             let result = match lock.shared {
                 true => {
-                    by(deadline, session.rw_lock(lock.name).read())
-                        .run(body)
+                    within(timeout, baton.rw_lock(&lock.name).read())
+                        .with(body)
                         .await
                 }
                 false => {
-                    by(deadline, session.mutex(lock.name).lock())
-                        .run(body)
+                    within(timeout, baton.mutex(&lock.name).lock())
+                        .with(body)
                         .await
                 }
             };
-            match result {
+            return match result {
                 // The library has one error for a waiter and a holder whose session was closed.
                 Err(Error::Lost(LossReason::Closed)) if !has_started.load(Relaxed) => {
-                    return Err(connection::closed());
+                    Err(connection::closed())
                 }
-                result => result?,
-            }
-        } else {
-            let guard = async {
-                match guard_of(session.await?, &lock, deadline).await {
-                    Err(Error::Lost(LossReason::Closed)) => Err(connection::closed()),
-                    guard => guard?.ok_or_else(|| Failure::new("Busy", "the lock is not free")),
-                }
+                result => Ok(result?),
             };
-            let guard = tokio::select! {
-                guard = guard => guard?,
-                () = self.cancelled(id) => return Err(Failure::new("Cancelled", "the future was dropped")),
-            };
-            let work = self
-                .works
-                .start(id, Held::Lock(guard.grant().clone()), Some(guard));
-            let guard = GuardOf(self.works.get(work.number));
-            let ending = work.run(false).await;
-            if let Some(guard) = guard.0.take_guard() {
-                guard.release().await?;
-            }
-            ending
+        }
+        let guard = tokio::select! {
+            guard = guard_of(baton, &lock, timeout) => match guard {
+                Err(Error::Lost(LossReason::Closed)) => return Err(connection::closed()),
+                guard => guard?.ok_or_else(|| Failure::new("Busy", "the lock is not free"))?,
+            },
+            () = self.cancelled(id) => return Err(Failure::new("Cancelled", "the future was dropped")),
         };
+        let work = self
+            .works
+            .start(id, Held::Lock(guard.grant().clone()), Some(guard));
+        let guard = GuardOf(self.works.get(work.number));
+        let ending = work.run(false).await;
+        if let Some(guard) = guard.0.take_guard() {
+            guard.release().await?;
+        }
         match ending.outcome {
             Outcome::Ok | Outcome::Stop => Ok(()),
             _ => Err(Failure::new("Failed", "boom")),
@@ -363,7 +339,7 @@ impl Driver {
 
     async fn watch(&self, id: u64, prefix: String, revision: i64) -> Result<(), Failure> {
         let failure = |error| Failure::new("Other", error);
-        let client = self.connection.client()?;
+        let client = self.connection.baton()?.client().clone();
         let watcher = client.watch(Watch::prefix(prefix).from(revision)).await;
         let mut watcher = watcher.map_err(failure)?;
         loop {
@@ -380,7 +356,7 @@ impl Driver {
     }
 
     async fn observe(&self, id: u64, name: String) -> Result<(), Failure> {
-        let mut events = self.connection.session().await?.election(name).observe();
+        let mut events = self.connection.baton()?.election(name).observe();
         while let Some(event) = events.next().await {
             let fields = match event? {
                 LeaderEvent::Elected(leader) | LeaderEvent::Updated(leader) => json!({
@@ -402,30 +378,28 @@ impl Driver {
         concurrency: usize,
         grace_ms: u64,
     ) -> Result<(), Failure> {
-        let works = self.works.clone();
-        let handler = move |job: ActiveJob| {
-            let work = works.start(id, Held::Job(job.clone()), None);
-            async move { jobs::conclude(&job, work.run(false).await) }
-        };
         let report = move |_: &baton_recipes::Job, settled: &Settled| match settled {
             Settled::Lost(reason) => emit(Some(id), "error", Failure::new("Lost", reason).fields()),
             Settled::Error(error) => emit(Some(id), "error", Failure::from(error.clone()).fields()),
             _ => {}
         };
-        let handler = &handler;
-        let worker = |session: Session| async move {
-            let mut names = queues.split(',');
-            let mut worker = session.queue(names.next().unwrap_or_default())?.worker();
-            for name in names {
-                worker = worker.add_queue(&session.queue(name)?, 1);
-            }
-            let worker = worker
-                .concurrency(concurrency)
-                .grace(Duration::from_millis(grace_ms));
-            let worker = worker.stop_timeout(STOP_TIMEOUT).on_settled(report);
-            worker.run(handler.clone(), self.cancelled(id)).await
-        };
-        Ok(self.connection.sessions()?.run(worker).await?)
+        let (baton, works) = (self.connection.baton()?, self.works.clone());
+        let mut names = queues.split(',');
+        let mut worker = baton.queue(names.next().unwrap_or_default())?.worker();
+        for name in names {
+            worker = worker.add_queue(&baton.queue(name)?, 1);
+        }
+        let worker = worker
+            .concurrency(concurrency)
+            .grace(Duration::from_millis(grace_ms))
+            .stop_timeout(STOP_TIMEOUT)
+            .on_settled(report)
+            .until(self.cancelled(id));
+        let worked = worker.work(async move |job| {
+            let work = works.start(id, Held::Job(job.clone()), None);
+            jobs::conclude(&job, work.run(false).await)
+        });
+        Ok(worked.await?)
     }
 
     async fn shards(
@@ -446,18 +420,18 @@ impl Driver {
                 }
             }
         };
-        let sessions = self.connection.sessions()?;
-        let worker = ShardGroup::new(sessions.client(), group)?
+        let baton = self.connection.baton()?;
+        let worker = baton
+            .shard_group(group)?
             .worker()
             .id(worker)
             .address(address)
             .create(ShardConfig::count(count))
-            .session(sessions.builder())
             .stop_timeout(STOP_TIMEOUT);
         let stop = async {
             tokio::select! {
                 () = self.cancelled(id) => {}
-                () = sessions.closed() => {}
+                () = baton.closed() => {}
             }
         };
         Ok(worker.run(handler, stop).await?)
@@ -473,27 +447,27 @@ impl Drop for GuardOf {
     }
 }
 
-fn by<G>(
-    deadline: Option<Instant>,
+fn within<G>(
+    timeout: Option<Duration>,
     request: baton_recipes::Acquire<G>,
 ) -> baton_recipes::Acquire<G> {
-    match deadline {
-        Some(deadline) => request.deadline(deadline),
+    match timeout {
+        Some(timeout) => request.timeout(timeout),
         None => request,
     }
 }
 
 /// Acquires a lock in the bare form. Returns `None` if a try finds it busy.
 async fn guard_of(
-    session: Session,
+    baton: Baton,
     lock: &Lock,
-    deadline: Option<Instant>,
+    timeout: Option<Duration>,
 ) -> Result<Option<Guard>, Error> {
-    let (mutex, rw_lock) = (session.mutex(&lock.name), session.rw_lock(&lock.name));
+    let (mutex, rw_lock) = (baton.mutex(&lock.name), baton.rw_lock(&lock.name));
     Ok(match (lock.shared, lock.is_try) {
-        (false, false) => Some(Guard::Exclusive(by(deadline, mutex.lock()).await?)),
+        (false, false) => Some(Guard::Exclusive(within(timeout, mutex.lock()).await?)),
         (false, true) => mutex.try_lock().await?.map(Guard::Exclusive),
-        (true, false) => Some(Guard::Shared(by(deadline, rw_lock.read()).await?)),
+        (true, false) => Some(Guard::Shared(within(timeout, rw_lock.read()).await?)),
         (true, true) => rw_lock.try_read().await?.map(Guard::Shared),
     })
 }

@@ -151,6 +151,7 @@ pub enum Outcome {
     Unprintable,
     Stop,
     Rethrow,
+    Wrap,
 }
 
 /// An error under the name that the SDKs have for it.
@@ -158,12 +159,18 @@ pub enum Outcome {
 pub struct Failure {
     pub name: &'static str,
     pub message: String,
+    /// The library's error, for `rethrow` and `wrap`.
+    pub cause: Option<Error>,
 }
 
 impl Failure {
     pub fn new(name: &'static str, message: impl ToString) -> Self {
         let message = message.to_string();
-        Self { name, message }
+        Self {
+            name,
+            message,
+            cause: None,
+        }
     }
 
     pub fn fields(&self) -> Value {
@@ -178,6 +185,7 @@ impl From<Error> for Failure {
             Error::TimedOut(_) => "Busy",
             Error::Deadlock { .. } => "Deadlock",
             Error::Lost(_) | Error::Stale { .. } | Error::Replaced { .. } => "Lost",
+            Error::Application(_) => "Failed",
             Error::Handoff { .. } => "Handoff",
             Error::Invalid(_) | Error::Client(Client::Invalid(_)) => "Invalid",
             Error::Client(Client::Unavailable { .. }) => "Unavailable",
@@ -189,7 +197,10 @@ impl From<Error> for Failure {
             }
             _ => "Other",
         };
-        Self::new(name, error)
+        Self {
+            cause: Some(error.clone()),
+            ..Self::new(name, error)
+        }
     }
 }
 

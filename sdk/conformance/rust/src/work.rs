@@ -3,14 +3,15 @@
 use std::future::pending;
 use std::sync::Arc;
 
-use baton_recipes::{ActiveJob, Grant, Shard};
+use baton_recipes::anyhow::{self, anyhow};
+use baton_recipes::{ActiveJob, Error, Grant, Shard};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::{mpsc, watch};
 
 use crate::guard::Guard;
-use crate::protocol::{Ending, Failure, emit, from_bytes};
+use crate::protocol::{Ending, Failure, Outcome, emit, from_bytes};
 
 /// The resource that a work item holds.
 #[derive(Clone)]
@@ -34,6 +35,8 @@ pub struct Handle {
     pub instructions: mpsc::UnboundedSender<Instruction>,
     /// The guard of an `acquire` or a lock block, until its release.
     guard: Mutex<Option<Guard>>,
+    /// The error of the last failed `put` or `nest`.
+    last_error: Mutex<Option<Error>>,
 }
 
 impl Handle {
@@ -43,6 +46,22 @@ impl Handle {
 
     pub fn take_guard(&self) -> Option<Guard> {
         self.guard.lock().take()
+    }
+
+    /// Keeps the error of a `put` or `nest` for a later `finish`.
+    pub fn record(&self, result: Result<(), Failure>) -> Result<(), Failure> {
+        result.inspect_err(|failure| self.last_error.lock().clone_from(&failure.cause))
+    }
+
+    /// Returns the result of a block or a leader callback that ends with `outcome`.
+    pub fn conclude(&self, outcome: Outcome) -> anyhow::Result<()> {
+        let last_error = self.last_error.lock().take().map(anyhow::Error::from);
+        match (outcome, last_error) {
+            (Outcome::Ok | Outcome::Stop, _) => Ok(()),
+            (Outcome::Rethrow, Some(error)) => Err(error),
+            (Outcome::Wrap, Some(error)) => Err(error.context("a child task has failed")),
+            _ => Err(anyhow!("boom")),
+        }
     }
 
     /// Resumes the guard, and returns its new grant.
@@ -74,6 +93,7 @@ impl Works {
             held: current,
             instructions: sender,
             guard: Mutex::new(guard),
+            last_error: Mutex::default(),
         })));
         let fields = match &held {
             Held::Lock(grant) => json!({"work": number, "token": grant.token().get().to_string()}),
@@ -193,7 +213,7 @@ impl Work {
 }
 
 impl Drop for Work {
-    /// `Mutex::run` and `Election::lead` stop work by dropping it.
+    /// `Mutex::with` and `Election::run` stop work by dropping it.
     fn drop(&mut self) {
         if self.is_running {
             emit(

@@ -81,7 +81,7 @@ class RecoveryRun:
         self._timeouts[client] = timeouts
         app.spawn(app.measure(client))
         elections = [_SHARED_ELECTION, *(f"election.{own}.{index}" for index in range(_OWN_ELECTIONS))]
-        raises = client.language.leader_errors and Avoid.ESCAPING_ERRORS not in app.settings.avoid
+        raises = Avoid.ESCAPING_ERRORS not in app.settings.avoid
         for name, loop in {**dict.fromkeys(elections, Role.lead), f"lock.{own}": Role.hold, f"queue.{own}": Role.handle}.items():
             routine = draw_routine(rng, is_job=loop is Role.handle, raises=raises)
             self._roles.append(Role(app, self._restore, client, timeouts, name, routine))
