@@ -13,6 +13,7 @@ import java.util.function.Supplier;
 final class Context {
     static final String JOB_OPTIONS = "job-options";
     static final String JOB_RELATIONS = "job-relations";
+    static final String JOB_PIPELINES = "job-pipelines";
 
     final Settings settings;
     final Threads threads;

@@ -192,8 +192,8 @@ public final class Job extends Grant {
     /**
      * Adds a follow-up: a job that is pushed atomically with the acknowledgement of this job, and thus exactly once.
      * Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, the attempt
-     * fails with that reason. A full queue is the exception: the worker keeps the job and waits for
-     * room. Does no IO.
+     * fails with that reason. A full queue accepts follow-ups, and the server then withholds the
+     * next jobs of this job's queue until there is room. Does no IO.
      *
      * <p>The follow-up passes through the client's push middleware, and inherits the headers traceparent, tracestate
      * and baggage unless it has its own.
@@ -206,12 +206,33 @@ public final class Job extends Grant {
         if (!terms.hasJobOptions()) {
             throw UnsupportedException.lacking(Context.JOB_OPTIONS, "thenPush");
         }
-        effects.addFollowUp(queue, job.encode(context, queue, headers()));
+        addFollowUps(queue, List.of(job));
     }
 
     /** Like {@link #thenPush(String, NewJob)}, with a text payload. */
     public void thenPush(String queue, String payload) {
         thenPush(queue, NewJob.of(payload));
+    }
+
+    /**
+     * Like {@link JobQueue#pushBatch}, as follow-ups. Returns the name of the batch's set. The
+     * limits of {@link #thenPush(String, NewJob)} apply, and a call that throws adds no follow-up.
+     */
+    public String thenPushBatch(String queue, List<NewJob> parts, List<NewJob> then) {
+        Objects.requireNonNull(queue, "queue");
+        if (!terms.hasJobPipelines()) {
+            throw UnsupportedException.lacking(Context.JOB_PIPELINES, "thenPushBatch");
+        }
+        JobBatch batch = JobBatch.of(parts, then);
+        addFollowUps(queue, batch.jobs());
+        return batch.set();
+    }
+
+    private void addFollowUps(String queue, List<NewJob> jobs) {
+        Map<String, String> parent = headers();
+        effects.addFollowUps(
+                queue,
+                jobs.stream().map(job -> job.encode(context, queue, parent)).toList());
     }
 
     static byte[] payload(Json job) {

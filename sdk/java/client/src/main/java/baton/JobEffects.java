@@ -35,17 +35,20 @@ final class JobEffects {
         output = Json.of("data", value.clone());
     }
 
-    synchronized void addFollowUp(String queue, Json job) {
+    /** Adds all of the jobs or none, because the handler may catch the error and succeed. */
+    synchronized void addFollowUps(String queue, List<Json> jobs) {
         checkOpen();
-        Json followUp = Json.of("queue", queue).with("job", job);
-        long total = followUpBytes + followUp.size();
-        if (followUps.size() == MAX_FOLLOW_UPS) {
+        List<Json> added = jobs.stream()
+                .map(job -> Json.of("queue", queue).with("job", job))
+                .toList();
+        long total = followUpBytes + added.stream().mapToLong(Json::size).sum();
+        if (followUps.size() + added.size() > MAX_FOLLOW_UPS) {
             throw new InvalidException("a job must have at most " + MAX_FOLLOW_UPS + " follow-ups; " + REMEDY);
         } else if (total > MAX_FOLLOW_UP_BYTES) {
             throw new InvalidException("the follow-ups would have " + total + " bytes, but must have at most "
                     + MAX_FOLLOW_UP_BYTES + "; use smaller payloads, or " + REMEDY);
         }
-        followUps.add(followUp);
+        followUps.addAll(added);
         followUpBytes = total;
     }
 
@@ -65,17 +68,18 @@ final class JobEffects {
     }
 
     synchronized boolean hasWrites() {
-        return !results.isEmpty() || !followUps.isEmpty();
+        return !results.isEmpty() || hasFollowUps();
     }
 
-    synchronized List<String> followUpQueues() {
-        return followUps.stream().map(followUp -> followUp.text("queue")).toList();
+    synchronized boolean hasFollowUps() {
+        return !followUps.isEmpty();
     }
 
     /** Adds the effects to an AcknowledgeJob request. A cluster without job-options retains no output. */
-    synchronized Json addTo(Json request, boolean hasJobOptions) {
+    synchronized Json addTo(Json request, JobPoller.Terms terms) {
         return request.with("results", List.copyOf(results.values()))
-                .with("output", hasJobOptions ? output : null)
-                .with("follow_ups", followUps.isEmpty() ? null : List.copyOf(followUps));
+                .with("output", terms.hasJobOptions() ? output : null)
+                .with("follow_ups", hasFollowUps() ? List.copyOf(followUps) : null)
+                .with("exceed_capacity", hasFollowUps() && terms.hasJobPipelines() ? true : null);
     }
 }

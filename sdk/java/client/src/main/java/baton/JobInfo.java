@@ -124,7 +124,7 @@ public final class JobInfo {
         return job.time("enqueued_ms");
     }
 
-    /** Returns when a delayed job becomes available, unless it waits for isolation. */
+    /** Returns when a delayed job becomes available, except for a waiting suspect or successor. */
     public Optional<Instant> dueAt() {
         return info.time("due_ms");
     }

@@ -26,8 +26,9 @@ final class JobLookup {
         }
     }
 
-    Stream<JobInfo> list(JobState state, String error) {
-        Json request = Json.of("queue", queue).with("state", nameOf(state));
+    /** {@code selection} names the queue, and has the fields of a {@link JobFilter}, if any. */
+    Stream<JobInfo> list(JobState state, String error, Json selection) {
+        Json request = selection.copy().with("state", nameOf(state));
         if (!error.isEmpty()) {
             context.require(Context.JOB_OPTIONS, "a filter by error");
             request.with("error", error);

@@ -4,20 +4,14 @@ import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.lang.System.Logger.Level;
 import java.time.Duration;
-import java.util.concurrent.TimeUnit;
 
 /** The calls that end an attempt. Each tells the server and then the application. */
 final class JobOutcome {
     /** The server stores less. This limit only keeps the request small. */
     private static final int MAX_TRACE_LENGTH = 16_000;
 
-    private static final long OWN_QUEUE_DELAY_MILLIS = 1000;
-
-    /**
-     * A worker may need the job's slot to drain a full queue of its own. It therefore waits only
-     * this long for room, and then postpones the job. Tests shorten the wait.
-     */
-    static volatile long ownQueueTimeout = Clock.millis(5000);
+    /** Keeps a job whose follow-ups were refused from running again in a tight loop. */
+    private static final long QUEUE_FULL_DELAY_MILLIS = 1000;
 
     private final Worker worker;
     private final Job job;
@@ -39,38 +33,26 @@ final class JobOutcome {
         } catch (BatonException e) {
             return refused(e, false);
         }
-        Json request = job.effects.addTo(job.claim(), job.terms.hasJobOptions());
-        BatonException error = send("/v1/queue/acknowledge", request);
-        return error instanceof QueueFullException ? waitForRoom(request, error) : acknowledged(error);
+        BatonException error = send("/v1/queue/acknowledge", job.effects.addTo(job.claim(), job.terms));
+        return error instanceof QueueFullException ? returnRefused(error) : acknowledged(error);
     }
 
-    /** Retries an acknowledgement while the queue of a follow-up is full. */
-    private Result waitForRoom(Json request, BatonException full) {
-        boolean isOwn = job.effects.followUpQueues().stream().anyMatch(worker.queues::contains);
-        long deadline = isOwn ? Clock.after(ownQueueTimeout) : Clock.NEVER;
-        report(new QueueFullException(job + " waits to push its follow-ups: " + full.getMessage(), full.reason()));
-        BatonException error = full;
-        for (int retries = 0; error instanceof QueueFullException; retries++) {
-            long pause = Transport.backoff(retries);
-            boolean isGraceOver = Threads.uninterruptibly(() -> worker.graceOver.await(pause, TimeUnit.NANOSECONDS));
-            // A lost session is about to expire, which would count the attempt.
-            if (isGraceOver || job.session.loss() != null || worker.task.isLost()) {
-                return giveBack();
-            } else if (Clock.until(deadline) <= 0) {
-                return postpone(OWN_QUEUE_DELAY_MILLIS);
-            }
-            error = send("/v1/queue/acknowledge", request);
-        }
-        return acknowledged(error);
+    /** Handles an older cluster's QUEUE_FULL. The handler has succeeded, so the job never fails. */
+    private Result returnRefused(BatonException full) {
+        String message = job + " will run again: its follow-ups were refused: " + full.getMessage();
+        BatonException refusal = report(new QueueFullException(message, full.reason()));
+        report(send("/v1/queue/return", job.claim().with("delay_ms", QUEUE_FULL_DELAY_MILLIS)));
+        LostException loss = ownLoss();
+        return loss == null ? new Result(Hook.Outcome.CANCELLED, refusal) : new Result(Hook.Outcome.LOST, loss);
     }
 
-    /** Handles the last response to an acknowledgement. {@code error} is null after a success. */
+    /** Handles the response to an acknowledgement. {@code error} is null after a success. */
     private Result acknowledged(BatonException error) {
         if (error == null) {
             return new Result(Hook.Outcome.OK, null);
         } else if (error instanceof InvalidException
                 && error.getMessage().contains("unknown field")
-                && !job.effects.followUpQueues().isEmpty()) {
+                && job.effects.hasFollowUps()) {
             // thenPush does no IO, so it cannot check the capability.
             String feature = "a follow-up with a tenant or a set";
             return refused(UnsupportedException.lacking(Context.JOB_RELATIONS, feature), true);

@@ -38,8 +38,15 @@ final class JobPoller {
      * @param policyAttempts limit of attempts in the policy, or 0
      * @param timeLimit in nanoseconds, or 0 for none
      * @param hasJobOptions whether the cluster has the capability job-options
+     * @param hasJobPipelines whether the cluster has the capability job-pipelines
      */
-    record Terms(String queue, int attempts, int policyAttempts, long timeLimit, boolean hasJobOptions) {}
+    record Terms(
+            String queue,
+            int attempts,
+            int policyAttempts,
+            long timeLimit,
+            boolean hasJobOptions,
+            boolean hasJobPipelines) {}
 
     JobPoller(Worker worker, Context context, Map<String, Route> routes, int attempts, long timeLimit) {
         this.worker = worker;
@@ -247,7 +254,8 @@ final class JobPoller {
                 attempts != 0 || stored != 0 ? attempts : DEFAULT_ATTEMPTS,
                 stored,
                 timeLimit != 0 ? timeLimit : Clock.millis(policy.number("time_limit_ms")),
-                response.flag("has_job_options"));
+                response.flag("has_job_options"),
+                response.flag("has_job_pipelines"));
     }
 
     /** Ends a poll whose outcome is unknown. Its claims would otherwise last as long as the session. */

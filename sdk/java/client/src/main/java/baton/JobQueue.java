@@ -14,8 +14,8 @@ import java.util.stream.Stream;
 
 /** A job queue with at-least-once delivery. A queue needs no prior creation. */
 public final class JobQueue {
-    /** Time for a purge, to which the server responds only after it has deleted every batch. */
-    private static final long PURGE_WAIT = Clock.millis(20_000);
+    /** A bulk call responds only after the last job, and a retry counts only its own changes. */
+    private static final long BULK_WAIT = Clock.millis(20_000);
 
     private final Context context;
     private final String name;
@@ -32,6 +32,15 @@ public final class JobQueue {
             return new Pushed(response.text("id"), response.flag("existed"));
         }
     }
+
+    /**
+     * The result of {@link #pushBatch}.
+     *
+     * @param set name of the batch's set, for {@link JobFilter#ofSet}
+     * @param parts the result for each part
+     * @param then the result for each waiting job
+     */
+    public record PushedBatch(String set, List<Pushed> parts, List<Pushed> then) {}
 
     /**
      * The number of jobs in each state.
@@ -63,8 +72,21 @@ public final class JobQueue {
      * @param policy the stored policy
      * @param paused whether delivery is paused
      * @param oldestAge how long the oldest available job has waited, if there is one
+     * @param heldBackBy a queue that this queue's follow-ups have overfilled, or "". Claims resume
+     *     when that queue has room.
      */
-    public record Info(Stats stats, long completed, QueuePolicy policy, boolean paused, Optional<Duration> oldestAge) {}
+    public record Info(
+            Stats stats,
+            long completed,
+            QueuePolicy policy,
+            boolean paused,
+            Optional<Duration> oldestAge,
+            String heldBackBy) {
+        /** Creates the info of a queue that is not held back. */
+        public Info(Stats stats, long completed, QueuePolicy policy, boolean paused, Optional<Duration> oldestAge) {
+            this(stats, completed, policy, paused, oldestAge, "");
+        }
+    }
 
     /**
      * The job counts of a tenant.
@@ -132,6 +154,25 @@ public final class JobQueue {
         return pushInOrder(encoded, null, () -> BulkPush.run(context.transport, name, encoded));
     }
 
+    /**
+     * Pushes {@code parts}, and the jobs in {@code then}, which start once no part is unfinished.
+     * There may be no parts. A dead part blocks the waiting jobs until it is revived or deleted.
+     *
+     * <p>A large batch takes several requests, as in {@link #pushMany}, and the waiting jobs go
+     * last. Give the jobs {@linkplain NewJob#key keys} to make the call safe to repeat: unfinished
+     * jobs are then not added twice.
+     *
+     * @throws InvalidException if {@code then} is empty, or a job has {@link NewJob#partOf} or
+     *     {@link NewJob#after}
+     * @throws PartlyPushedException if a request other than the first fails
+     */
+    public PushedBatch pushBatch(List<NewJob> parts, List<NewJob> then) {
+        JobBatch batch = JobBatch.of(parts, then);
+        List<Pushed> pushed = pushMany(batch.jobs());
+        return new PushedBatch(
+                batch.set(), pushed.subList(0, parts.size()), pushed.subList(parts.size(), pushed.size()));
+    }
+
     private Json encode(NewJob job) {
         return job.encode(context, name, Map.of());
     }
@@ -156,6 +197,9 @@ public final class JobQueue {
     }
 
     private void requireOptions(List<Json> jobs) {
+        if (jobs.stream().anyMatch(job -> job.has("allow_empty_set"))) {
+            context.require(Context.JOB_PIPELINES, "pushBatch");
+        }
         jobs.forEach(job -> requireFields(job, NewJob.GATED_FIELDS, "the job option "));
     }
 
@@ -201,12 +245,22 @@ public final class JobQueue {
 
     /** Returns the jobs in a state. The stream fetches pages as it is consumed, so it is not one snapshot. */
     public Stream<JobInfo> jobs(JobState state) {
-        return lookup.list(state, "");
+        return jobs(state, "");
     }
 
     /** Like {@link #jobs(JobState)}, for the jobs whose last error contains a text, ignoring case. */
     public Stream<JobInfo> jobs(JobState state, String error) {
-        return lookup.list(state, error);
+        return lookup.list(state, error, request());
+    }
+
+    /** Like {@link #jobs(JobState)}, for the jobs of a tenant or a set. */
+    public Stream<JobInfo> jobs(JobState state, JobFilter filter) {
+        return jobs(state, "", filter);
+    }
+
+    /** Like {@link #jobs(JobState, String)}, for the jobs of a tenant or a set. */
+    public Stream<JobInfo> jobs(JobState state, String error, JobFilter filter) {
+        return lookup.list(state, error, request(filter));
     }
 
     /**
@@ -246,7 +300,8 @@ public final class JobQueue {
                 stats.number("completed"),
                 new QueuePolicy(info.object("policy")),
                 info.flag("paused"),
-                info.duration("oldest_age_ms"));
+                info.duration("oldest_age_ms"),
+                info.text("held_back_by"));
     }
 
     /** Returns the ten tenants with the most available and claimed jobs, largest first. */
@@ -294,10 +349,22 @@ public final class JobQueue {
      * there were. Keeps the policy and the schedules. A call that fails may have deleted some jobs.
      */
     public long purge(JobState... states) {
-        Json request =
-                request().with("states", Stream.of(states).map(lookup::nameOf).toList());
-        Call call = new Call("/v1/queue/purge", request, Clock.after(context.settings.timeout + PURGE_WAIT));
-        return context.transport.run(call.write().longPoll(PURGE_WAIT)).number("purged");
+        return purge(request(), states);
+    }
+
+    /** Like {@link #purge(JobState...)}, for the jobs of a tenant or a set. */
+    public long purge(JobFilter filter, JobState... states) {
+        return purge(request(filter), states);
+    }
+
+    private long purge(Json request, JobState[] states) {
+        request.with("states", Stream.of(states).map(lookup::nameOf).toList());
+        return bulkWrite("/v1/queue/purge", request).number("purged");
+    }
+
+    private Json bulkWrite(String path, Json request) {
+        Call call = new Call(path, request, Clock.after(context.settings.timeout + BULK_WAIT));
+        return context.transport.run(call.write().longPoll(BULK_WAIT));
     }
 
     /** Deletes jobs in any state, and returns how many there were. The worker of a running job loses it. */
@@ -318,10 +385,19 @@ public final class JobQueue {
 
     /**
      * Requeues dead-lettered jobs with their attempts reset, and returns how many there were. A
-     * {@linkplain JobInfo#superseded superseded} job is requeued only if no other job is listed.
+     * {@linkplain JobInfo#superseded superseded} job is skipped, as is one whose key is in use.
      */
     public int revive(List<String> ids) {
-        return ids.isEmpty() ? 0 : revive(request().with("ids", ids));
+        return revive(ids, false);
+    }
+
+    /**
+     * Like {@link #revive(List)}, but with {@code force} also requeues superseded jobs. An older
+     * payload then runs after the newer one.
+     */
+    public int revive(List<String> ids, boolean force) {
+        // An older member rejects the field, even if it is false.
+        return ids.isEmpty() ? 0 : revive(request().with("ids", ids).with("force", force ? true : null));
     }
 
     /** Like {@link #revive(List)}, for the whole dead-letter queue. */
@@ -377,7 +453,7 @@ public final class JobQueue {
     }
 
     private int revive(Json request) {
-        return (int) context.transport.write("/v1/queue/revive", request).number("revived");
+        return (int) bulkWrite("/v1/queue/revive", request).number("revived");
     }
 
     private List<DeadJob> deadAfter(String id) {
@@ -395,5 +471,12 @@ public final class JobQueue {
 
     private Json request() {
         return Json.of("queue", name);
+    }
+
+    private Json request(JobFilter filter) {
+        Json request = filter.addTo(request());
+        // An older member ignores the filter, and would select the whole queue.
+        context.require(Context.JOB_PIPELINES, "a filter by tenant or set");
+        return request;
     }
 }

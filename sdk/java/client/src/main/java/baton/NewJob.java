@@ -20,7 +20,7 @@ public final class NewJob {
             "part_of", Context.JOB_RELATIONS,
             "after", Context.JOB_RELATIONS);
 
-    private final Json fields;
+    final Json fields;
     private final Map<String, String> headers;
 
     /** The effect of a push whose {@linkplain #key key} is in use. */
@@ -117,14 +117,19 @@ public final class NewJob {
         return withName("tenant", tenant);
     }
 
-    /** Adds the job to the set with this name, in the job's queue. */
+    /** Adds the job to the set with this name, in the job's queue. A batch creates a set. */
     public NewJob partOf(String set) {
         return withName("part_of", set);
     }
 
-    /** Blocks the job until the set has no unfinished part. Finish pushing the parts first. */
+    /** Blocks the job until the set has no unfinished part. Prefer {@link JobQueue#pushBatch}. */
     public NewJob after(String set) {
         return withName("after", set);
+    }
+
+    /** Like {@link #after}, but the set may be empty, because a batch has all of its parts. */
+    NewJob afterBatch(String set) {
+        return after(set).with("allow_empty_set", true);
     }
 
     /** Omits an empty name, so that it needs no capability. */

@@ -2,7 +2,10 @@ package baton;
 
 import java.util.List;
 
-/** {@link JobQueue#pushMany} failed after it had pushed some jobs. The cause is the error of the part that failed. */
+/**
+ * {@link JobQueue#pushMany} or {@link JobQueue#pushBatch} failed after it had pushed some jobs. The
+ * cause is the error of the request that failed.
+ */
 public final class PartlyPushedException extends BatonException {
     private static final long serialVersionUID = 1L;
 

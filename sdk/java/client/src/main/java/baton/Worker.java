@@ -11,7 +11,6 @@ import java.util.Objects;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Future;
@@ -35,11 +34,9 @@ public final class Worker implements AutoCloseable {
 
     final Task task;
     final int concurrency;
-    final Set<String> queues;
     final Deliveries deliveries;
     final Outbox outbox;
     final CompletableFuture<Void> stopping = new CompletableFuture<>();
-    final CountDownLatch graceOver = new CountDownLatch(1);
 
     private final Context context;
     private final String description;
@@ -200,7 +197,6 @@ public final class Worker implements AutoCloseable {
         description = "a worker of the queues "
                 + routes.keySet().stream().limit(MAX_NAMED_QUEUES).toList();
         concurrency = options.concurrency;
-        queues = routes.keySet();
         boolean hooked = options.stopOnSignals;
         grace = Objects.requireNonNullElse(options.grace, hooked ? SIGNAL_GRACE : DEFAULT_GRACE);
         onError = options.onError;
@@ -367,7 +363,6 @@ public final class Worker implements AutoCloseable {
             running.forEach(attempt -> attempt.job.dismiss(Attempt.STOPPING));
         }
         deliveries.limit();
-        graceOver.countDown();
         context.threads.schedule(GIVE_UP_TIMEOUT.toNanos(), () -> givenUp.complete(null));
     }
 

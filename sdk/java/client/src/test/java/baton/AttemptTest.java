@@ -96,64 +96,55 @@ class AttemptTest {
         return serverOf(request -> request.path().endsWith("/acknowledge") ? refusal : OK, JOB);
     }
 
-    /** Skips the acknowledgements, and returns the body of the next call, which must be to path. */
+    /** Expects one acknowledgement and then a call to {@code path}, whose body it returns. */
     private Json expectFallback(MockServer server, String path) throws InterruptedException {
-        String event;
-        do {
-            event = events.take();
-        } while (event.equals("/v1/queue/acknowledge a"));
-        assertEquals(path + " a", event);
+        expect("/v1/queue/acknowledge a", path + " a");
         return server.requestsTo(path).get(0).body();
     }
 
     @Test
-    void aFullQueueIsReportedOnceAndRetriedUntilTheClaimEnds() throws Exception {
-        Queue<String> reasons = new ArrayDeque<>(List.of("QUEUE_FULL", "QUEUE_FULL", "NOT_HELD"));
+    void aFullQueueOfAnOlderClusterReturnsTheJobWithADelay() throws Exception {
+        try (MockServer server = refusing(error("QUEUE_FULL"));
+                Client client = clientOf(server).build()) {
+            client.queue("q").work(1, job -> job.thenPush("full", "x"));
+            assertEquals(1000, expectFallback(server, "/v1/queue/return").number("delay_ms"));
+        }
+    }
+
+    @Test
+    void aFullQueueIsReportedAndFailsNoJobEvenIfTheReturnIsRefused() throws Exception {
+        Queue<String> reasons = new ArrayDeque<>(List.of("QUEUE_FULL", "QUOTA_EXCEEDED"));
         BlockingQueue<Throwable> errors = new LinkedBlockingQueue<>();
         try (MockServer server = serverOf(request -> reasons.isEmpty() ? OK : error(reasons.poll()), JOB);
                 Client client = clientOf(server).build()) {
-            client.queue("q").worker().onError(errors::add).start(job -> job.thenPush("full", "x"));
+            Worker worker = client.queue("q").worker().onError(errors::add).start(job -> job.thenPush("full", "x"));
             assertEquals(QueueFullException.class, errors.take().getClass());
-            assertEquals(LostException.class, errors.take().getClass());
-        }
-    }
-
-    @Test
-    void aStopReturnsAJobThatWaitsForRoom() throws Exception {
-        try (MockServer server = refusing(error("QUEUE_FULL"));
-                Client client = clientOf(server).build()) {
-            Worker worker = client.queue("q").worker().grace(Duration.ZERO).start(job -> job.thenPush("full", "x"));
-            expect("/v1/queue/acknowledge a");
+            assertEquals(QuotaExceededException.class, errors.take().getClass());
             worker.close();
-            assertFalse(expectFallback(server, "/v1/queue/return").has("delay_ms"));
+            assertEquals(List.of(), server.requestsTo("/v1/queue/fail"));
         }
     }
 
     @Test
-    void aLostSessionReturnsAJobThatWaitsForRoom() throws Exception {
-        CompletableFuture<Job> claimed = new CompletableFuture<>();
-        try (MockServer server = refusing(error("QUEUE_FULL"));
+    void anOlderClusterIsNotAskedToExceedTheCapacity() throws Exception {
+        try (MockServer server = serverOf(request -> OK, JOB);
                 Client client = clientOf(server).build()) {
-            client.queue("q").work(1, job -> {
-                job.thenPush("full", "x");
-                claimed.complete(job);
-            });
+            client.queue("q").work(1, job -> job.thenPush("next", "x"));
             expect("/v1/queue/acknowledge a");
-            loseSession(claimed.get());
-            expectFallback(server, "/v1/queue/return");
+            assertFalse(server.requestsTo("/v1/queue/acknowledge").get(0).body().has("exceed_capacity"));
         }
     }
 
     @Test
-    void aWorkerThatServesTheFullQueuePostponesTheJob() throws Exception {
-        long timeout = JobOutcome.ownQueueTimeout;
-        JobOutcome.ownQueueTimeout = 0;
-        try (MockServer server = refusing(error("QUEUE_FULL"));
+    void aBatchOfFollowUpsNeedsItsCapability() throws Exception {
+        CompletableFuture<Throwable> error = new CompletableFuture<>();
+        try (MockServer server = serverOf(request -> OK, JOB);
                 Client client = clientOf(server).build()) {
-            client.queue("q").work(1, job -> job.thenPush("q", "x"));
-            assertEquals(1000, expectFallback(server, "/v1/queue/return").number("delay_ms"));
-        } finally {
-            JobOutcome.ownQueueTimeout = timeout;
+            client.queue("q")
+                    .worker()
+                    .onError(error::complete)
+                    .start(job -> job.thenPushBatch("q", List.of(), List.of(NewJob.of("x"))));
+            assertEquals(UnsupportedException.class, error.get().getClass());
         }
     }
 

@@ -11,6 +11,7 @@ import baton.BusyException;
 import baton.Client;
 import baton.InvalidException;
 import baton.JobDeadException;
+import baton.JobFilter;
 import baton.JobInfo;
 import baton.JobPostponedException;
 import baton.JobQueue;
@@ -18,6 +19,7 @@ import baton.JobState;
 import baton.NewJob;
 import baton.NotFoundException;
 import baton.QueuePolicy;
+import baton.Worker;
 import baton.junit.BatonExtension;
 import java.io.IOException;
 import java.time.Duration;
@@ -223,19 +225,51 @@ class JobFeaturesTest {
     }
 
     @Test
-    void aJobWaitsForRoomWithoutHoldingUpOthers(Client client) throws Exception {
-        JobQueue full = client.queue("full");
-        full.setPolicy(new QueuePolicy().capacity(1));
-        String filler = full.push("x").id();
-        JobQueue queue = retaining(client, "overflowing");
-        String id = queue.push("full").id();
-        BlockingQueue<Throwable> errors = new LinkedBlockingQueue<>();
-        queue.worker().attempts(1).concurrency(2).onError(errors::add).start(job -> job.thenPush(job.text(), "y"));
-        errors.take();
-        queue.await(queue.push("roomy").id(), LONG);
-        full.cancel(List.of(filler));
-        queue.await(id, LONG);
-        assertEquals(1, full.stats().available());
+    void onlyAForcedReviveRequeuesASupersededJob(Client client) {
+        JobQueue queue = client.queue("forced");
+        String id = queue.push(NewJob.of("old").key("k").attempts(1)).id();
+        Worker worker = queue.work(1, job -> {
+            throw new IOException();
+        });
+        assertThrows(JobDeadException.class, () -> queue.await(id, LONG));
+        worker.close();
+        // The newer job must be gone, because a key in use blocks even a forced revive.
+        queue.cancel(List.of(queue.push(NewJob.of("new").key("k")).id()));
+        assertEquals(List.of(0, 1), List.of(queue.revive(List.of(id)), queue.revive(List.of(id), true)));
+    }
+
+    @Test
+    void aPurgeOfATenantSparesTheOthers(Client client) {
+        JobQueue queue = client.queue("filtered");
+        queue.pushMany(List.of(NewJob.of("x").tenant("a"), NewJob.of("x").tenant("b")));
+        queue.purge(JobFilter.ofTenant("a"));
+        assertEquals(
+                List.of("b"),
+                queue.jobs(JobState.AVAILABLE).map(JobInfo::tenant).toList());
+    }
+
+    /** Runs a job whose follow-up goes to the full queue {@code target}, and returns its queue. */
+    private static JobQueue overfill(Client client, String target) throws InterruptedException {
+        client.queue(target).setPolicy(new QueuePolicy().capacity(1));
+        client.queue(target).push("x");
+        JobQueue source = retaining(client, target + "-source");
+        source.work(1, job -> job.thenPush(target, "y"));
+        source.await(source.push("x").id(), LONG);
+        return source;
+    }
+
+    @Test
+    void aFollowUpExceedsTheCapacity(Client client) throws Exception {
+        overfill(client, "full");
+        assertEquals(2, client.queue("full").stats().available());
+    }
+
+    @Test
+    void infoNamesTheOverfilledQueueUntilItHasRoom(Client client) throws Exception {
+        JobQueue source = overfill(client, "overfilled");
+        await(() -> source.info().heldBackBy().equals("overfilled"));
+        client.queue("overfilled").purge();
+        await(() -> source.info().heldBackBy().isEmpty());
     }
 
     @Test
