@@ -2,72 +2,68 @@ package baton_test
 
 import (
 	"context"
+	"net/http"
 	"testing"
 	"time"
 
 	"baton.example/baton"
 )
 
-// blockedJob is a job with one attempt, whose follow-ups a full queue has just refused.
-type blockedJob struct {
-	*testWorker[string]
-	id     string
-	full   *baton.Queue
-	proxy  *proxy
-	client *baton.Client
-}
-
-func blockJob(ctx context.Context, t *testing.T, q queueFixture, target string) blockedJob {
-	b := blockedJob{full: q.server.Client.Queue(target), proxy: newProxy(t, q.server)}
-	b.id = must(q.Push(ctx, "job", baton.JobAttempts(1)))(t).ID
-	must(b.full.Push(ctx, "filler", baton.Delay(time.Hour)))(t)
-	must(b.full.SetPolicy(ctx, baton.QueuePolicy{Capacity: 2}))(t)
-	b.client = b.proxy.client(t, baton.Options{})
-	b.testWorker = startWorker[string](ctx, t, b.client.Queue(q.name), baton.Concurrency(2), baton.Grace(0))
-	a := receive(t, b.attempts)
-	// A single follow-up would take the place of the job in its own queue.
-	for range 2 {
-		ok(t, a.ThenPush(ctx, target, "next"))
-	}
+// overfill runs a job that has one attempt, and a follow-up for a full queue.
+func overfill(
+	ctx context.Context, t *testing.T, q queueFixture, c *baton.Client,
+) (w *testWorker[string], full *baton.Queue) {
+	full = q.server.Client.Queue(q.name + "-full")
+	must(full.SetPolicy(ctx, baton.QueuePolicy{Capacity: 1}))(t)
+	must(full.Push(ctx, "filler", baton.Delay(time.Hour)))(t)
+	must(q.Push(ctx, "job", baton.JobAttempts(1)))(t)
+	w = startWorker[string](ctx, t, c.Queue(q.name))
+	a := receive(t, w.attempts)
+	ok(t, a.ThenPush(ctx, q.name+"-full", "next"))
 	a.result <- nil
-	is(t, receive(t, b.errors), baton.ErrQueueFull)
-	return b
+	return w, full
 }
 
 func TestBackpressure(t *testing.T) {
 	run := queueTests(t)
-	run("a job waits for room and is reported once", func(ctx context.Context, t *testing.T, q queueFixture) {
-		b := blockJob(ctx, t, q, q.name+"-full")
-		eventually(t, "the worker has retried", func() bool { return b.proxy.count("/v1/queue/acknowledge") >= 3 })
-		must(b.full.Purge(ctx, baton.JobDelayed))(t)
-		awaitStats(ctx, t, b.full, baton.QueueStats{Available: 2})
-		equal(t, len(b.errors), 0)
+	run("a follow-up exceeds the capacity", func(ctx context.Context, t *testing.T, q queueFixture) {
+		_, full := overfill(ctx, t, q, q.server.Client)
+		awaitStats(ctx, t, full, baton.QueueStats{Available: 1, Delayed: 1})
 	})
-	run("other acknowledgements do not wait", func(ctx context.Context, t *testing.T, q queueFixture) {
-		b := blockJob(ctx, t, q, q.name+"-full")
-		must(q.Push(ctx, "other"))(t)
-		receive(t, b.attempts).result <- nil
-		awaitStats(ctx, t, q.Queue, baton.QueueStats{Claimed: 1, IdleWorkers: 1})
+	run("Info names the overfilled queue", func(ctx context.Context, t *testing.T, q queueFixture) {
+		overfill(ctx, t, q, q.server.Client)
+		eventually(t, "the queue is held back", func() bool {
+			return must(q.Info(ctx))(t).HeldBackBy == q.name+"-full"
+		})
 	})
-	run("a cancellation ends the wait", func(ctx context.Context, t *testing.T, q queueFixture) {
-		b := blockJob(ctx, t, q, q.name+"-full")
-		must(q.Cancel(ctx, b.id))(t)
-		is(t, receive(t, b.errors), baton.ErrLost)
+}
+
+func TestBackpressureOfAnOlderCluster(t *testing.T) {
+	run := queueTests(t)
+	run("a refused job is returned with a delay", func(ctx context.Context, t *testing.T, q queueFixture) {
+		p, delayed := proxyWithout(t, q.server, "job-pipelines"), make(chan bool, 1)
+		p.once("/v1/queue/return", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			delayed <- bodyContains(r, `"delay_ms":1000,`)
+			pass(w, r, forward)
+		})
+		overfill(ctx, t, q, p.client(t, baton.Options{}))
+		equal(t, receive(t, delayed), true)
 	})
-	run("a stop returns the job without using an attempt", func(ctx context.Context, t *testing.T, q queueFixture) {
-		b := blockJob(ctx, t, q, q.name+"-full")
-		ok(t, q.Pause(ctx))
-		b.stop()
-		ok(t, receive(t, b.stopped))
-		job := must(q.Job(ctx, b.id))(t)
-		equal(t, []any{job.State, job.Attempt}, []any{baton.JobAvailable, 0})
+	run("a refused job keeps its only attempt", func(ctx context.Context, t *testing.T, q queueFixture) {
+		w, _ := overfill(ctx, t, q, proxyWithout(t, q.server, "job-pipelines").client(t, baton.Options{}))
+		is(t, receive(t, w.errors), baton.ErrQueueFull)
+		equal(t, receive(t, w.attempts).Attempt, 1)
 	})
-	run("a lost session returns the job", func(ctx context.Context, t *testing.T, q queueFixture) {
-		b := blockJob(ctx, t, q, q.name+"-full")
-		ok(t, b.client.LoseSession(ctx))
-		equal(t, receive(t, b.attempts).Attempt, 1)
-	})
-	run("a worker that serves the full queue postpones the job", func(ctx context.Context, t *testing.T, q queueFixture) {
-		equal(t, receive(t, blockJob(ctx, t, q, q.name).attempts).Attempt, 1)
+	run("a refused return does not fail the job", func(ctx context.Context, t *testing.T, q queueFixture) {
+		p := proxyWithout(t, q.server, "job-pipelines")
+		p.set("/v1/queue/return", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+			respond(http.StatusBadRequest, `{"code": 3, "message": "no", "reason": "INVALID_ARGUMENT"}`)(w, r)
+		})
+		w, _ := overfill(ctx, t, q, p.client(t, baton.Options{}))
+		is(t, receive(t, w.errors), baton.ErrQueueFull)
+		is(t, receive(t, w.errors), baton.ErrInvalid)
+		w.stop()
+		ok(t, receive(t, w.stopped))
+		equal(t, p.count("/v1/queue/fail"), 0)
 	})
 }

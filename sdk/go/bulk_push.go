@@ -17,7 +17,8 @@ const (
 	partJobsMax  = 10_000
 )
 
-// PartlyPushedError means that [Queue.PushMany] failed after it had pushed some of its jobs.
+// PartlyPushedError means that [Queue.PushMany] or [Queue.PushBatch] failed after it had pushed
+// some of its jobs.
 type PartlyPushedError struct {
 	// Pushed has the results of the first jobs, which were pushed.
 	Pushed []Pushed
@@ -45,12 +46,28 @@ func (e *PartlyPushedError) Unwrap() error { return e.cause }
 // request enqueues nothing if one of its jobs is invalid or the queue is too full. If a part other than the first fails, PushMany
 // returns the results so far and a [*PartlyPushedError].
 func (q *Queue) PushMany(ctx context.Context, jobs []NewJob) (pushed []Pushed, err error) {
-	bodies, encoded := make([]object, len(jobs)), make([]json.RawMessage, len(jobs))
+	bodies, err := q.c.encodeJobs(ctx, q.name, jobs)
+	if err != nil {
+		return nil, err
+	}
+	return q.pushMany(ctx, bodies)
+}
+
+func (c *Client) encodeJobs(ctx context.Context, queue string, jobs []NewJob) ([]object, error) {
+	bodies := make([]object, len(jobs))
 	for i, job := range jobs {
-		if bodies[i], err = q.c.encodeJob(ctx, q.name, job); err == nil {
-			encoded[i], err = encode(bodies[i])
+		var err error
+		if bodies[i], err = c.encodeJob(ctx, queue, job); err != nil {
+			return nil, err
 		}
-		if err != nil {
+	}
+	return bodies, nil
+}
+
+func (q *Queue) pushMany(ctx context.Context, bodies []object) (pushed []Pushed, err error) {
+	encoded := make([]json.RawMessage, len(bodies))
+	for i, body := range bodies {
+		if encoded[i], err = encode(body); err != nil {
 			return nil, err
 		}
 	}

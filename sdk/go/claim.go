@@ -38,8 +38,8 @@ type claimTerms struct {
 	serverEnforces bool
 	// ownAttempts is the value of [JobAttempts], or 0.
 	ownAttempts int
-	// hasJobOptions comes from the poll's response, so that reporting an outcome needs no further call.
-	hasJobOptions bool
+	// The capabilities come from the poll's response, so that an outcome needs no further call.
+	hasJobOptions, hasJobPipelines bool
 }
 
 // claim is a session's ownership of a job.
@@ -170,6 +170,9 @@ func (c *claim) acknowledgement() (body object, writes bool) {
 	}
 	if len(c.followUps.jobs) > 0 {
 		body["follow_ups"] = c.followUps.jobs
+		if c.hasJobPipelines {
+			body["exceed_capacity"] = true
+		}
 	}
 	return body, len(results)+len(c.followUps.jobs) > 0
 }

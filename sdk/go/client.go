@@ -240,6 +240,7 @@ func (c *Client) Capabilities(ctx context.Context) (Capabilities, error) {
 const (
 	capabilityJobOptions   = "job-options"
 	capabilityJobRelations = "job-relations"
+	capabilityJobPipelines = "job-pipelines"
 )
 
 // require fails unless the cluster has the capability, which feature needs.

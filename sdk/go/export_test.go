@@ -2,8 +2,6 @@ package baton
 
 import "context"
 
-func init() { ownQueueTimeout = 0 }
-
 // FailBack attempts a failback without its delay.
 func (c *Client) FailBack() bool { return c.t.failBack() }
 

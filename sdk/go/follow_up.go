@@ -22,7 +22,8 @@ type followUps struct {
 
 // ThenPush adds a follow-up: a job that is pushed atomically with the acknowledgement of this job, and thus exactly once.
 // Nothing is pushed if the attempt fails or the claim is lost. If the server refuses a follow-up, the attempt fails
-// with that reason. A full queue is the exception: the worker keeps the job and waits for room.
+// with that reason. A full queue accepts follow-ups, and the server then withholds the next jobs of
+// this job's queue until there is room.
 //
 // An empty queue name means the job's own queue. The other arguments are as for [Queue.Push], and the worker's client applies
 // its push middleware. The follow-up inherits the headers traceparent, tracestate and baggage unless it has its own.
@@ -42,14 +43,22 @@ func (j *Job[T]) ThenPush(ctx context.Context, queue string, payload any, option
 	if err != nil {
 		return err
 	}
-	// The caller may reuse its buffer before the acknowledgement.
-	job["data"] = bytes.Clone(job["data"].([]byte))
-	inheritTrace(headersOf(job), j.Headers())
-	followUp := object{"queue": queue, "job": job}
-	if err := checkText("follow-up", followUp); err != nil {
-		return err
+	return c.addFollowUps(queue, j.Headers(), job)
+}
+
+// addFollowUps adds all of the jobs or none, because the handler may ignore the error and succeed.
+func (c *claim) addFollowUps(queue string, parentHeaders map[string]string, jobs ...object) error {
+	added := make([]object, len(jobs))
+	for i, job := range jobs {
+		// The caller may reuse its buffer before the acknowledgement.
+		job["data"] = bytes.Clone(job["data"].([]byte))
+		inheritTrace(headersOf(job), parentHeaders)
+		added[i] = object{"queue": queue, "job": job}
+		if err := checkText("follow-up", added[i]); err != nil {
+			return err
+		}
 	}
-	return c.amend(func() error { return c.followUps.add(followUp) })
+	return c.amend(func() error { return c.followUps.add(added) })
 }
 
 // inheritTrace copies the W3C headers that a follow-up lacks from its parent.
@@ -66,16 +75,19 @@ func inheritTrace(headers, parent map[string]string) {
 	}
 }
 
-func (f *followUps) add(followUp object) error {
+func (f *followUps) add(added []object) error {
 	const remedy = "push one follow-up whose handler pushes the rest"
-	total := f.bytes + followUpOverhead + contentSize(followUp)
+	total := f.bytes
+	for _, followUp := range added {
+		total += followUpOverhead + contentSize(followUp)
+	}
 	switch {
-	case len(f.jobs) == followUpsMax:
+	case len(f.jobs)+len(added) > followUpsMax:
 		return newError(ErrInvalid, "a job must have at most %d follow-ups; %s", followUpsMax, remedy)
 	case total > followUpBytesMax:
 		return newError(ErrInvalid, "the follow-ups would have %d bytes, but must have at most %d; use smaller payloads, or %s", total, followUpBytesMax, remedy)
 	}
-	f.jobs, f.bytes = append(f.jobs, followUp), total
+	f.jobs, f.bytes = append(f.jobs, added...), total
 	return nil
 }
 

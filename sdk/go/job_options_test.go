@@ -32,15 +32,21 @@ type queueFixture struct {
 
 // withoutJobOptions returns a client to which the server reports that it lacks the capability.
 func withoutJobOptions(t *testing.T, s *batontest.Server) *baton.Client {
-	p := newProxy(t, s)
+	return proxyWithout(t, s, "job-options").client(t, baton.Options{})
+}
+
+// proxyWithout returns a proxy that hides a capability, as in a cluster with older members.
+func proxyWithout(t *testing.T, s *batontest.Server, capability string) *proxy {
+	p, flag := newProxy(t, s), "has_"+strings.ReplaceAll(capability, "-", "_")
+	replacer := strings.NewReplacer(capability, "other", flag, "other")
 	hide := func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		response := httptest.NewRecorder()
 		forward.ServeHTTP(response, r)
-		respond(response.Code, strings.NewReplacer("job-options", "other", "has_job_options", "other").Replace(response.Body.String()))(w, r)
+		respond(response.Code, replacer.Replace(response.Body.String()))(w, r)
 	}
 	p.set("/v1/capabilities", hide)
 	p.set("/v1/queue/next", hide)
-	return p.client(t, baton.Options{})
+	return p
 }
 
 func TestJobOptions(t *testing.T) {

@@ -40,6 +40,16 @@ func TestJobRelations(t *testing.T) {
 		must(q.Push(ctx, "new", baton.JobKey("k")))(t)
 		equal(t, must(q.Job(ctx, id))(t).Superseded, true)
 	})
+	run("only force revives a superseded job", func(ctx context.Context, t *testing.T, q queueFixture) {
+		id := must(q.Push(ctx, "old", baton.JobKey("k")))(t).ID
+		w := startWorker[string](ctx, t, q.Queue)
+		receive(t, w.attempts).result <- baton.Permanent(nil)
+		is(t, q.Wait(ctx, id, nil), baton.ErrJobDead)
+		must(q.Push(ctx, "new", baton.JobKey("k")))(t)
+		receive(t, w.attempts).result <- nil
+		awaitStats(ctx, t, q.Queue, baton.QueueStats{Dead: 1, IdleWorkers: 1})
+		equal(t, []int{must(q.Revive(ctx, id))(t), must(q.ForceRevive(ctx, id))(t)}, []int{0, 1})
+	})
 	run("pushes and policies need the capability", func(ctx context.Context, t *testing.T, q queueFixture) {
 		endpoint := mock(t, respond(http.StatusOK, `{"features": ["job-options"]}`))
 		old := newClient(t, baton.Options{Endpoints: []string{endpoint}}).Queue(q.name)

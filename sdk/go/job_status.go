@@ -24,7 +24,7 @@ type JobInfo struct {
 	Failures   []JobFailure
 	EnqueuedAt time.Time
 	// DueAt is when a delayed job becomes available. It is zero in other states, and for a suspect
-	// that waits for isolation.
+	// or a successor that is waiting.
 	DueAt time.Time
 	// FinishedAt is when the job was completed or dead-lettered, and is otherwise zero.
 	FinishedAt time.Time
@@ -39,7 +39,7 @@ type JobInfo struct {
 
 	Tenant, PartOf, After string
 	// Superseded reports that the job is dead, and that a newer job with its key has been pushed.
-	// See [Queue.Revive].
+	// See [Queue.ForceRevive].
 	Superseded bool
 }
 
@@ -118,6 +118,10 @@ type JobFilter struct {
 	State JobState
 	// Error, unless empty, is text that the job's last error must contain, ignoring case.
 	Error string
+	// Tenant, unless empty, selects the jobs of one tenant.
+	Tenant string
+	// Set, unless empty, selects the parts and the waiting jobs of one batch.
+	Set string
 }
 
 // Jobs yields the jobs that match filter. It reads them in pages, which are not one snapshot, and ends after an error.
@@ -127,6 +131,12 @@ func (q *Queue) Jobs(ctx context.Context, filter JobFilter) iter.Seq2[JobInfo, e
 		body, err := object{"queue": q.name, "state": state}, q.checkState(ctx, state)
 		if err == nil && filter.Error != "" {
 			body["error"], err = filter.Error, q.c.require(ctx, capabilityJobOptions, "JobFilter.Error")
+		}
+		if err == nil && filter.Tenant != "" {
+			err = q.addFilter(ctx, body, "tenant", filter.Tenant)
+		}
+		if err == nil && filter.Set != "" {
+			err = q.addFilter(ctx, body, "set", filter.Set)
 		}
 		for err == nil && body["after"] != "" {
 			var page struct {

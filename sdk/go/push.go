@@ -28,10 +28,11 @@ func JobKey(key string) PushOption { return func(job object) { job["key"] = key 
 // tenant by default.
 func Tenant(tenant string) PushOption { return optionalField("tenant", tenant) }
 
-// PartOf adds the job to the set with this name, in the job's queue.
+// PartOf adds the job to the set with this name, in the job's queue. [Queue.PushBatch] creates
+// a set.
 func PartOf(set string) PushOption { return optionalField("part_of", set) }
 
-// After blocks the job until the set has no unfinished part. Finish pushing the parts first.
+// After blocks the job until the set has no unfinished part. Prefer [Queue.PushBatch].
 func After(set string) PushOption { return optionalField("after", set) }
 
 // DuplicateMode selects the effect of a push whose [JobKey] is in use.
@@ -85,7 +86,7 @@ func optionalField[T comparable](name string, value T) PushOption {
 	}
 }
 
-// NewJob is a job for [Queue.PushMany], with the arguments of [Queue.Push].
+// NewJob is a job for [Queue.PushMany] or a batch, with the arguments of [Queue.Push].
 type NewJob struct {
 	Payload any
 	Options []PushOption
@@ -166,6 +167,7 @@ type gate struct{ field, option, capability string }
 
 // gates lists the newer capability first, because it implies the older one.
 var gates = []gate{
+	{"allow_empty_set", "PushBatch", capabilityJobPipelines},
 	{"tenant", "Tenant", capabilityJobRelations},
 	{"part_of", "PartOf", capabilityJobRelations},
 	{"after", "After", capabilityJobRelations},

@@ -56,18 +56,24 @@ type QueueInfo struct {
 	Paused bool
 	// OldestAge is how long the oldest available job has waited, or 0 if no job is available.
 	OldestAge time.Duration
+	// HeldBackBy is a queue that this queue's follow-ups have overfilled, or "". Claims resume when
+	// that queue has room.
+	HeldBackBy string
 }
 
 // Info returns the queue's policy, pause state and job counts.
 func (q *Queue) Info(ctx context.Context) (QueueInfo, error) {
 	var r struct {
-		Stats     wireStats
-		Policy    wirePolicy
-		Paused    bool
-		OldestAge int64 `json:"oldest_age_ms,string"`
+		Stats      wireStats
+		Policy     wirePolicy
+		Paused     bool
+		OldestAge  int64  `json:"oldest_age_ms,string"`
+		HeldBackBy string `json:"held_back_by"`
 	}
 	err := q.c.t.read(ctx, "/v1/queue/get", object{"queue": q.name}, &r)
-	return QueueInfo{r.Stats.toStats(), r.Policy.toPolicy(), r.Paused, fromMillis(r.OldestAge)}, err
+	return QueueInfo{
+		r.Stats.toStats(), r.Policy.toPolicy(), r.Paused, fromMillis(r.OldestAge), r.HeldBackBy,
+	}, err
 }
 
 // TenantInfo has a tenant's job counts.
@@ -154,7 +160,38 @@ func (q *Queue) checkState(ctx context.Context, state JobState) error {
 // Purge deletes the jobs in the given states, by default in all except [JobClaimed], and returns how many it deleted. It
 // keeps the policy and the schedules. A call that fails may have deleted some jobs.
 func (q *Queue) Purge(ctx context.Context, states ...JobState) (int64, error) {
+	return q.purge(ctx, object{"queue": q.name}, states)
+}
+
+// PurgeTenant is [Queue.Purge] for the jobs of one tenant. An empty name is [ErrInvalid].
+func (q *Queue) PurgeTenant(ctx context.Context, tenant string, states ...JobState) (int64, error) {
+	return q.purgeBy(ctx, "tenant", tenant, states)
+}
+
+// PurgeSet is [Queue.Purge] for the parts and the waiting jobs of one batch. An empty name is
+// [ErrInvalid].
+func (q *Queue) PurgeSet(ctx context.Context, set string, states ...JobState) (int64, error) {
+	return q.purgeBy(ctx, "set", set, states)
+}
+
+// addFilter rejects an empty name and an older cluster, because either would select every job.
+func (q *Queue) addFilter(ctx context.Context, body object, field, name string) error {
+	if name == "" {
+		return newError(ErrInvalid, "%s must not be empty; use Purge to delete all jobs", field)
+	}
+	body[field] = name
+	return q.c.require(ctx, capabilityJobPipelines, "filtering jobs by "+field)
+}
+
+func (q *Queue) purgeBy(ctx context.Context, field, name string, states []JobState) (int64, error) {
 	body := object{"queue": q.name}
+	if err := q.addFilter(ctx, body, field, name); err != nil {
+		return 0, err
+	}
+	return q.purge(ctx, body, states)
+}
+
+func (q *Queue) purge(ctx context.Context, body object, states []JobState) (int64, error) {
 	for _, state := range states {
 		if err := q.checkState(ctx, state); err != nil {
 			return 0, err
@@ -164,8 +201,7 @@ func (q *Queue) Purge(ctx context.Context, states ...JobState) (int64, error) {
 	var response struct {
 		Purged int64 `json:",string"`
 	}
-	// The server responds only after it has deleted every batch.
-	_, err := q.c.t.call(ctx, request{path: "/v1/queue/purge", body: body, id: newRequestID(), wait: purgeWait}, &response)
+	err := q.bulkWrite(ctx, "/v1/queue/purge", body, &response)
 	return response.Purged, err
 }
 
@@ -201,13 +237,22 @@ func (q *Queue) Dead(ctx context.Context) iter.Seq2[DeadJob, error] {
 	}
 }
 
-// Revive requeues dead-lettered jobs with their attempt count reset, and returns how many it found.
-// A superseded job is requeued only if it is the only one in ids.
+// Revive requeues dead-lettered jobs with their attempt count reset, and returns how many it
+// requeued. It skips superseded jobs; see [Queue.ForceRevive].
 func (q *Queue) Revive(ctx context.Context, ids ...string) (int, error) {
 	if len(ids) == 0 {
 		return 0, nil
 	}
 	return q.revive(ctx, object{"queue": q.name, "ids": ids})
+}
+
+// ForceRevive is like [Queue.Revive], but also requeues superseded jobs. Their older payloads then
+// run after the newer ones.
+func (q *Queue) ForceRevive(ctx context.Context, ids ...string) (int, error) {
+	if len(ids) == 0 {
+		return 0, nil
+	}
+	return q.revive(ctx, object{"queue": q.name, "ids": ids, "force": true})
 }
 
 // ReviveAll is [Queue.Revive] for all dead-lettered jobs.
@@ -217,9 +262,15 @@ func (q *Queue) ReviveAll(ctx context.Context) (int, error) {
 
 func (q *Queue) revive(ctx context.Context, body object) (int, error) {
 	var response struct{ Revived int }
-	err := q.c.t.write(ctx, "/v1/queue/revive", body, &response)
+	err := q.bulkWrite(ctx, "/v1/queue/revive", body, &response)
 	return response.Revived, err
 }
 
-// purgeWait is the time for a purge, to which the server responds only after it has deleted every batch.
-const purgeWait = 20 * time.Second
+// bulkWait is the extra time for each attempt of a bulk call. The server responds only after the
+// last job, and a retry would count only its own changes.
+const bulkWait = 20 * time.Second
+
+func (q *Queue) bulkWrite(ctx context.Context, path string, body object, out any) error {
+	_, err := q.c.t.call(ctx, request{path: path, body: body, id: newRequestID(), wait: bulkWait}, out)
+	return err
+}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"strings"
 	"time"
 )
@@ -14,11 +13,8 @@ import (
 // stackTraceMax only keeps the request small. The server stores less.
 const stackTraceMax = 16_000
 
-// A worker may need the job's slot to drain a full queue of its own. It therefore waits only this
-// long for room, and then postpones the job. Tests shorten the wait.
-var ownQueueTimeout = 5 * time.Second
-
-const ownQueueDelay = time.Second
+// queueFullDelay keeps a job whose follow-ups an older cluster has refused out of a tight loop.
+const queueFullDelay = time.Second
 
 // conclude acknowledges, fails, postpones or returns a job, given the handler's result and the signal that the handler got.
 func (a *attempt) conclude(result, signal error) (Outcome, error) {
@@ -58,39 +54,19 @@ func (a *attempt) conclude(result, signal error) (Outcome, error) {
 // isLoss reports whether a handler's signal is more than a [dismissal].
 func isLoss(signal error) bool { return signal != nil && detailsOf(signal).Code != LossClaimEnded }
 
-// succeed acknowledges a job, and retries while the queue of a follow-up is full.
+// succeed acknowledges a job, or returns it if an older cluster has no room for its follow-ups.
 func (a *attempt) succeed(signal error) (Outcome, error) {
-	var since time.Time
-	for refusals := 0; ; refusals++ {
-		err := a.acknowledge(signal)
-		if !errors.Is(err, ErrQueueFull) {
-			return outcomeOf(err), err
-		}
-		if refusals == 0 {
-			since = time.Now()
-			a.report(fmt.Errorf("waiting to push the follow-ups: %w", err))
-		}
-		// A lost session is about to expire, which would count the attempt.
-		if !sleep(a.w.graceOver, backoff(refusals)) || !a.s.alive() || a.enclosing.loss() != nil {
-			a.reportRefusal(a.send("return", object{}))
-			if isLoss(signal) {
-				return outcomeOf(signal), signal
-			}
-			return OutcomeCancelled, err
-		}
-		if time.Since(since) >= ownQueueTimeout && a.feedsOwnWorker() {
-			return a.postpone(ownQueueDelay)
-		}
+	err := a.acknowledge(signal)
+	if !errors.Is(err, ErrQueueFull) {
+		return outcomeOf(err), err
 	}
-}
-
-// feedsOwnWorker reports whether a follow-up goes to a queue that the worker serves.
-func (a *attempt) feedsOwnWorker() bool {
-	a.s.mu.Lock()
-	defer a.s.mu.Unlock()
-	return slices.ContainsFunc(a.followUps.jobs, func(followUp object) bool {
-		return a.w.sources[followUp["queue"].(string)] != nil
-	})
+	a.report(fmt.Errorf("the follow-ups were refused, so the job will run again: %w", err))
+	// Unlike postpone, this never fails the job, because its handler has succeeded.
+	a.reportRefusal(a.send("return", object{"delay_ms": millis(queueFullDelay)}))
+	if isLoss(signal) {
+		return outcomeOf(signal), signal
+	}
+	return OutcomeCancelled, err
 }
 
 // acknowledge handles every refusal except [ErrQueueFull], after which the job stays claimed.

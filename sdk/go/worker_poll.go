@@ -142,10 +142,11 @@ func (w *worker) selectSource(ctx context.Context) (*source, error) {
 }
 
 type pollResponse struct {
-	Jobs          []wireJob
-	Lost          []string
-	Policy        wirePolicy
-	HasJobOptions bool `json:"has_job_options"`
+	Jobs            []wireJob
+	Lost            []string
+	Policy          wirePolicy
+	HasJobOptions   bool `json:"has_job_options"`
+	HasJobPipelines bool `json:"has_job_pipelines"`
 }
 
 // claimFrom claims up to most jobs for the free slots, and starts their handlers.
@@ -243,7 +244,8 @@ func (w *worker) startJobs(ctx context.Context, s *session, src *source, most in
 	}
 	for _, job := range response.Jobs {
 		c := s.newClaim(context.WithoutCancel(ctx), claimID{src.name, job.ID, job.Token}, claimTerms{
-			source: src, ownAttempts: job.MaxAttempts, hasJobOptions: response.HasJobOptions,
+			source: src, ownAttempts: job.MaxAttempts,
+			hasJobOptions: response.HasJobOptions, hasJobPipelines: response.HasJobPipelines,
 			timeLimit: cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), serverEnforces: job.TimeLimit > 0,
 		})
 		if a := w.start(ctx, job, c); job.Isolated {
