@@ -1,6 +1,6 @@
 // One attempt at a job: from its claim to the delivery of its outcome.
 
-import { Deferred, isAborted, onAbort, race, sleep, TIMED_OUT } from "./async.js";
+import { Deferred, isAborted, onAbort, race, TIMED_OUT } from "./async.js";
 import { unsupported } from "./capability.js";
 import { Claim, type Terms } from "./claim.js";
 import { now } from "./clock.js";
@@ -11,7 +11,6 @@ import { Job, JobFailed, Postpone } from "./job.js";
 import type { Encoding } from "./payload.js";
 import type { Session } from "./session.js";
 import type { Tenure } from "./tenure.js";
-import { backoff } from "./transport.js";
 import { show } from "./validate.js";
 import * as wire from "./wire.js";
 
@@ -25,17 +24,12 @@ const STACK_TRACE_MAX = 16_000;
 const CAUSES_MAX = 100;
 /** Time that a handler has to return after its time limit or the cancellation of its job. */
 const HUNG_AFTER = 2000;
-/**
- * A worker may need the job's slot to drain a full queue of its own. It therefore waits only this
- * long for room, and then postpones the job.
- */
-const OWN_QUEUE_TIMEOUT = 5000;
-const OWN_QUEUE_DELAY = 1000;
+/** Keeps a job whose follow-ups an older cluster has refused out of a tight loop. */
+const QUEUE_FULL_DELAY = 1000;
 
 /** @internal The parts of a worker that its attempts use. */
 export interface Host {
   core: Core;
-  sources: ReadonlyMap<string, Source>;
   enclosing: readonly Tenure[];
   enclosingLoss: () => Lost | undefined;
   stopping: AbortSignal;
@@ -67,7 +61,7 @@ export class Attempt {
   readonly isIsolated: boolean;
   /** Resolves when the outcome has been reported. A handler that is past its time limit may still run. */
   readonly settled = new Deferred();
-  /** Whether the outcome is being reported, and does not wait for room in a queue. */
+  /** Whether the outcome is being reported. */
   isSettling = false;
   readonly #host: Host;
   readonly #source: Source;
@@ -283,43 +277,26 @@ export class Attempt {
   async #acknowledge(loss: Lost | undefined): Promise<[Outcome, unknown?]> {
     // The server can refuse effects, which would fail the other acknowledgements of the same call.
     if (!loss && this.claim.effects.isEmpty && (await this.#host.acknowledgeWithClaim(this))) return ["ok"];
-    const full = await this.#acknowledgeAlone(loss);
-    return full ? this.#waitForRoom(full, loss) : ["ok"];
-  }
-
-  /** Resolves with the refusal if the queue of a follow-up is full. The job then stays claimed. */
-  async #acknowledgeAlone(loss: Lost | undefined): Promise<QueueFull | undefined> {
     const { effects } = this.claim;
     try {
-      await this.#send("acknowledge", effects.toFields(this.#terms.hasJobOptions));
-      return undefined;
+      await this.#send("acknowledge", effects.toFields(this.#terms));
+      return ["ok"];
     } catch (refusal) {
-      if (refusal instanceof QueueFull) return refusal;
+      if (refusal instanceof QueueFull) return this.#returnRefused(refusal, loss);
       // `thenPush` does no IO, so it cannot check the capability.
-      const isTooNew = refusal instanceof Invalid && refusal.message.includes("unknown field") && effects.followUpQueues.length > 0;
+      const isTooNew = refusal instanceof Invalid && refusal.message.includes("unknown field") && effects.hasFollowUps;
       const error = isTooNew ? unsupported("job-relations", "a follow-up with a tenant or a set") : refusal;
       await this.#failRefused(error);
       throw loss && (error instanceof Lost || error instanceof Closed) ? loss : error;
     }
   }
 
-  /** Retries an acknowledgement while the queue of a follow-up is full. */
-  async #waitForRoom(full: QueueFull, loss: Lost | undefined): Promise<[Outcome, unknown?]> {
-    const { sources, graceOver, enclosingLoss } = this.#host;
-    const { effects, session } = this.claim;
-    const deadline = effects.followUpQueues.some((queue) => sources.has(queue)) ? now() + OWN_QUEUE_TIMEOUT : Infinity;
-    this.isSettling = false;
-    this.#report(new QueueFull(`waiting to push the follow-ups: ${full.message}`, { reason: full.reason }));
-    for (let round = 0; ; round++) {
-      await sleep(backoff(round), [graceOver]);
-      // A lost session is about to expire, which would count the attempt.
-      if (graceOver.aborted || session.isLost() || enclosingLoss()) {
-        await this.#send("return");
-        return loss ? ["lost", loss] : ["cancelled", full];
-      }
-      if (now() >= deadline) return this.#postpone(OWN_QUEUE_DELAY);
-      if (!(await this.#acknowledgeAlone(loss))) return ["ok"];
-    }
+  /** Unlike `#postpone`, this never fails the job, because its handler has succeeded. */
+  async #returnRefused(full: QueueFull, loss: Lost | undefined): Promise<[Outcome, unknown]> {
+    const message = `the follow-ups were refused, so the job will run again: ${full.message}`;
+    this.#report(new QueueFull(message, { reason: full.reason }));
+    await this.#send("return", { delay_ms: QUEUE_FULL_DELAY });
+    return loss ? ["lost", loss] : ["cancelled", full];
   }
 
   async #postpone(delay: number): Promise<[Outcome]> {

@@ -12,7 +12,10 @@ const WHOLE_BYTES_MAX = 2 << 20;
 /** The size refusals of a proxy and of the server have no reason of their own. */
 const TOO_LARGE = /HTTP status 413|request body exceeds the limit|request is too large/;
 
-/** `pushMany` failed after it had pushed some of its jobs. `cause` is the error of the part that failed. */
+/**
+ * `pushMany` or `pushBatch` failed after it had pushed some of its jobs. `cause` is the error of
+ * the request that failed.
+ */
 export class PartlyPushed extends BatonError {
   override readonly name = "PartlyPushed";
   /** The results of the first jobs, which were pushed. */

@@ -5,7 +5,7 @@ import { Unsupported } from "./errors.js";
 import type { CallOptions } from "./transport.js";
 
 /** @internal */
-export type Capability = "job-options" | "job-relations";
+export type Capability = "job-options" | "job-relations" | "job-pipelines";
 
 /** Only a positive result is reused, because a cluster gains capabilities during an upgrade. */
 const known = new WeakMap<Core, string[]>();

@@ -15,6 +15,7 @@ export interface Terms {
   maxAttempts: number;
   timeLimit: number;
   hasJobOptions: boolean;
+  hasJobPipelines: boolean;
 }
 
 /** @internal A claim on a job, until its handler has returned. */

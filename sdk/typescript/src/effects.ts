@@ -22,8 +22,8 @@ export class Effects {
     return this.results.length + this.#followUps.length === 0 && !this.#output;
   }
 
-  get followUpQueues(): string[] {
-    return this.#followUps.map(({ queue }) => queue);
+  get hasFollowUps(): boolean {
+    return this.#followUps.length > 0;
   }
 
   setOutput(output: Content): void {
@@ -35,26 +35,35 @@ export class Effects {
     this.#output = output;
   }
 
-  addFollowUp(queue: string, job: EncodedJob, parentHeaders: Readonly<Record<string, string>>): void {
-    const headers = inheritTrace(job.headers, parentHeaders);
-    const names = [queue, job.group, job.key, job.tenant, job.part_of, job.after, ...Object.entries(headers).flat()].join("");
-    const total = this.#followUpBytes + FOLLOW_UP_OVERHEAD + contentSize(job) + Buffer.byteLength(names);
+  /** Adds all of the jobs or none, because the handler may catch the error and succeed. */
+  addFollowUps(queue: string, jobs: readonly EncodedJob[], parentHeaders: Readonly<Record<string, string>>): void {
+    let total = this.#followUpBytes;
+    const added = jobs.map((job) => {
+      const headers = inheritTrace(job.headers, parentHeaders);
+      const names = [queue, job.group, job.key, job.tenant, job.part_of, job.after, ...Object.entries(headers).flat()].join("");
+      total += FOLLOW_UP_OVERHEAD + contentSize(job) + Buffer.byteLength(names);
+      // Base64 bounds the size of the request. JSON escapes can make a text six times as long.
+      const { text, data = base64(text ?? ""), ...options } = job;
+      return { queue, job: { ...options, data, headers } };
+    });
     const remedy = "push one follow-up whose handler pushes the rest";
-    if (this.#followUps.length === FOLLOW_UPS_MAX)
+    if (this.#followUps.length + added.length > FOLLOW_UPS_MAX)
       throw new Invalid(`a job must have at most ${FOLLOW_UPS_MAX} follow-ups; ${remedy}`);
     if (total > FOLLOW_UP_BYTES_MAX) {
       const problem = `the follow-ups would have ${total} bytes, but must have at most ${FOLLOW_UP_BYTES_MAX}`;
       throw new Invalid(`${problem}; use smaller payloads, or ${remedy}`);
     }
-    // Base64 bounds the size of the request. JSON escapes can make a text six times as long.
-    const { text, data = base64(text ?? ""), ...options } = job;
-    this.#followUps.push({ queue, job: { ...options, data, headers } });
+    this.#followUps.push(...added);
     this.#followUpBytes = total;
   }
 
   /** Returns the fields of `AcknowledgeJobRequest`. A cluster without the capability keeps no output. */
-  toFields(hasJobOptions: boolean): object {
-    return { results: this.results, ...(hasJobOptions && { output: this.#output, follow_ups: this.#followUps }) };
+  toFields({ hasJobOptions, hasJobPipelines }: { hasJobOptions: boolean; hasJobPipelines: boolean }): object {
+    return {
+      results: this.results,
+      ...(hasJobOptions && { output: this.#output, follow_ups: this.#followUps }),
+      ...(hasJobPipelines && this.hasFollowUps && { exceed_capacity: true }),
+    };
   }
 }
 

@@ -51,15 +51,17 @@ export type { Once, OnceResult, OnceTask } from "./once.js";
 export type { Encoding } from "./payload.js";
 export type { Barrier, Counter, Latch, LatchOptions, RateLimiter, RateLimiterOptions, RateOptions } from "./primitives.js";
 export type { JobProgress } from "./progress.js";
-export type { NewJob, OnDuplicate, Pushed, PushMiddleware, PushOptions } from "./push.js";
+export type { NewJob, OnDuplicate, Pushed, PushedBatch, PushMiddleware, PushOptions } from "./push.js";
 export type {
   JobSetInfo,
+  PurgeFilter,
   Queue,
   QueueInfo,
   QueueOptions,
   QueuePolicy,
   QueuePolicyChanges,
   QueueStats,
+  ReviveOptions,
   TenantInfo,
 } from "./queue.js";
 export type { Missed, Overlap, Schedule, ScheduleOptions, ScheduleRun } from "./schedule.js";

@@ -17,6 +17,10 @@ export interface JobFilter {
   state?: JobState | undefined;
   /** Text that the job's last error must contain, ignoring case. */
   error?: string | undefined;
+  /** Selects the jobs of one tenant. Must not be empty. */
+  tenant?: string | undefined;
+  /** Selects the parts and the waiting jobs of one batch. Must not be empty. */
+  set?: string | undefined;
 }
 
 /** A failed or abandoned attempt. */
@@ -34,7 +38,7 @@ export interface JobFailure {
 export class JobStatus<T> extends JobInfo<T> {
   readonly state: JobState;
   readonly priority: number;
-  /** When a delayed job becomes available. Undefined for a suspect that waits for isolation. */
+  /** When a delayed job becomes available. Undefined for a waiting suspect or successor. */
   readonly dueAt: Date | undefined;
   /** When the job was completed or dead-lettered. */
   readonly finishedAt: Date | undefined;

@@ -6,7 +6,7 @@ import type { Core } from "./core.js";
 import { runEffect } from "./effect.js";
 import { decodePayload, encodePayload, type Encoding } from "./payload.js";
 import { ProgressReporter } from "./progress.js";
-import { encodeJob, PUSH_RULES, type PushOptions } from "./push.js";
+import { encodeBatch, encodeJob, PUSH_RULES, type NewJob, type PushOptions } from "./push.js";
 import type { Queue } from "./queue.js";
 import * as validate from "./validate.js";
 import type { Value } from "./values.js";
@@ -75,7 +75,7 @@ export class Job<T> extends JobInfo<T> {
   readonly #core: Core;
   readonly #claim: Claim;
   readonly #encoding: Encoding;
-  readonly #hasJobOptions: boolean;
+  readonly #terms: Terms;
   #progress: ProgressReporter | undefined;
 
   /** @internal */
@@ -94,7 +94,7 @@ export class Job<T> extends JobInfo<T> {
     this.#core = core;
     this.#claim = claim;
     this.#encoding = encoding;
-    this.#hasJobOptions = terms.hasJobOptions;
+    this.#terms = terms;
   }
 
   /** Milliseconds until the claim is lost unless a renewal succeeds, capped by the time limit. 0 once `signal` has aborted. */
@@ -130,12 +130,14 @@ export class Job<T> extends JobInfo<T> {
 
   /** Publishes the job's progress for `Queue.job`. Never throws: the latest value is written in the background, at most once a second. */
   reportProgress(percent: number, message = ""): void {
-    if (this.#hasJobOptions) (this.#progress ??= new ProgressReporter(this.#core.transport, this.#claim)).report(percent, message);
+    if (this.#terms.hasJobOptions)
+      (this.#progress ??= new ProgressReporter(this.#core.transport, this.#claim)).report(percent, message);
   }
 
   /**
    * Adds a follow-up: a job that is pushed atomically with the acknowledgement, and thus exactly once. If the server refuses it, the
-   * attempt fails. A full queue is the exception: the worker keeps the job and waits for room.
+   * attempt fails. A full queue accepts follow-ups, and the server then withholds the next jobs of
+   * this job's queue until there is room.
    *
    * A follow-up inherits the headers `traceparent`, `tracestate` and `baggage` unless it has its own. A queue that is given by
    * name gets JSON, except that the job's own queue keeps its encoding.
@@ -147,14 +149,35 @@ export class Job<T> extends JobInfo<T> {
     payload: Target extends Queue<infer Payload> ? Payload : unknown,
     options: PushOptions = {},
   ): void {
+    const target = this.#target(queue);
+    validate.options(options, PUSH_RULES);
+    if (!this.#terms.hasJobOptions) throw unsupported("job-options", "thenPush");
+    const job = encodeJob(target, { ...options, payload }, this.#core.settings.pushMiddleware);
+    this.#claim.amend().addFollowUps(target.name, [job], this.headers);
+  }
+
+  /**
+   * Like `Queue.pushBatch`, but adds the jobs as follow-ups, and returns the name of their set. The
+   * rules and limits of `thenPush` apply. A call that throws adds no follow-up.
+   */
+  thenPushBatch<Target extends Queue<unknown> | string>(
+    queue: Target,
+    parts: readonly NewJob<Target extends Queue<infer Payload> ? Payload : unknown>[],
+    then: readonly NewJob<Target extends Queue<infer Payload> ? Payload : unknown>[],
+  ): string {
+    const target = this.#target(queue);
+    if (!this.#terms.hasJobPipelines) throw unsupported("job-pipelines", "thenPushBatch");
+    const { set, jobs } = encodeBatch(target, parts, then, this.#core.settings.pushMiddleware);
+    this.#claim.amend().addFollowUps(target.name, jobs, this.headers);
+    return set;
+  }
+
+  #target(queue: Queue<unknown> | string): { name: string; encoding: Encoding } {
     const target: { name: string; encoding: Encoding } =
       typeof queue === "string" ? { name: queue, encoding: queue === this.queue ? this.#encoding : "json" } : queue;
     validate.rule("a Queue or its name", () => validate.isObject(target) && "encoding" in target)(queue, "queue");
     validate.nonEmpty(target.name, "queue name");
-    validate.options(options, PUSH_RULES);
-    if (!this.#hasJobOptions) throw unsupported("job-options", "thenPush");
-    const job = encodeJob(target, { ...options, payload }, this.#core.settings.pushMiddleware);
-    this.#claim.amend().addFollowUp(target.name, job, this.headers);
+    return target;
   }
 }
 

@@ -1,5 +1,7 @@
 // The options of a new job, and its encoding for a push or a follow-up.
 
+import { randomBytes } from "node:crypto";
+
 import { Invalid } from "./errors.js";
 import { encodePayload, type Encoding } from "./payload.js";
 import * as validate from "./validate.js";
@@ -34,9 +36,9 @@ export interface PushOptions {
   headers?: Readonly<Record<string, string>> | undefined;
   /** Within a priority, tenants take turns. A follow-up inherits the tenant by default. */
   tenant?: string | undefined;
-  /** Adds the job to the set with this name, in the job's queue. */
+  /** Adds the job to the set with this name, in the job's queue. `pushBatch` creates a set. */
   partOf?: string | undefined;
-  /** Blocks the job until this set has no unfinished part. Finish pushing the parts first. */
+  /** Blocks the job until this set has no unfinished part. Prefer `pushBatch`. */
   after?: string | undefined;
 }
 
@@ -49,6 +51,15 @@ export interface Pushed {
   id: string;
   /** Whether no job was added, because one with the same key exists. */
   existed: boolean;
+}
+
+/** The result of `Queue.pushBatch`, with one item for each part and each waiting job. */
+export interface PushedBatch {
+  /** Name of the batch's set, for `Queue.jobs` and `Queue.purge`. */
+  set: string;
+  parts: Pushed[];
+  /** An array is not callable, so `await` does not take the result for a thenable. */
+  then: Pushed[];
 }
 
 /** Edits the headers of a job that is being pushed, synchronously and in the caller's context. An error aborts the push. */
@@ -68,6 +79,7 @@ export interface EncodedJob extends wire.Content {
   tenant: string | undefined;
   part_of: string | undefined;
   after: string | undefined;
+  allow_empty_set?: true;
 }
 
 /** @internal */
@@ -86,16 +98,22 @@ export const PUSH_RULES = {
   after: validate.text,
 };
 
+/** @internal */
+export const NEW_JOBS = validate.listOf((job) =>
+  validate.options(job as NewJob<unknown>, { ...PUSH_RULES, payload: () => undefined }),
+);
+
 /** The fields that need a capability. The newer one comes first, because it implies the older. */
 const GATED = [
-  { field: "tenant", option: "tenant", capability: "job-relations" },
-  { field: "part_of", option: "partOf", capability: "job-relations" },
-  { field: "after", option: "after", capability: "job-relations" },
-  { field: "start_ms", option: "startAt", capability: "job-options" },
-  { field: "on_duplicate", option: "onDuplicate", capability: "job-options" },
-  { field: "attempts", option: "attempts", capability: "job-options" },
-  { field: "time_limit_ms", option: "timeLimit", capability: "job-options" },
-  { field: "headers", option: "headers", capability: "job-options" },
+  { field: "allow_empty_set", feature: "pushBatch", capability: "job-pipelines" },
+  { field: "tenant", feature: "the option tenant", capability: "job-relations" },
+  { field: "part_of", feature: "the option partOf", capability: "job-relations" },
+  { field: "after", feature: "the option after", capability: "job-relations" },
+  { field: "start_ms", feature: "the option startAt", capability: "job-options" },
+  { field: "on_duplicate", feature: "the option onDuplicate", capability: "job-options" },
+  { field: "attempts", feature: "the option attempts", capability: "job-options" },
+  { field: "time_limit_ms", feature: "the option timeLimit", capability: "job-options" },
+  { field: "headers", feature: "the option headers", capability: "job-options" },
 ] as const;
 
 /** @internal Applies the middleware, and omits default values, so that they need no capability. */
@@ -125,6 +143,31 @@ export function encodeJob(
     // V8 builds an object many times slower if fields follow a leading spread.
     ...encodePayload(job.payload, queue.encoding),
   };
+}
+
+/** @internal Puts the waiting jobs last, so that none starts before the last part is pushed. */
+export function encodeBatch(
+  queue: { name: string; encoding: Encoding },
+  parts: readonly NewJob<unknown>[],
+  then: readonly NewJob<unknown>[],
+  middleware: readonly PushMiddleware[],
+): { set: string; jobs: EncodedJob[] } {
+  NEW_JOBS(parts, "parts");
+  NEW_JOBS(then, "then");
+  if (then.length === 0) throw new Invalid("then must not be empty: a batch needs a job that waits for its parts");
+  const all = [...then, ...parts];
+  if (all.some((job) => job.partOf || job.after)) {
+    throw new Invalid("a job of a batch must not have partOf or after: the batch names its own set");
+  }
+  // A repeated batch must name the same set, or its keys would belong to another one.
+  const set = all.find((job) => job.key)?.key ?? randomBytes(16).toString("hex");
+  const encode = (job: NewJob<unknown>, relation: Partial<EncodedJob>): EncodedJob =>
+    Object.assign(encodeJob(queue, job, middleware), relation);
+  const jobs = [
+    ...parts.map((job) => encode(job, { part_of: set })),
+    ...then.map((job) => encode(job, { after: set, allow_empty_set: true })),
+  ];
+  return { set, jobs };
 }
 
 /** @internal Returns the option of `jobs` that needs the newest capability, if any needs one. */

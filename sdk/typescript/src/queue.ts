@@ -5,19 +5,22 @@ import { pushInParts } from "./bulk.js";
 import type { Batchable } from "./call-order.js";
 import { requireCapability, type Capability } from "./capability.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
-import { OutcomeUnknown, precedesDeduplication, QueueFull } from "./errors.js";
+import { Invalid, OutcomeUnknown, precedesDeduplication, QueueFull } from "./errors.js";
 import { JobInfo } from "./job.js";
 import { JobDead, JobStatus, lookUp, waitForEnd, type JobFilter } from "./job-status.js";
 import { encodePayload, type Encoding } from "./payload.js";
 import {
+  encodeBatch,
   encodeJob,
   gatedOption,
   groupOrderName,
+  NEW_JOBS,
   orderNames,
   PUSH_RULES,
   type EncodedJob,
   type NewJob,
   type Pushed,
+  type PushedBatch,
   type PushOptions,
 } from "./push.js";
 import { Schedule, type ScheduleMessage, type ScheduleOptions } from "./schedule.js";
@@ -77,6 +80,19 @@ export interface QueueInfo {
   paused: boolean;
   /** How long the oldest available job has waited, in milliseconds. */
   oldestAge: number | undefined;
+  /** The overfilled queue for which the server withholds this queue's jobs, or empty. */
+  heldBackBy: string;
+}
+
+/** Selects the jobs of `Queue.purge`. It must have a `tenant` or a `set`, as in `JobFilter`. */
+export interface PurgeFilter extends Pick<JobFilter, "tenant" | "set"> {
+  /** Default: all except `CLAIMED`. */
+  states?: readonly JobState[] | undefined;
+}
+
+export interface ReviveOptions {
+  /** Also requeues superseded jobs, whose older payloads then run after newer ones. Needs IDs. */
+  force?: boolean | undefined;
 }
 
 /** A tenant's job counts. */
@@ -100,8 +116,10 @@ export interface JobSetInfo {
 /** Changes to a policy. Null restores a setting's default. */
 export type QueuePolicyChanges = { [Setting in keyof QueuePolicy]?: number | null | undefined };
 
-/** Time for a purge, to which the server responds only after it has deleted every batch. */
-const PURGE_WAIT = 20_000;
+/** The server responds to a bulk call after the last job. A retry counts only its own changes. */
+const BULK_CALL = { wait: 20_000 };
+/** To the server, an empty name selects every job. */
+const NAME_FILTERS = { tenant: validate.nonEmpty, set: validate.nonEmpty };
 const STATE = validate.oneOf("AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED");
 const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; needs?: Capability }> = {
   attempts: { field: "attempts", rule: validate.integer(1) },
@@ -149,9 +167,24 @@ export class Queue<T> {
    * rejects with `PartlyPushed`.
    */
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
-    validate.listOf((job) => validate.options(job as NewJob<T>, { ...PUSH_RULES, payload: () => undefined }))(jobs, "jobs");
+    NEW_JOBS(jobs, "jobs");
     const encoded = jobs.map((job) => this.#encode(job));
     return this.#pushInOrder(encoded, () => pushInParts(encoded, (part) => this.#pushAll(part)));
+  }
+
+  /**
+   * Enqueues `parts`, and the jobs in `then`, which start once no part is unfinished. There may be
+   * no parts. A dead part blocks the waiting jobs until it is revived or deleted.
+   *
+   * A large batch takes several requests, as in `pushMany`, and the waiting jobs go last. Give the
+   * jobs keys to make the call safe to repeat: unfinished jobs are then not added twice.
+   */
+  async pushBatch(parts: readonly NewJob<T>[], then: readonly NewJob<T>[]): Promise<PushedBatch> {
+    const { set, jobs } = encodeBatch(this, parts, then, this.#core.settings.pushMiddleware);
+    // The caller may reuse its array while the push is pending.
+    const count = parts.length;
+    const pushed = await this.#pushInOrder(jobs, () => pushInParts(jobs, (part) => this.#pushAll(part)));
+    return { set, parts: pushed.slice(0, count), then: pushed.slice(count) };
   }
 
   /** Starts a worker that calls `handler` for each job. */
@@ -172,14 +205,14 @@ export class Queue<T> {
 
   /** Yields the jobs that match `filter`. Reads them in pages, which are not one snapshot. */
   async *jobs(filter: JobFilter = {}): AsyncGenerator<JobStatus<T>, void> {
-    validate.options(filter, { state: STATE, error: validate.text });
-    const { state = "AVAILABLE", error } = filter;
-    await this.#checkStates([state]);
+    validate.options(filter, { state: STATE, error: validate.text, ...NAME_FILTERS });
+    const { state = "AVAILABLE", error, tenant, set } = filter;
+    await this.#checkFilter({ states: [state], tenant, set });
     if (error) await requireCapability(this.#core, "job-options", "the filter error");
     type Page = { jobs?: wire.JobInfo[]; next?: string };
     let page: Page = {};
     do {
-      const body = { queue: this.name, state, error: error || undefined, after: page.next };
+      const body = { queue: this.name, state, error: error || undefined, tenant, set, after: page.next };
       page = await this.#core.transport.call<Page>("/v1/queue/jobs", body);
       for (const info of page.jobs ?? []) yield new JobStatus(info, this.encoding);
     } while (page.next);
@@ -204,10 +237,11 @@ export class Queue<T> {
 
   /** Returns the stored policy, the pause state and the job counts. */
   async info(): Promise<QueueInfo> {
-    type Response = { stats?: Numbers; policy?: Numbers; paused?: boolean; oldest_age_ms?: string };
+    type Response = { stats?: Numbers; policy?: Numbers; paused?: boolean; oldest_age_ms?: string; held_back_by?: string };
     const response = await this.#core.transport.call<Response>("/v1/queue/get", { queue: this.name });
-    const { stats, policy, paused = false, oldest_age_ms: age } = response;
-    return { stats: toStats(stats), policy: toPolicy(policy), paused, oldestAge: age === undefined ? undefined : Number(age) };
+    const { stats, policy, paused = false, oldest_age_ms: age, held_back_by: heldBackBy = "" } = response;
+    const oldestAge = age === undefined ? undefined : Number(age);
+    return { stats: toStats(stats), policy: toPolicy(policy), paused, oldestAge, heldBackBy };
   }
 
   /** Returns the ten tenants with the most available and claimed jobs, largest first. */
@@ -244,14 +278,20 @@ export class Queue<T> {
 
   /**
    * Deletes the jobs in the given states, by default in all except `CLAIMED`, and returns how many it deleted. Keeps the policy and the
-   * schedules. A call that fails may have deleted some jobs.
+   * schedules. A filter restricts the call to a tenant or a batch. A call that fails may have
+   * deleted some jobs.
    */
-  async purge(states?: readonly JobState[]): Promise<number> {
-    if (states !== undefined) validate.listOf(STATE)(states, "states");
+  async purge(selection?: readonly JobState[] | PurgeFilter): Promise<number> {
+    const isFilter = validate.isObject(selection);
+    const filter = (isFilter ? selection : { states: selection }) as PurgeFilter;
+    validate.options(filter, { states: validate.listOf(STATE), ...NAME_FILTERS });
+    const { states, tenant, set } = filter;
+    // A name that is undefined by mistake must not purge the whole queue.
+    if (isFilter && !tenant && !set) throw new Invalid("invalid filter: must have a tenant or a set; omit it to purge all jobs");
     // To the server, an empty list means the default.
     if (states?.length === 0) return 0;
-    await this.#checkStates(states ?? []);
-    return Number((await this.#write<{ purged?: string }>("purge", { states }, { wait: PURGE_WAIT })).purged ?? 0);
+    await this.#checkFilter({ states, tenant, set });
+    return Number((await this.#write<{ purged?: string }>("purge", { states, tenant, set }, BULK_CALL)).purged ?? 0);
   }
 
   /** Changes the given settings, and returns the stored policy. */
@@ -286,12 +326,15 @@ export class Queue<T> {
 
   /**
    * Requeues dead jobs with their attempts reset, and returns how many it requeued. A superseded
-   * job is requeued only if it is the only one in `ids`.
+   * job is requeued only with `force`.
    */
-  async revive(ids: readonly string[] | "all"): Promise<number> {
+  async revive(ids: readonly string[] | "all", options: ReviveOptions = {}): Promise<number> {
+    validate.options(options, { force: validate.flag });
     if (ids !== "all") validate.listOf(validate.nonEmpty)(ids, "ids");
     if (ids.length === 0) return 0;
-    return (await this.#write<{ revived?: number }>("revive", ids === "all" ? { all: true } : { ids })).revived ?? 0;
+    // An older member rejects `force`, even if it is false.
+    const fields = { ...(ids === "all" ? { all: true } : { ids }), force: options.force || undefined };
+    return (await this.#write<{ revived?: number }>("revive", fields, BULK_CALL)).revived ?? 0;
   }
 
   /** Deletes jobs in any state, and returns how many it deleted. The worker of a claimed job loses its claim. */
@@ -360,7 +403,7 @@ export class Queue<T> {
 
   async #ifSupported<R>(jobs: readonly EncodedJob[], send: () => Promise<R>): Promise<R> {
     const gated = gatedOption(jobs);
-    if (gated) await requireCapability(this.#core, gated.capability, `the option ${gated.option}`);
+    if (gated) await requireCapability(this.#core, gated.capability, gated.feature);
     return send();
   }
 
@@ -385,7 +428,9 @@ export class Queue<T> {
     throw new OutcomeUnknown("the response to a batch lacks a result");
   }
 
-  async #checkStates(states: readonly JobState[]): Promise<void> {
+  async #checkFilter({ states = [], tenant, set }: PurgeFilter): Promise<void> {
+    // An older member would ignore the names, and select every job.
+    if (tenant || set) await requireCapability(this.#core, "job-pipelines", "filtering jobs by tenant or set");
     if (states.includes("COMPLETED")) await requireCapability(this.#core, "job-options", "the state COMPLETED");
   }
 

@@ -92,6 +92,7 @@ interface NextResponse {
   lost?: string[];
   policy?: { attempts?: number; time_limit_ms?: number };
   has_job_options?: boolean;
+  has_job_pipelines?: boolean;
 }
 
 /** Processes the jobs of one or more queues until it is stopped. It survives outages and session loss, and keeps the process alive. */
@@ -152,7 +153,6 @@ export class Worker<T = unknown> implements AsyncDisposable {
     this.#weights = routes.map(({ queue, weight }) => ({ queue, weight }));
     this.#host = {
       core,
-      sources: this.#sources,
       enclosing: this.#enclosing,
       enclosingLoss: Tenure.trackLoss(this.#enclosing),
       stopping: this.#stopping.signal,
@@ -386,10 +386,15 @@ export class Worker<T = unknown> implements AsyncDisposable {
     return response.jobs?.map((job) => new Attempt(this.#host, session, source, terms, job)) ?? [];
   }
 
-  #readTerms({ policy = {}, has_job_options: hasJobOptions = false }: NextResponse): Terms {
+  #readTerms({
+    policy = {},
+    has_job_options: hasJobOptions = false,
+    has_job_pipelines: hasJobPipelines = false,
+  }: NextResponse): Terms {
     const attempts = this.#options.attempts ?? (policy.attempts ? undefined : DEFAULT_ATTEMPTS);
     const maxAttempts = attempts ?? policy.attempts ?? DEFAULT_ATTEMPTS;
-    return { attempts, maxAttempts, timeLimit: this.#options.timeLimit ?? policy.time_limit_ms ?? Infinity, hasJobOptions };
+    const timeLimit = this.#options.timeLimit ?? policy.time_limit_ms ?? Infinity;
+    return { attempts, maxAttempts, timeLimit, hasJobOptions, hasJobPipelines };
   }
 
   /** Claims jobs. If the poll fails, returns whatever it claimed to the queue, since a claim lasts as long as the session. */

@@ -60,12 +60,11 @@ test("progress is coalesced, and the latest value wins", async (t) => {
 });
 
 test("a refused follow-up fails the job, and none is pushed", async (t) => {
-  const [queue, full] = [await newQueue(t), await newQueue(t)];
-  await full.setPolicy({ capacity: 1 });
+  const [queue, next] = [await newQueue(t), await newQueue(t)];
   const { id } = await queue.push(1, { attempts: 1 });
-  queue.work((job) => [1, 2].forEach((payload) => job.thenPush(full.name, payload)));
+  queue.work((job) => [next.name, "bad/name"].forEach((name) => job.thenPush(name, 2)));
   await assert.rejects(queue.wait(id), { name: "JobDead", message: /Invalid/ });
-  assert.equal((await full.stats()).available, 0);
+  assert.equal((await next.stats()).available, 0);
 });
 
 test("outputs and follow-ups are refused above their limits, and after the handler has returned", async (t) => {
@@ -168,7 +167,7 @@ test("info shows the policy and a pause", async (t) => {
   const [queue, policy] = [await newQueue(t), { rateLimit: 5, ratePeriod: 60_000 }];
   await queue.setPolicy(policy);
   await queue.pause();
-  assert.deepEqual(await queue.info(), { stats: await queue.stats(), policy, paused: true, oldestAge: undefined });
+  assert.deepEqual(await queue.info(), { stats: await queue.stats(), policy, paused: true, oldestAge: undefined, heldBackBy: "" });
   await queue.resume();
   assert.equal((await queue.info()).paused, false);
 });
