@@ -64,3 +64,8 @@ def count_until_lost(job):
 def report_effect(job):
     with job.effect("mail"):
         job.set_result(job.text, job.id)
+
+
+def split(job):
+    """Pushes the parts that the payload lists, and a summary, to the queue `QUEUE-parts`."""
+    job.set_output(job.then_push_batch(f"{job.queue}-parts", job.json(), ["summary"]))

@@ -2,17 +2,10 @@
 
 import handlers
 import pytest
-from support import eventually, shorten_ttl
+from support import eventually, refusal
 from test_jobs import Inbox, drained
 
 import baton
-from baton.aio import _attempt
-
-
-@pytest.fixture
-def client(proxy):
-    with baton.Client(proxy.endpoint) as client:
-        yield client
 
 
 @pytest.fixture
@@ -24,53 +17,61 @@ def full(other, name):
 
 
 @pytest.fixture
-def blocked(other, name, full):
-    """The ID of a job with one attempt, for which `continue_in` pushes to the full queue."""
-    return other.queue(name).push(f"{name}-full", attempts=1).id
+def source(other, name, full):
+    """A queue with one job of one attempt, for which `continue_in` pushes to the full queue."""
+    queue = other.queue(name)
+    queue.push(f"{name}-full", attempts=1)
+    return queue
 
 
-def test_job_waits_for_room_and_is_reported_once(proxy, client, name, full, blocked):
-    jobs, errors = client.queue(name), []
-    with jobs.worker(handlers.continue_in, on_error=errors.append):
-        eventually(lambda: errors and len(proxy.seen("/v1/queue/acknowledge")) >= 3)
+@pytest.mark.parametrize("processes", [False, True])
+def test_follow_up_exceeds_the_capacity(source, full, processes):
+    errors = []
+    with source.worker(handlers.continue_in, processes=processes, on_error=errors.append):
+        eventually(lambda: drained(source))
+    assert (full.stats().available, errors) == (1, [])
+
+
+def test_info_names_the_overfilled_queue_until_it_has_room(name, source, full):
+    with source.worker(handlers.continue_in):
+        assert eventually(lambda: source.info().held_back_by) == f"{name}-full"
         full.purge()
-        eventually(lambda: drained(jobs))
-    assert (full.stats().available, list(map(type, errors))) == (1, [baton.QueueFull])
+        eventually(lambda: source.info().held_back_by == "")
 
 
-def test_waiting_job_does_not_hold_up_other_acknowledgements(client, name, blocked):
-    jobs, errors = client.queue(name), Inbox()
-    with jobs.worker(handlers.continue_in, concurrency=2, grace=0, on_error=errors.put):
+def test_one_worker_drains_a_pipeline_and_runs_each_handler_once(client, name):
+    seen = Inbox()
+
+    def split(job):
+        seen.put(job.text)
+        for part in "abc":
+            job.then_push(f"{name}-send", job.text + part)
+
+    client.queue(f"{name}-send").set_policy(baton.QueuePolicy(capacity=2))
+    client.queue(name).push_many(list("01234"))
+    with client.worker({name: split, f"{name}-send": lambda job: seen.put(job.text)}, concurrency=2):
+        assert len({seen.next() for _ in range(20)}) == 20
+    assert seen.empty()
+
+
+def test_refusal_of_an_older_cluster_is_reported_and_returns_the_job_with_a_delay(proxy, older, name, source):
+    errors = Inbox()
+    with older.queue(name).worker(handlers.continue_in, on_error=errors.put):
+        assert isinstance(errors.next(), baton.QueueFull)
+    assert proxy.seen("/v1/queue/return")[0].body["delay_ms"] == 1000
+
+
+def test_job_that_an_older_cluster_refused_keeps_its_only_attempt(older, name, source, full):
+    errors = Inbox()
+    with older.queue(name).worker(handlers.continue_in, on_error=errors.put):
         errors.next()
-        jobs.push(f"{name}-next")
-        eventually(lambda: client.queue(f"{name}-next").stats().available)
+        full.purge()
+        eventually(lambda: full.stats().available)
 
 
-def test_cancellation_ends_the_wait(client, name, blocked):
-    jobs, errors = client.queue(name), Inbox()
-    with jobs.worker(handlers.continue_in, on_error=errors.put):
-        errors.next()
-        jobs.cancel(blocked)
-        assert isinstance(errors.next(), baton.Lost)
-
-
-def test_stop_returns_a_waiting_job_without_using_an_attempt(client, name, blocked):
-    jobs, errors = client.queue(name), Inbox()
-    with jobs.worker(handlers.continue_in, grace=0, on_error=errors.put):
-        errors.next()
-    assert (jobs.job(blocked).state, jobs.job(blocked).attempt) == ("AVAILABLE", 0)
-
-
-def test_lost_session_returns_a_waiting_job(proxy, client, name, blocked):
-    jobs, errors, miss_deadline = client.queue(name), Inbox(), shorten_ttl(proxy)
-    with jobs.worker(handlers.continue_in, grace=0, on_error=errors.put):
-        errors.next()
-        jobs.pause()
-        miss_deadline(client)
-        eventually(lambda: jobs.job(blocked).state == "AVAILABLE")
-
-
-def test_worker_that_serves_the_full_queue_postpones_the_job(monkeypatch, client, name, blocked):
-    monkeypatch.setattr(_attempt, "_OWN_QUEUE_TIMEOUT", 0)
-    with client.worker({name: handlers.continue_in, f"{name}-full": repr}):
-        eventually(lambda: client.queue(name).job(blocked).state == "DELAYED")
+def test_job_is_not_failed_even_if_its_return_is_refused(proxy, older, name, source):
+    proxy.rules["/v1/queue/return"] = lambda request: refusal("QUOTA_EXCEEDED")
+    errors = Inbox()
+    with older.queue(name).worker(handlers.continue_in, on_error=errors.put):
+        assert (type(errors.next()), type(errors.next())) == (baton.QueueFull, baton.QuotaExceeded)
+    assert not proxy.seen("/v1/queue/fail")

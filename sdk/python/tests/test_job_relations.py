@@ -1,10 +1,13 @@
 """Tenants, sets and supersession."""
 
+import time
+
 import pytest
 from support import PATIENCE, eventually, refusal, reply
-from test_jobs import Inbox
+from test_jobs import Inbox, drained
 
 import baton
+from baton._core.transport import ATTEMPT_TIMEOUT
 
 
 def test_info_shows_tenants_and_sets(client, name):
@@ -41,6 +44,51 @@ def test_dead_job_is_superseded_by_a_push_with_its_key(client, name):
         eventually(jobs.dead)
     jobs.push("new", key="k")
     assert (jobs.job(old.id).superseded, jobs.dead()[0].superseded) == (True, True)
+
+
+def test_superseded_job_is_revived_only_with_force(client, name):
+    jobs = client.queue(name)
+    old = jobs.push("old", key="k", attempts=1)
+    with jobs.worker(lambda job: 1 / (job.text == "new")):
+        eventually(jobs.dead)
+        jobs.push("new", key="k")
+        eventually(lambda: drained(jobs))
+    assert (jobs.revive([old.id]), jobs.revive([old.id], force=True)) == (0, 1)
+
+
+def test_revive_omits_force_unless_it_is_true(proxy, older, name):
+    older.queue(name).revive()
+    assert "force" not in proxy.seen("/v1/queue/revive")[0].body
+
+
+@pytest.mark.parametrize(("call", "count"), [("revive", "revived"), ("purge", "purged")])
+def test_bulk_call_outlasts_the_timeout_of_an_ordinary_attempt(proxy, name, call, count):
+    proxy.once(f"/v1/queue/{call}", lambda request: time.sleep(ATTEMPT_TIMEOUT + 0.5) or reply({count: 7}))
+    with baton.Client(proxy.endpoint) as client:
+        assert getattr(client.queue(name), call)() == 7
+
+
+def test_listing_and_purging_select_a_tenant(client, name):
+    jobs = client.queue(name)
+    jobs.push_many([baton.NewJob("a", tenant="t"), baton.NewJob("b", tenant="u"), "c"])
+    assert [job.data for job in jobs.jobs(tenant="t")] == [b"a"]
+    assert (jobs.purge(tenant="t"), jobs.stats().available) == (1, 2)
+
+
+@pytest.mark.parametrize("field", ["tenant", "set"])
+def test_empty_filter_is_invalid(client, name, field):
+    with pytest.raises(baton.Invalid, match=f"{field} must not be empty"):
+        client.queue(name).purge(**{field: ""})
+    with pytest.raises(baton.Invalid, match=f"{field} must not be empty"):
+        list(client.queue(name).jobs(**{field: ""}))
+
+
+@pytest.mark.parametrize("field", ["tenant", "set"])
+def test_filter_needs_the_capability(older, name, field):
+    with pytest.raises(baton.Unsupported, match="job-pipelines"):
+        older.queue(name).purge(**{field: "a"})
+    with pytest.raises(baton.Unsupported, match="job-pipelines"):
+        list(older.queue(name).jobs(**{field: "a"}))
 
 
 def test_pushes_and_policies_need_the_capability(proxy, name):
