@@ -13,7 +13,7 @@ from ..waiting import PATIENCE, now
 from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
 from .oracle import Job, Start, judge_end, judge_order, judge_relations, judge_start
-from .plan import QUEUES, TENANT_CONCURRENCY, Burst, Generator, Link
+from .plan import CAPACITIES, PIPELINE, QUEUES, TENANT_CONCURRENCY, Burst, Generator, Link
 from .settings import Avoid, Faults
 
 _POLICY = {"backoff_ms": 20, "backoff_max_ms": 100, "completed_retention_ms": 3_600_000}
@@ -45,6 +45,7 @@ class Jobs:
         self._app = app
         self._api = app.trial.api
         self._settings = app.settings
+        self._queues = (*QUEUES, *PIPELINE) if app.settings.has_capacities else QUEUES
         self._generator = Generator(app.settings)
         self._bursts = self._generator.bursts()
         self._workers: list[_Worker] = []
@@ -68,8 +69,9 @@ class Jobs:
     async def prepare(self) -> None:
         """Pauses the queues, so that all workers begin with a backlog."""
         policy = _POLICY | ({"tenant_concurrency": TENANT_CONCURRENCY} if self._settings.has_relations else {})
-        for queue in QUEUES:
-            await self._api.call("/v1/queue/policy", {"queue": queue, "policy": policy})
+        for queue in self._queues:
+            capacity = {"capacity": CAPACITIES[queue]} if queue in CAPACITIES else {}
+            await self._api.call("/v1/queue/policy", {"queue": queue, "policy": policy | capacity})
             await self._api.call("/v1/queue/pause", {"queue": queue})
 
     def start_workers(self, client: Client) -> None:
@@ -79,10 +81,14 @@ class Jobs:
         for queues in (own, rng.sample(QUEUES, rng.randint(1, len(QUEUES))) if self._workers else list(QUEUES)):
             is_serial = client.language.name == "java" and Avoid.JAVA_CONCURRENCY in self._settings.avoid
             slots = 1 if is_serial else rng.choice((8, 12, 16) if queues is own else (1, 2, 4, 8))
-            command = client.driver.send("work", queue=",".join(queues), concurrency=slots, grace_ms=_GRACE_MS)
-            self._listen(_Worker(client, command, queues, slots))
+            self._start_worker(client, queues, slots)
+        if self._settings.has_capacities:
+            self._start_worker(client, list(PIPELINE), rng.choice((1, 2)))
 
-    def _listen(self, worker: _Worker) -> None:
+    def _start_worker(self, client: Client, queues: list[str], slots: int) -> None:
+        command = client.driver.send("work", queue=",".join(queues), concurrency=slots, grace_ms=_GRACE_MS)
+        worker = _Worker(client, command, queues, slots)
+
         def on_start(work: Work) -> None:
             self._app.spawn(self._handle(worker, work), worker.client)
 
@@ -95,7 +101,7 @@ class Jobs:
 
     async def begin(self) -> None:
         """Resumes the queues, and schedules the remaining pushes."""
-        await asyncio.gather(*(self._api.call("/v1/queue/resume", {"queue": queue}) for queue in QUEUES))
+        await asyncio.gather(*(self._api.call("/v1/queue/resume", {"queue": queue}) for queue in self._queues))
         self._producers += [self._app.spawn(self._produce(burst)) for burst in self._bursts if burst.at > 0]
         if self._settings.faults == Faults.NONE:
             self._app.spawn(self._watch_slots())
@@ -240,7 +246,8 @@ class Jobs:
                     job.require(not is_idle, claim, f"waits, while {worker} uses only {worker.running} of {worker.slots} slots")
 
     def _open_workers(self) -> list[_Worker]:
-        return [worker for worker in self._workers if not worker.client.is_closing]
+        """Omits the workers of the pipeline, whose slots are idle while the server withholds claims."""
+        return [worker for worker in self._workers if not worker.client.is_closing and worker.queues[0] in QUEUES]
 
     async def drain(self) -> None:
         """Waits until every job has ended."""
@@ -250,7 +257,7 @@ class Jobs:
                 steps, deadline = self._steps, now() + PATIENCE
             is_quiet = all(task.done() for task in self._producers)
             is_quiet = is_quiet and not any(worker.running for worker in self._workers if not worker.client.is_killed)
-            stats = [await self._api.call("/v1/queue/stats", {"queue": queue}) for queue in QUEUES for _ in range(2)]
+            stats = [await self._api.call("/v1/queue/stats", {"queue": queue}) for queue in self._queues for _ in range(2)]
             left = [each for each in stats if each.keys() & {"free", "taken", "delayed", "behind"}]
             if is_quiet and not left and steps == self._steps:
                 return
@@ -275,7 +282,7 @@ class Jobs:
 
     async def judge(self) -> None:
         stored: dict[tuple[str, str], Json] = {}
-        for queue in QUEUES:
+        for queue in self._queues:
             for state in ("COMPLETED", "DEAD"):
                 page: Json = {"next": ""}
                 while "next" in page:

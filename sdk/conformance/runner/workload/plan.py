@@ -7,6 +7,10 @@ from . import values
 from .settings import Avoid, Settings
 
 QUEUES = ("queue.a", "queue.b", "queue.c")
+#: Producers push only to the first queue of the pipeline. The other queues have these capacities.
+PIPELINE = ("pipeline.a", "pipeline.b", "pipeline.c")
+CAPACITIES = dict(zip(PIPELINE[1:], (3, 1), strict=True))
+_PIPELINE_BURSTS = 4
 #: The jobs that are pushed before any worker may claim one, and those that are pushed during the busy phase.
 _BACKLOG_JOBS = 200
 _LATER_JOBS = 200
@@ -115,7 +119,21 @@ class Generator:
             bursts.append(self._burst(0))
         while self._count < (_BACKLOG_JOBS + _LATER_JOBS) * self._settings.scale:
             bursts.append(self._burst(self._rng.uniform(0.01, self._settings.seconds)))
-        return list(map(self._with_relations, bursts)) if self._settings.has_relations else bursts
+        if self._settings.has_relations:
+            bursts = list(map(self._with_relations, bursts))
+        if self._settings.has_capacities:
+            bursts += map(self._pipeline_burst, range(_PIPELINE_BURSTS * self._settings.scale))
+        return bursts
+
+    def _pipeline_burst(self, index: int) -> Burst:
+        at = self._rng.uniform(0.01, self._settings.seconds) if index else 0
+        jobs = [self._chain(PIPELINE[0], self._rng.randint(1, 3)) for _ in range(10)]
+        return Burst(at, Link.NOTHING, f"pipeline {index}", jobs)
+
+    def _chain(self, queue: str, follow_ups: int) -> JobPlan:
+        """Returns a job whose descendants visit the queues with capacities in any order, so also in cycles."""
+        follow_up = self._chain(self._rng.choice(PIPELINE[1:]), follow_ups - 1) if follow_ups else None
+        return replace(self.simple(queue, fills_slot=False), seconds=self._rng.uniform(0, 0.05), follow_up=follow_up)
 
     def _with_relations(self, burst: Burst) -> Burst:
         """May give a burst a tenant, and make its last job wait for the others."""

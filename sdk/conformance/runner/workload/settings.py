@@ -21,6 +21,8 @@ class Faults(enum.StrEnum):
 class Avoid(enum.StrEnum):
     """The inputs that a released SDK or server lacks or is known to mishandle."""
 
+    #: Follow-ups that are pushed to full queues.
+    CAPACITIES = "capacities"
     #: Errors that leave a leader's callback during an outage.
     ESCAPING_ERRORS = "escaping-errors"
     JAVA_CONCURRENCY = "java-concurrency"
@@ -56,6 +58,10 @@ class Settings:
     @property
     def has_relations(self) -> bool:
         return Avoid.JOB_RELATIONS not in self.avoid
+
+    @property
+    def has_capacities(self) -> bool:
+        return Avoid.CAPACITIES not in self.avoid
 
     @property
     def seconds(self) -> float:
