@@ -82,7 +82,10 @@ impl Driver {
     /// Returns the fields of the command's `done` event.
     async fn execute(self: &Arc<Self>, id: u64, command: Command) -> Result<Value, Failure> {
         match command {
-            Command::Lock(lock) => self.lock(id, self.connection.baton()?, lock).await?,
+            Command::Lock(lock) => {
+                let locks = Locks::new(&self.connection.baton()?, &lock.name);
+                self.lock(id, locks, lock).await?;
+            }
             Command::Acquire(acquire) => self.acquire(id, acquire).await?,
             Command::Resume { work } => {
                 let grant = self.works.get(work).resume().await?;
@@ -131,7 +134,7 @@ impl Driver {
             Command::Nest { work, run, fields } => {
                 let (reply, result) = oneshot::channel();
                 let outer = self.works.get(work);
-                let nested = self.clone().nested(id, run, fields);
+                let nested = self.clone().nested(id, outer.held(), run, fields);
                 let _ = outer
                     .instructions
                     .send(Instruction::Nest(Box::pin(async move {
@@ -226,22 +229,33 @@ impl Driver {
     fn nested(
         self: Arc<Self>,
         id: u64,
+        outer: Held,
         run: Option<String>,
         mut fields: Map<String, Value>,
     ) -> BoxFuture<'static, Result<(), Failure>> {
         Box::pin(async move {
-            let baton = self.connection.baton_for_running_work()?;
+            let locks = |name: &str| match &outer {
+                // A shard worker has its own session, which only these locks share.
+                Held::Shard(shard) => Ok(Locks {
+                    mutex: shard.session().mutex(name),
+                    rw_lock: shard.session().rw_lock(name),
+                }),
+                Held::Lock(_) | Held::Job(_) => {
+                    let baton = self.connection.baton_for_running_work();
+                    baton.map(|baton| Locks::new(&baton, name))
+                }
+            };
             if let Some(op) = run {
                 fields.insert("op".to_owned(), op.into());
                 let command = serde_json::from_value(Value::Object(fields))
                     .map_err(|error| Failure::new("Other", error))?;
                 return match command {
-                    Command::Lock(lock) => self.lock(id, baton, lock).await,
+                    Command::Lock(lock) => self.lock(id, locks(&lock.name)?, lock).await,
                     command => self.execute(id, command).await.map(drop),
                 };
             }
-            let name = fields["name"].as_str().unwrap_or_default().to_owned();
-            Ok(baton.mutex(name).with(async |_| Ok(())).await?)
+            let name = fields["name"].as_str().unwrap_or_default();
+            Ok(locks(name)?.mutex.with(async |_| Ok(())).await?)
         })
     }
 
@@ -285,7 +299,7 @@ impl Driver {
         Ok(())
     }
 
-    async fn lock(&self, id: u64, baton: Baton, lock: Lock) -> Result<(), Failure> {
+    async fn lock(&self, id: u64, locks: Locks, lock: Lock) -> Result<(), Failure> {
         let timeout = lock.timeout_ms.map(Duration::from_millis);
         // `with` is the block form, but it drops its body on a loss. Work that is slow to stop
         // needs a guard.
@@ -297,16 +311,8 @@ impl Driver {
             };
             let timeout = timeout.or(lock.is_try.then_some(Duration::ZERO));
             let result = match lock.shared {
-                true => {
-                    within(timeout, baton.rw_lock(&lock.name).read())
-                        .with(body)
-                        .await
-                }
-                false => {
-                    within(timeout, baton.mutex(&lock.name).lock())
-                        .with(body)
-                        .await
-                }
+                true => within(timeout, locks.rw_lock.read()).with(body).await,
+                false => within(timeout, locks.mutex.lock()).with(body).await,
             };
             return match result {
                 // The library has one error for a waiter and a holder whose session was closed.
@@ -317,7 +323,7 @@ impl Driver {
             };
         }
         let guard = tokio::select! {
-            guard = guard_of(baton, &lock, timeout) => match guard {
+            guard = guard_of(locks, &lock, timeout) => match guard {
                 Err(Error::Lost(LossReason::Closed)) => return Err(connection::closed()),
                 guard => guard?.ok_or_else(|| Failure::new("Busy", "the lock is not free"))?,
             },
@@ -438,6 +444,21 @@ impl Driver {
     }
 }
 
+/// The exclusive and the shared form of one lock.
+struct Locks {
+    mutex: baton_recipes::Mutex,
+    rw_lock: baton_recipes::RwLock,
+}
+
+impl Locks {
+    fn new(baton: &Baton, name: &str) -> Self {
+        Self {
+            mutex: baton.mutex(name),
+            rw_lock: baton.rw_lock(name),
+        }
+    }
+}
+
 /// Drops the guard of a lock block with the block's future.
 struct GuardOf(Arc<Handle>);
 
@@ -459,11 +480,10 @@ fn within<G>(
 
 /// Acquires a lock in the bare form. Returns `None` if a try finds it busy.
 async fn guard_of(
-    baton: Baton,
+    Locks { mutex, rw_lock }: Locks,
     lock: &Lock,
     timeout: Option<Duration>,
 ) -> Result<Option<Guard>, Error> {
-    let (mutex, rw_lock) = (baton.mutex(&lock.name), baton.rw_lock(&lock.name));
     Ok(match (lock.shared, lock.is_try) {
         (false, false) => Some(Guard::Exclusive(within(timeout, mutex.lock()).await?)),
         (false, true) => mutex.try_lock().await?.map(Guard::Exclusive),
