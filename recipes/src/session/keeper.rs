@@ -223,7 +223,7 @@ impl Keeper {
                     return LossReason::Closed;
                 }
                 Some(result) = renewals.next() => match result {
-                    Ok(Some(renewal)) if is_suspended && !limit.remaining().is_zero() => {
+                    Ok(Ok(renewal)) if is_suspended && !limit.remaining().is_zero() => {
                         if deadline(renewal, shared.margin).remaining().is_zero() {
                             next = BootInstant::now();
                             continue;
@@ -236,11 +236,11 @@ impl Keeper {
                         doubted.mark_changed();
                     }
                     Ok(_) if is_suspended => return LossReason::DeadlinePassed,
-                    Ok(Some(renewal)) => {
+                    Ok(Ok(renewal)) => {
                         self.extend_deadline(renewal);
                         self.publish(!is_paused);
                     }
-                    Ok(None) => return LossReason::Revoked,
+                    Ok(Err(reason)) => return reason,
                     Err(error) => {
                         tracing::debug!(session = %shared.id, "lease renewal failed: {error}");
                         self.publish(false);
@@ -301,29 +301,38 @@ impl Keeper {
     }
 }
 
-/// Renews the lease. Returns `None` if it is gone, or if the cluster has another `incarnation`.
+/// Renews the lease, or returns why the session is lost.
 async fn renew(
     shared: &Shared,
     incarnation: u64,
     is_suspended: bool,
-) -> Result<Option<Renewal>, baton_client::Error> {
+) -> Result<Result<Renewal, LossReason>, baton_client::Error> {
     let (client, ttl) = (&shared.client, shared.ttl);
-    if !is_suspended {
+    let (renewal, is_same) = if is_suspended {
+        // A confirmation needs the incarnation, which an older member reports only in this call.
+        match client.renew_session(shared.id.0).await {
+            Ok((response, sent)) => (
+                Some(Renewal { sent, ttl }),
+                response.cluster_incarnation == incarnation,
+            ),
+            Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => (None, true),
+            Err(error) => return Err(error),
+        }
+    } else {
         let renewal = client.renew_hedged(shared.id.0, ttl).await?;
         let is_same = incarnation == 0 || [0, incarnation].contains(&client.incarnation());
-        if !is_same {
-            tracing::warn!(session = %shared.id, "the cluster was reset or restored");
-        }
-        return Ok(renewal.filter(|_| is_same));
+        (renewal, is_same)
+    };
+    if !is_same {
+        tracing::warn!(session = %shared.id, "the cluster was reset or restored");
     }
-    // A confirmation needs the incarnation, which an older member reports only in this call.
-    match client.renew_session(shared.id.0).await {
-        Ok((response, sent)) => {
-            Ok((response.cluster_incarnation == incarnation).then_some(Renewal { sent, ttl }))
-        }
-        Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => Ok(None),
-        Err(error) => Err(error),
-    }
+    Ok(match renewal {
+        None => Err(LossReason::Revoked),
+        Some(renewal) if is_same => Ok(renewal),
+        // The restored cluster has a copy of the lease and its keys, which needs the same cleanup
+        // as a lease that may have outlived its deadline.
+        Some(_) => Err(LossReason::DeadlinePassed),
+    })
 }
 
 /// Like [`revoke_by`], but in an outage the attempts then continue in the background.

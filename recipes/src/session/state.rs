@@ -21,7 +21,7 @@ const SLEEP_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum LossReason {
-    /// No renewal succeeded in time. The lease has expired or is about to.
+    /// No renewal succeeded in time, or the cluster was restored. The lease expires soon, or has.
     #[error("the session's deadline passed without a successful lease renewal")]
     DeadlinePassed,
     /// The lease no longer exists on the server: a client revoked it.

@@ -112,5 +112,20 @@ async fn a_renewal_by_another_incarnation_ends_the_session() {
         .unwrap();
     member.kill();
     member.start_with(&["--force-new-cluster".into()]).unwrap();
-    assert_eq!(session.lost().await, LossReason::Revoked);
+    assert_eq!(session.lost().await, LossReason::DeadlinePassed);
+}
+
+#[tokio::test]
+async fn a_restored_copy_of_its_own_hold_does_not_refuse_a_client() {
+    let mut cluster = Cluster::start(&baton(), 1).await.unwrap();
+    let member = &mut cluster.members[0];
+    let client = baton_client::Client::new([member.url()]).unwrap();
+    let sessions = SessionManager::new(Session::builder(&client).ttl(Duration::from_secs(20)));
+    let mutex = sessions.mutex("m");
+    let guard = mutex.lock().await.unwrap();
+    member.kill();
+    member.start_with(&["--force-new-cluster".into()]).unwrap();
+    guard.lost().await;
+    drop(guard);
+    assert!(mutex.try_lock().await.unwrap().is_some());
 }
