@@ -72,21 +72,8 @@ public final class JobQueue {
      * @param policy the stored policy
      * @param paused whether delivery is paused
      * @param oldestAge how long the oldest available job has waited, if there is one
-     * @param heldBackBy a queue that this queue's follow-ups have overfilled, or "". Claims resume
-     *     when that queue has room.
      */
-    public record Info(
-            Stats stats,
-            long completed,
-            QueuePolicy policy,
-            boolean paused,
-            Optional<Duration> oldestAge,
-            String heldBackBy) {
-        /** Creates the info of a queue that is not held back. */
-        public Info(Stats stats, long completed, QueuePolicy policy, boolean paused, Optional<Duration> oldestAge) {
-            this(stats, completed, policy, paused, oldestAge, "");
-        }
-    }
+    public record Info(Stats stats, long completed, QueuePolicy policy, boolean paused, Optional<Duration> oldestAge) {}
 
     /**
      * The job counts of a tenant.
@@ -300,8 +287,16 @@ public final class JobQueue {
                 stats.number("completed"),
                 new QueuePolicy(info.object("policy")),
                 info.flag("paused"),
-                info.duration("oldest_age_ms"),
-                info.text("held_back_by"));
+                info.duration("oldest_age_ms"));
+    }
+
+    /**
+     * Returns a queue that this queue's follow-ups have overfilled, or "". Claims resume when that
+     * queue has room.
+     */
+    public String heldBackBy() {
+        // Not a component of Info, because a new component breaks record patterns.
+        return context.transport.read("/v1/queue/get", request()).text("held_back_by");
     }
 
     /** Returns the ten tenants with the most available and claimed jobs, largest first. */

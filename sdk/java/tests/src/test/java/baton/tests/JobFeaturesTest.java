@@ -267,9 +267,9 @@ class JobFeaturesTest {
     @Test
     void infoNamesTheOverfilledQueueUntilItHasRoom(Client client) throws Exception {
         JobQueue source = overfill(client, "overfilled");
-        await(() -> source.info().heldBackBy().equals("overfilled"));
+        await(() -> source.heldBackBy().equals("overfilled"));
         client.queue("overfilled").purge();
-        await(() -> source.info().heldBackBy().isEmpty());
+        await(() -> source.heldBackBy().isEmpty());
     }
 
     @Test
