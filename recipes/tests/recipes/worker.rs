@@ -8,12 +8,11 @@ use baton_client::{Delete, Put};
 use baton_recipes::{
     ActiveJob, Error, Failed, LossReason, NewJob, Queue, QueueView, Settled, Stop, Verdict, Worker,
 };
-use baton_test_cluster::grpc_proxy::Action;
 use baton_test_cluster::process::Program;
 use tokio::sync::{Barrier, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
-use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, acks, mail, store_policy};
+use crate::queue_support::{CLAIMS, JOBS, ROOT, WAIT_QUEUE, mail, store_policy};
 use crate::server_pool::run_test;
 use crate::support::{Server, baton, on_both};
 
