@@ -61,9 +61,13 @@ impl Membership<'_> {
     pub async fn change(self, change: Kind) -> Result<Vec<Member>, MembersError> {
         let mut stopping = self.core.stopping();
         let limit = self.core.shared.identity.request_timeout;
+        let mut removed = self.removed();
+        let is_leaving = removes(&change, self.core.member_id());
         tokio::select! {
             biased;
             changed = self.core.change_until_known(&change) => changed?,
+            // The leader disconnects a removed member, so its response can be lost.
+            Ok(_) = removed.wait_for(|removed| *removed), if is_leaving => {}
             _ = stopping.wait_for(|stopping| *stopping) => return Err(ProposeError::Stopped.into()),
             () = tokio::time::sleep(limit) => return Err(ProposeError::Timeout.into()),
         }
