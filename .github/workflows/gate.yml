@@ -1,6 +1,11 @@
 name: Gate
 
-on: [push, pull_request]
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  # The release workflow runs the gate on a tag.
+  workflow_call:
 
 permissions:
   contents: read

@@ -32,3 +32,5 @@ jobs:
       script: .ci/extended
       stage: ${{ matrix.stage }}
       timeout-minutes: 340
+      # These stages judge speed, and a hosted runner shares its CPUs.
+      may-fail: ${{ matrix.stage == 'lock_latency' }}

@@ -3,13 +3,22 @@ name: Release
 on:
   push:
     tags: ["v[0-9]*"]
+  # Without a tag, the files are only built. Nothing else compiles for ARM64.
+  schedule:
+    - cron: "47 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 jobs:
+  gate:
+    if: github.event_name == 'push'
+    uses: ./.github/workflows/gate.yml
+
   build:
     strategy:
+      fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     # The runner provides rustup, Docker, Python, Maven and dpkg-dev.
@@ -32,19 +41,20 @@ jobs:
         with:
           distribution: temurin
           java-version: 17
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: packaging/release target/release-files
       - run: packaging/check-release target/release-files
       - run: packaging/image target/release-files
-      - uses: actions/upload-artifact@v5
+      - uses: actions/upload-artifact@v6
         with:
           name: ${{ matrix.runner }}
           path: target/release-files
 
   upload:
-    needs: build
+    if: github.event_name == 'push'
+    needs: [gate, build]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
@@ -52,7 +62,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/download-artifact@v5
+      - uses: actions/download-artifact@v7
         with:
           path: target/releases
       - run: packaging/upload "$GITHUB_REF_NAME" target/releases/*

@@ -13,6 +13,9 @@ on:
       timeout-minutes:
         type: number
         required: true
+      may-fail:
+        type: boolean
+        default: false
 
 jobs:
   run:
@@ -43,20 +46,29 @@ jobs:
         with:
           distribution: temurin
           java-version: 17
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
-      - uses: actions/cache@v4
+      - id: cache
+        uses: actions/cache/restore@v5
         with:
           path: ~/.cache/baton-ci
-          key: ${{ inputs.script }}-${{ github.run_id }}
-          restore-keys: ${{ inputs.script }}-
-      - run: ${{ inputs.script }} ${{ inputs.stage }}
-        # A timeout of the job would skip the upload.
+          key: ${{ inputs.script }}-${{ inputs.stage }}-${{ github.run_id }}-${{ github.run_attempt }}
+          restore-keys: ${{ inputs.script }}-${{ inputs.stage }}-
+      - id: script
+        run: ${{ inputs.script }} ${{ inputs.stage }}
+        # A timeout of the job would skip the next steps.
         timeout-minutes: ${{ inputs.timeout-minutes }}
-      - if: failure()
-        uses: actions/upload-artifact@v5
+        continue-on-error: ${{ inputs.may-fail }}
+      # A run that has timed out on a cold cache must leave a warmer one for the next.
+      - if: always() && steps.cache.outcome == 'success'
+        uses: actions/cache/save@v5
+        with:
+          path: ~/.cache/baton-ci
+          key: ${{ steps.cache.outputs.cache-primary-key }}
+      - if: always() && steps.script.outcome == 'failure'
+        uses: actions/upload-artifact@v6
         with:
           name: test-logs${{ inputs.stage && '-' }}${{ inputs.stage }}
           path: target/test-logs
