@@ -1,4 +1,5 @@
-# What the gate reuses from earlier runs on this machine: passed checks and compiled dependencies. Source it after common.sh.
+# What the gate and the release check reuse from earlier runs on this machine: passed checks and
+# compiled dependencies. Source it after common.sh.
 # shellcheck shell=bash disable=SC2154 # common.sh sets $tools.
 
 # inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
@@ -19,10 +20,32 @@ inputs() {
     generated_code) set -- proto ;;
     .ci/check-sdk-api) set -- sdk 'LICENSE-*' ;;
     .ci/check-workflows) set -- .github ;;
+    # The stages of the release check.
+    advisories) set -- deny.toml Cargo.lock '*Cargo.toml' ;;
+    production | fresh_seeds | soak | disk_bound | overload | lock_latency | scaling | load_tests | \
+        mutant_tests | mutants | old_servers | fuzz)
+        set -- . ':!.ci' ':!.github' ':!docs' ':!*.md' ':!examples' ':!sdk'
+        ;;
+    lints | plain_cargo | level_16 | sdk_scenarios | sdk_workload | sdk_runtimes | orders | \
+        chaos_examples | chaos_libraries | third_party_clients)
+        set -- . ':!.ci' ':!.github' ':!docs' ':!*.md'
+        ;;
+    packages) code_and_pages docs/{install,from-etcd,kubernetes}.md 'sdk/*README.md' && return ;;
+    tutorial) code_and_pages docs/{tutorial,database}.md && return ;;
+    site | release_files) set -- . ':!.ci' ':!.github' ;;
     *) set -- . ;;
     esac
     printf '%s\n' "$@"
 }
+
+# code_and_pages PATHSPEC...: prints the inputs of a check that runs the commands of these pages.
+code_and_pages() {
+    printf '%s\n' . ':!.ci' ':!.github'
+    git ls-files --cached --others --exclude-standard -- docs '*.md' "${@/#/:!}" | sed 's/^/:!/'
+}
+
+# other_inputs CHECK: prints the inputs that are not files. The release check redefines it.
+other_inputs() { :; }
 
 # Prints what any check can depend on besides the repository: the toolchains, the system and the environment.
 describe_machine() {
@@ -44,7 +67,8 @@ hash_inputs() (
     {
         echo "$1"
         describe_machine
-        git ls-files --stage -- .ci ':!.ci/extended'
+        other_inputs "$1"
+        git ls-files --stage -- .ci ':!.ci/extended' ':!.ci/release-check'
         git ls-files --stage -- "${pathspecs[@]}"
     } | sha256sum | cut -c -32
 )
@@ -56,6 +80,8 @@ remember_inputs() {
     local check
     for check; do input_hashes[$check]=$(hash_inputs "$check"); done
 }
+
+describe_run() { echo "$(date -u '+%F %R UTC') at $(git describe --always --dirty)"; }
 
 # unless_passed CHECK: runs a function or script, unless it has passed with the same inputs.
 unless_passed() {
@@ -70,7 +96,7 @@ unless_passed() {
     # If a file was edited meanwhile, it is unknown which version passed.
     if [ -n "$hash" ] && [ "$hash" = "$(hash_inputs "$1")" ]; then
         mkdir -p "$tools/passed"
-        echo "$(date -u '+%F %R UTC') at $(git describe --always --dirty)" >"$record"
+        describe_run >"$record"
     fi
 }
 

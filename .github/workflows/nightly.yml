@@ -33,4 +33,4 @@ jobs:
       stage: ${{ matrix.stage }}
       timeout-minutes: 340
       # These stages judge speed, and a hosted runner shares its CPUs.
-      may-fail: ${{ matrix.stage == 'lock_latency' }}
+      may-fail: ${{ matrix.stage == 'lock_latency' || matrix.stage == 'scaling' }}
