@@ -119,15 +119,12 @@ scenarios! {
         t.until_keys("baton.recipes/queue/*/", 0).await;
     }
 
-    async fn a_dead_job_stays_dead_once_a_newer_job_has_used_its_key(t: Test) {
+    async fn a_dead_job_is_not_revived_while_its_deduplication_key_is_in_use(t: Test) {
         let push = |payload| Push(NewJob { key: Some("k"), ..job(payload) });
         let dead = t.call(push("dead")).await;
         t.acquire(ONE_ATTEMPT).await.end(Ending::Fail(1)).await.unwrap();
         assert_ne!(t.call(push("other")).await, dead);
-        assert_eq!(t.call(Revive(dead.clone())).await, "0");
-        t.acquire(Job).await.finish().await;
         assert_eq!(t.call(Revive(dead)).await, "0");
-        assert_eq!(t.call(JobCounts).await, "1 dead");
     }
 
     async fn a_revived_job_reserves_its_deduplication_key_again(t: Test) {

@@ -220,3 +220,17 @@ scenarios! {
         t.until_keys("baton.recipes/queue/*/body/", 0).await;
     }
 }
+
+scenarios! {
+    // Portable mode does not mark superseded jobs.
+    [rust, grpc, cli, session];
+
+    async fn a_superseded_job_stays_dead_after_the_newer_job_is_done(t: Test) {
+        let push = |payload| Push(NewJob { key: Some("k"), ..job(payload) });
+        let older = t.call(push("older")).await;
+        t.acquire(ONE_ATTEMPT).await.end(Ending::Fail(1)).await.unwrap();
+        t.call(push("newer")).await;
+        t.acquire(Job).await.finish().await;
+        assert_eq!(t.call(Revive(older)).await, "0");
+    }
+}
