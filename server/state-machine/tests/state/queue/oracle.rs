@@ -9,7 +9,7 @@ use baton_recipes_core::job_queue::{JobEvent, JobMetadata};
 use baton_state_machine::{Applied, Effect, QUOTA_METADATA_LEVEL};
 
 use super::*;
-use crate::world::{Request, delete};
+use crate::world::{Request, delete, delete_range};
 
 #[derive(Default)]
 pub(super) struct Oracle {
@@ -105,9 +105,12 @@ fn count(applied: &Applied, event: JobEvent) -> u64 {
 fn check_follow_ups(world: &World, mut step: QueueStep) {
     step.claims.clear();
     let (mut together, mut separate) = (limited(world, None, None), limited(world, None, None));
-    // A step updates the isolation budget last, which would be before the separate pushes.
+    // A step updates the isolation budget and the index of successors last, which would be before
+    // the separate pushes.
+    let successors = keys().path(Dir::Successor, "");
     for world in [&mut together, &mut separate] {
         world.apply(delete(&keys().path(Dir::Delivery, "isolation")));
+        world.apply(delete_range(&successors, &format!("{successors}~")));
     }
     let before = world.state.queue_len(&keys());
     together.step(step.clone());
