@@ -6,4 +6,6 @@ pub mod endpoints;
 pub mod env_file;
 pub mod go_syntax;
 pub mod sanitize;
+pub mod session_id;
 pub mod text;
+pub mod variables;

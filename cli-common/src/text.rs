@@ -32,3 +32,10 @@ pub fn decode(file: Vec<u8>) -> Result<Vec<u8>, String> {
         _ => Err(unsupported("truncated or invalid UTF-16")),
     }
 }
+
+/// Returns a warning if a password has white space at either end, which an editor does not show.
+pub fn padded_password_warning(password: &str) -> Option<&'static str> {
+    (password != password.trim()).then_some(
+        "the password starts or ends with white space, which every login must then include",
+    )
+}

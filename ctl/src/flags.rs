@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use baton_cli_common::{bounded, endpoints};
+use baton_cli_common::{bounded, endpoints, variables};
 use baton_client::{Client, Credentials, Domain, Identity, Options, Tls};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, Parser};
@@ -17,7 +17,6 @@ use crate::arguments::Program;
 use crate::env_file;
 use crate::error::{BAD_FEATURE, Failure, Result};
 use crate::go;
-use crate::help::is_typo;
 use crate::output::{Format, Output, print_stderr};
 
 const CONNECTION: &str = "Connection";
@@ -526,15 +525,9 @@ fn warn_if_sdks_differ(endpoints: &str, is_used: bool) {
     }
 }
 
-/// Warns about a `BATON_*` variable that is one typo away from one of [`SHARED_FLAGS`].
 fn warn_if_misspelled(variable: &str) {
-    let mut known = SHARED_FLAGS.into_iter().map(environment_name);
-    if let Some(typed) = variable.strip_prefix(SHARED_PREFIX)
-        && let Some(name) = known.find(|name| is_typo(typed, name))
-    {
-        print_stderr(format_args!(
-            "Warning: ignoring the unrecognized variable {variable}. Did you mean {SHARED_PREFIX}{name}?"
-        ));
+    if let Some(warning) = variables::typo_warning(variable) {
+        print_stderr(format_args!("Warning: {warning}"));
     }
 }
 

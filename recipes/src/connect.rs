@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Display;
-use std::io;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use baton_cli_common::{bounded, endpoints, env_file, go_syntax, text};
+use baton_cli_common::{bounded, endpoints, env_file, go_syntax, text, variables};
 use baton_client::{Client, Credentials, Identity, Options, Tls};
 use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
 
@@ -80,6 +80,9 @@ impl SessionBuilder {
     /// | `LABEL` | [`label`](Self::label) | User, host, PID and program |
     /// | `CLOSE_TIMEOUT` | [`close_timeout`](Self::close_timeout) | 30 s |
     ///
+    /// A misspelled `BATON_*` variable gets one warning: a `tracing` event, or a line on standard
+    /// error if no subscriber wants the event.
+    ///
     /// With authentication enabled, storing the label needs permission for the session's key, which
     /// `batonctl role grant-recipe` includes. On etcd, grant the prefix `baton.recipes/sessions/`.
     ///
@@ -147,6 +150,9 @@ struct Settings(BTreeMap<&'static str, Variable>);
 
 impl Settings {
     fn from_env() -> Result<Self, Error> {
+        for (name, _) in std::env::vars_os() {
+            warn_if_misspelled(&name.to_string_lossy());
+        }
         Self::new(|name| std::env::var_os(name))
     }
 
@@ -155,6 +161,7 @@ impl Settings {
         let text = text::read_file(path)
             .map_err(|error| Error::Invalid(format!("cannot read {shown}: {error}")))?;
         let variables = env_file::parse(path, &text).map_err(Error::Invalid)?;
+        variables.keys().for_each(|name| warn_if_misspelled(name));
         let mut settings = Self::new(|name| variables.get(name).map(OsString::from))?;
         if settings.0.is_empty() {
             return Err(Error::Invalid(format!(
@@ -367,6 +374,15 @@ impl Settings {
                 password: password.to_owned(),
             })),
         }
+    }
+}
+
+fn warn_if_misspelled(variable: &str) {
+    match variables::typo_warning(variable) {
+        Some(warning) if tracing::enabled!(tracing::Level::WARN) => tracing::warn!("{warning}"),
+        // A program may connect before it sets up logging.
+        Some(warning) => drop(writeln!(io::stderr(), "baton: {warning}")),
+        None => {}
     }
 }
 

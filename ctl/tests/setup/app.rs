@@ -63,6 +63,14 @@ async fn a_lost_password_is_replaced_only_on_request() {
 }
 
 #[tokio::test]
+async fn a_password_with_a_trailing_space_gets_a_warning() {
+    let (_server, workspace) = start().await;
+    workspace.write("password", "secret \n");
+    let add = format!("{ADD} --password-file password 2>&1 | grep 'Warning.*white space'");
+    workspace.ok(&add).await;
+}
+
+#[tokio::test]
 async fn a_given_password_is_set_without_writing_a_file() {
     let (_server, workspace) = start().await;
     workspace.write("password", "\u{feff}one two\r\n");

@@ -110,6 +110,9 @@ impl Add {
                 "{source} must contain a password, on one line"
             )));
         }
+        if let Some(warning) = baton_cli_common::text::padded_password_warning(password) {
+            print_stderr(format_args!("Warning: {source}: {warning}"));
+        }
         Ok(Some(password.to_owned()))
     }
 

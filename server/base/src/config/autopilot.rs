@@ -105,10 +105,13 @@ fn hash_of(file: &str, cost: u32) -> Result<String, String> {
     if text.is_empty() || text.contains('\n') {
         return Err("the file must have one line, with a password or a bcrypt hash".to_owned());
     }
-    match text.parse::<bcrypt::HashParts>() {
-        Ok(_) => Ok(text.to_owned()),
-        Err(_) => bcrypt::non_truncating_hash(text, cost).map_err(|error| error.to_string()),
+    if text.trim().parse::<bcrypt::HashParts>().is_ok() {
+        return Ok(text.trim().to_owned());
     }
+    if let Some(warning) = baton_cli_common::text::padded_password_warning(text) {
+        tracing::warn!("--initial-root-password-file: {warning}");
+    }
+    bcrypt::non_truncating_hash(text, cost).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -117,7 +120,7 @@ mod tests {
 
     #[test]
     fn a_password_file_may_have_a_hash_a_bom_and_any_line_ending() {
-        let hash = bcrypt::hash("se cret", 4).unwrap() + "\n";
+        let hash = bcrypt::hash("se cret", 4).unwrap() + " \n";
         for file in ["se cret", "se cret\n", "\u{feff}se cret\r\n", &hash] {
             assert!(
                 bcrypt::verify("se cret", &hash_of(file, 4).unwrap()).unwrap(),

@@ -366,4 +366,13 @@ mod tests {
         assert_eq!(nearest("retention"), Some("auto-compaction-retention"));
         assert_eq!(nearest("to"), None);
     }
+
+    #[test]
+    fn no_client_takes_the_variable_of_a_flag_for_a_typo() {
+        for flag in super::all() {
+            let name = flag.name.to_ascii_uppercase().replace(['-', '.'], "_");
+            let meant = baton_cli_common::variables::meant(&format!("BATON_{name}"));
+            assert_eq!(meant, None, "{name}");
+        }
+    }
 }

@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
+use baton_cli_common::variables::CLIENT_VARIABLES;
+
 use super::flags::{self, Effect, Flag};
 use super::value::{self, Kind};
 use super::{ConfigError, file};
@@ -330,30 +332,10 @@ fn not_a_flag(arg: &str) -> ConfigError {
 
 const PREFIXES: [&str; 2] = ["ETCD_", "BATON_"];
 
-/// Variables that configure the SDKs and their test fixtures, without the `BATON_` prefix.
-const CLIENT_VARIABLES: [&str; 17] = [
-    "AUTH_JWT_TOKEN",
-    "BATOND",
-    "CACERT",
-    "CERT",
-    "CLOSE_TIMEOUT",
-    "COMMAND_TIMEOUT",
-    "DIAL_TIMEOUT",
-    "ENDPOINTS",
-    "ENDPOINT_ORDER",
-    "INSECURE_SKIP_TLS_VERIFY",
-    "INSECURE_TRANSPORT",
-    "KEY",
-    "LABEL",
-    "PASSWORD",
-    "STOP_MARGIN",
-    "TTL",
-    "USER",
-];
-
+/// Whether a variable configures the clients or their test fixtures.
 fn is_for_clients(variable: &str) -> bool {
     let name = variable.strip_prefix("BATON_");
-    name.is_some_and(|name| CLIENT_VARIABLES.contains(&name))
+    name.is_some_and(|name| name == "BATOND" || CLIENT_VARIABLES.contains(&name))
 }
 
 fn variable(prefix: &str, flag: &Flag) -> String {
