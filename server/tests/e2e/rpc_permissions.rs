@@ -739,8 +739,9 @@ async fn check_rows(
                 "permission denied",
             ];
             let refused = refused.filter(|text| auth_errors.iter().any(|a| text.contains(a)));
-            // OpenSession adds the remedy to its denial.
-            let refused = refused.map(|text| match text.starts_with("baton: permission denied") {
+            // Only Baton's own RPCs add the resource and the remedy to a denial.
+            let is_own = row.path.starts_with("/baton.v1.");
+            let refused = refused.map(|text| match is_own && text.contains("permission denied") {
                 true => "etcdserver: permission denied".to_owned(),
                 false => text,
             });

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use baton_proto::log::Caller;
 use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
+use baton_recipes_core::wait_queue::keys::LeaseHex;
 use baton_state_machine::Access;
 use batond_base::clock::uptime;
 use parking_lot::Mutex;
@@ -75,7 +76,7 @@ impl Session {
                 }
                 Ok(Ok(_)) => return Ended::Expired,
                 Ok(Err(error)) => {
-                    tracing::debug!(lease = self.lease, ?error, "cannot renew a lease; retrying");
+                    tracing::debug!(lease = %LeaseHex(self.lease), ?error, "cannot renew a lease; retrying");
                     sleep(interval.min(self.safe_for() / 2)).await;
                 }
                 Err(_) => return Ended::RenewalFailed,

@@ -2,6 +2,7 @@
 //!
 //! The codes are API. So are etcd's messages, which etcd clients match verbatim. Baton's own messages start with `baton: ` and may
 //! be reworded, except where a comment names a part that a program matches. New clients should use [`RpcError::reason`] instead.
+//! For `baton.v1`, [`subject`](super::subject) adds the resource to a message.
 
 use std::sync::Arc;
 
@@ -9,6 +10,7 @@ use baton_proto::peer::MemberRefusal;
 use baton_proto::v1::error::Reason;
 use baton_recipes_core::counter::CounterError;
 use baton_recipes_core::name::NameError;
+use baton_recipes_core::resource::session_denial;
 use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
 use batond_base::auth::PasswordError;
 use batond_replication::core::admission::NoSpace;
@@ -204,8 +206,8 @@ pub enum RpcError {
     PermissionNotGiven,
     PermissionNotGranted,
     PermissionDenied,
-    /// The user may not write session keys.
-    SessionDenied,
+    /// The user with this name may not write session keys.
+    SessionDenied(Arc<str>),
     InvalidAuthManagement,
     RootUserMissing,
     RootRoleMissing,
@@ -516,11 +518,7 @@ impl RpcError {
             ),
             Self::StaleHoldId(_) => (Aborted, "baton: stale hold ID"),
             Self::HoldIdInUse(_) => (FailedPrecondition, "baton: hold ID in use"),
-            Self::SessionDenied => (
-                PermissionDenied,
-                "baton: permission denied: a session needs read and write permission on the key baton.recipes/sessions, which \
-                 `batonctl role grant-recipe` grants",
-            ),
+            Self::SessionDenied(_) => (PermissionDenied, "baton: permission denied"),
             // `baton-recipes` matches the prefix "baton: the queue has no room".
             Self::QueueFull => (
                 ResourceExhausted,
@@ -778,7 +776,7 @@ impl RpcError {
             }
             Self::AuthFailed | Self::NoPasswordUser => Reason::AuthFailed,
             Self::AuthNotEnabled => Reason::AuthNotEnabled,
-            Self::PermissionDenied | Self::SessionDenied => Reason::PermissionDenied,
+            Self::PermissionDenied | Self::SessionDenied(_) => Reason::PermissionDenied,
             // Each of these is returned before anything is proposed, or by a state machine that changed nothing.
             Self::NoLeader
             | Self::RefusedOutOfService
@@ -905,6 +903,9 @@ impl From<RpcError> for Status {
                 code,
                 format!("{text}: a cluster has at most {QUOTAS_MAX}; remove one first"),
             ),
+            RpcError::SessionDenied(user) => {
+                Self::new(code, format!("{text}: {}", session_denial(&user)))
+            }
             RpcError::PartlyPushed(_, why) => Self::new(code, format!("{text}: {why}")),
             RpcError::Deadlock(cycle) => Self::new(code, format!("{text}: {cycle}")),
             RpcError::NotAnInteger(value) => Self::new(

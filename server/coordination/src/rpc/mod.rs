@@ -11,6 +11,7 @@ pub mod reason;
 pub mod receipt;
 mod renewal_batches;
 pub mod row;
+pub mod subject;
 pub mod table;
 pub mod validate;
 pub mod write;

@@ -9,7 +9,7 @@ use baton_recipes_core::hold_ids::is_tombstone;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::ended_key;
 use baton_recipes_core::txn::{delete, if_attached, nested, when};
-use baton_recipes_core::wait_queue::keys::session_lease;
+use baton_recipes_core::wait_queue::keys::{LeaseHex, session_lease};
 use baton_state_machine::{Access, State, cost};
 use batond_base::core_thread;
 use bytes::Bytes;
@@ -42,7 +42,7 @@ pub async fn close(
         // The revocation also deletes the keys that a part may not, such as those under a write guard.
         if let Err(error) = delete_in_parts(&coordinator, &caller, id).await {
             tracing::debug!(
-                lease = id,
+                lease = %LeaseHex(id),
                 ?error,
                 "cannot close a session in parts; revoking its lease"
             );

@@ -66,7 +66,7 @@ pub async fn open(
         false => Box::pin(open_in_steps(coordinator, caller, open)).await,
     };
     let (session, ttl) = opened.map_err(|error| match error {
-        RpcError::PermissionDenied => RpcError::SessionDenied,
+        RpcError::PermissionDenied => RpcError::SessionDenied(caller.user.as_str().into()),
         error => error,
     })?;
     Ok(pb::OpenSessionResponse {

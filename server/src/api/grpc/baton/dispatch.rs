@@ -1,4 +1,5 @@
 //! Generates the methods of the service. Each method admits its call as the RPC's row says, so a handler cannot skip a step.
+//! It also names the call's resource in an error.
 //!
 //! | Kind | Handler |
 //! | --- | --- |
@@ -13,6 +14,7 @@ macro_rules! service {
         use tonic::{Request, Response, Status};
         use batond_coordination::sessions::binding;
         use batond_coordination::rpc::row::{Deduplication, Rpc};
+        use batond_coordination::rpc::subject::Subject;
         use batond_coordination::rpc::table::baton as rpcs;
 
         crate::api::grpc::handlers::handlers!({ impl pb::baton_server::Baton for Baton {
@@ -24,39 +26,49 @@ macro_rules! service {
             ) -> Result<Response<$response>, Status> {
                 const IS_REPLAYED: bool = matches!(rpcs::$rpc::ROW.deduplication, Deduplication::Replay);
                 let coordinator = &self.coordinator;
-                let caller = coordinator.admit::<rpcs::$rpc>(&mut request)?;
+                let subject = Subject::of(request.get_ref());
+                let caller = coordinator.admit::<rpcs::$rpc>(&mut request);
+                let caller = caller.map_err(|error| subject.explain(error, ""))?;
                 if let Some(session) = rpcs::$rpc::ROW.session {
                     binding::authorize(coordinator, &request, session(request.get_ref()))?;
                 }
-                Ok(dispatch::$kind!($handler, coordinator, caller, request, IS_REPLAYED))
+                dispatch::$kind!($handler, coordinator, caller, request, subject, IS_REPLAYED)
             })*
         }});
     };
 }
 
 macro_rules! unary {
-    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $is_replayed:ident) => {{
+    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $subject:ident,
+        $is_replayed:ident) => {{
         // Pinned here, so that the future of a call has space for the handler only once.
         let work = std::pin::pin!($handler($coordinator, &$caller, $request.into_inner()));
-        Response::new(match $is_replayed {
-            true => $coordinator.deduplicate(&$caller, work).await?,
-            false => work.await?,
-        })
+        let result = match $is_replayed {
+            true => $coordinator.deduplicate(&$caller, work).await,
+            false => work.await,
+        };
+        let result = result.map_err(|error| $subject.explain(error, &$caller.user));
+        result.map(Response::new)
     }};
 }
 
 macro_rules! stream {
-    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $is_replayed:ident) => {{
+    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $subject:ident,
+        $is_replayed:ident) => {{
         const _: () = assert!(!$is_replayed, "only a unary handler can be replayed");
-        let call = stream::Call::new($coordinator, $caller, $request.metadata());
-        $handler(call, $request.into_inner())?
+        let user = $caller.user.clone();
+        let call = stream::Call::new($coordinator, $caller, &$request);
+        $handler(call, $request.into_inner()).map_err(|error| $subject.explain(error, &user))
     }};
 }
 
 macro_rules! raw {
-    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $is_replayed:ident) => {{
+    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $subject:ident,
+        $is_replayed:ident) => {{
         const _: () = assert!(!$is_replayed, "only a unary handler can be replayed");
-        $handler($coordinator, $caller, $request).await?
+        let user = $caller.user.clone();
+        let result = $handler($coordinator, $caller, $request).await;
+        result.map_err(|error| $subject.explain(error, &user))
     }};
 }
 

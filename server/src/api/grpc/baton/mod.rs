@@ -164,7 +164,7 @@ dispatch::service! {
     stream watch_session(WatchSession) -> sessions::WatchStream as WatchSessionStream = sessions::watch;
     unary acquire(Acquire) -> pb::HoldStatus = batond_coordination::sessions::acquire;
     unary release_hold(ReleaseHold) -> pb::ReleaseHoldResponse = batond_coordination::sessions::release;
-    raw hold(Hold) -> Stream<pb::HoldResponse> as HoldStream = sessions::hold;
+    raw hold(Hold) -> sessions::HoldStream as HoldStream = sessions::hold;
 
     // Shard groups
     unary set_shard_group(SetShardGroup) -> pb::SetShardGroupResponse = shard_groups::set;

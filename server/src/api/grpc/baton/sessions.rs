@@ -7,10 +7,12 @@ use batond_base::core_thread::pausable;
 use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata;
+use batond_coordination::rpc::subject::Subject;
 use batond_coordination::sessions::hold::Hold;
 use batond_coordination::sessions::{self, binding};
 use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::stream::{Call, RESPONSE_BUFFER, Streamed, serve};
@@ -50,17 +52,20 @@ pub(super) fn watch(
     Ok(boxed?.map(|responses| responses.map_ok(|it| *it).boxed()))
 }
 
+pub(super) type HoldStream = BoxStream<'static, Result<pb::HoldResponse, Status>>;
+
 pub(super) async fn hold(
     coordinator: &Coordinator,
     caller: Caller,
     request: Request<pb::HoldRequest>,
-) -> Streamed<pb::HoldResponse> {
+) -> Result<Response<HoldStream>, RpcError> {
     // Refusing to resume a hold could end it.
     if request.get_ref().fencing_token == 0 {
         super::stream::admit()?;
     }
     let requires_leader = metadata::requires_leader(request.metadata());
     let end = metadata::stream_end(coordinator.core().clone(), requires_leader);
+    let (subject, user) = (Subject::of(request.get_ref()), caller.user.clone());
     // A separate task, so that the lease is revoked again if the call is cancelled during the grant.
     let opening = tokio::spawn(pausable(Hold::open(
         coordinator.clone(),
@@ -71,7 +76,9 @@ pub(super) async fn hold(
     let ack_timeout = AckTimeout(hold.session.ttl);
     let (responses, receiver) = mpsc::channel(RESPONSE_BUFFER);
     tokio::spawn(hold.serve(responses, end));
-    let mut response = Response::new(receiver.into());
+    let explain = move |status| subject.explain(status, &user);
+    let responses = ReceiverStream::new(receiver).map_err(explain);
+    let mut response = Response::new(responses.boxed());
     response.extensions_mut().insert(ack_timeout);
     Ok(response)
 }

@@ -6,9 +6,9 @@ use batond_base::client_capacity::{self, Demand};
 use batond_coordination::Coordinator;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata;
+use batond_coordination::rpc::subject::{NamesResource, Subject};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::metadata::MetadataMap;
-use tonic::{Response, Status};
+use tonic::{Request, Response, Status};
 
 /// Number of responses that a stream buffers for a slow client.
 pub(super) const RESPONSE_BUFFER: usize = 4;
@@ -20,15 +20,21 @@ pub(super) type Streamed<T> = Result<Response<Stream<T>>, RpcError>;
 pub(super) struct Call {
     pub coordinator: Coordinator,
     pub caller: Caller,
+    pub subject: Subject,
     requires_leader: bool,
 }
 
 impl Call {
-    pub(super) fn new(coordinator: &Coordinator, caller: Caller, metadata: &MetadataMap) -> Self {
+    pub(super) fn new(
+        coordinator: &Coordinator,
+        caller: Caller,
+        request: &Request<impl NamesResource>,
+    ) -> Self {
         Self {
             coordinator: coordinator.clone(),
             caller,
-            requires_leader: metadata::requires_leader(metadata),
+            subject: Subject::of(request.get_ref()),
+            requires_leader: metadata::requires_leader(request.metadata()),
         }
     }
 
@@ -65,7 +71,8 @@ macro_rules! serve {
                 ended = $work => ended,
             };
             if let Err(error) = ended {
-                let _ = sender.send(Err(error.into())).await;
+                let status = call.subject.explain(error, &call.caller.user);
+                let _ = sender.send(Err(status)).await;
             }
         }));
         Ok(tonic::Response::new(receiver.into()))
