@@ -1,7 +1,7 @@
 //! The `Client` type and its KV API.
 
 use std::io;
-use std::panic::AssertUnwindSafe;
+use std::panic::{AssertUnwindSafe, RefUnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -58,7 +58,10 @@ pub(crate) struct Shared {
 pub struct Client {
     pub(crate) shared: Arc<Shared>,
     pub(crate) namespace: Namespace,
+    error_context: Option<Arc<ErrorContext>>,
 }
+
+type ErrorContext = dyn Fn(&mut Error, &str) + Send + Sync + RefUnwindSafe;
 
 impl std::fmt::Debug for Client {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -190,6 +193,7 @@ impl Client {
                 counter_api: Mutex::default(),
             }),
             namespace,
+            error_context: None,
         }
     }
 
@@ -233,9 +237,35 @@ impl Client {
     #[must_use]
     pub fn namespaced(&self, prefix: impl AsRef<[u8]>) -> Self {
         Self {
-            shared: self.shared.clone(),
             namespace: self.namespace.within(prefix.as_ref()),
+            ..self.clone()
         }
+    }
+
+    /// Returns a clone that passes the error of each request, and the [user](Self::user) or an empty
+    /// string, to `add`. `baton-recipes` names its resources with it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_error_context(
+        &self,
+        add: impl Fn(&mut Error, &str) + Send + Sync + RefUnwindSafe + 'static,
+    ) -> Self {
+        Self {
+            error_context: Some(Arc::new(add)),
+            ..self.clone()
+        }
+    }
+
+    pub(crate) fn add_context(&self, mut error: Error) -> Error {
+        if let Some(add) = &self.error_context {
+            add(&mut error, self.user().unwrap_or_default());
+        }
+        error
+    }
+
+    /// Returns the name of the user, if the client logs in with a password.
+    pub fn user(&self) -> Option<&str> {
+        self.shared.core.token.user()
     }
 
     /// Returns the endpoints as they were specified.

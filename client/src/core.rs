@@ -29,7 +29,8 @@ macro_rules! call {
             let mut service = $service::new(via).max_decoding_message_size(usize::MAX);
             async move { service.$method(request).await }
         };
-        $client.shared.core.call($policy, send).await
+        let result = $client.shared.core.call($policy, send).await;
+        result.map_err(|error| $client.add_context(error))
     }};
 }
 pub(crate) use call;

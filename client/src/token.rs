@@ -66,6 +66,11 @@ impl Token {
         }
     }
 
+    /// Returns the name of the user that logs in with a password.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.credentials.as_ref().map(|it| it.user.as_str())
+    }
+
     /// Whether the client has credentials with which to fetch a token.
     pub(crate) fn is_wanted(&self) -> bool {
         self.credentials.is_some()

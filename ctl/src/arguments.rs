@@ -5,6 +5,11 @@ use std::path::Path;
 
 use clap::{Arg, Command};
 
+use crate::commands::verbs::is_program;
+use crate::error::{Failure, Result};
+use crate::output::print_stderr;
+use crate::supervisor::NOT_FOUND;
+
 /// The name under which this program was started, e.g. through a symbolic link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Program {
@@ -44,6 +49,9 @@ pub fn normalize(root: &Command, program: Program, arguments: &[OsString]) -> Ve
     let mut known: Vec<&Arg> = root.get_arguments().collect();
     let mut command = root;
     let (path, mut rest) = arguments.split_at(arguments.len().min(1));
+    if rest == ["--version"] && program == Program::Batonctl {
+        return [path, &["version".into()]].concat();
+    }
     let (mut kept, mut moved) = (path.to_vec(), Vec::new());
     while command.has_subcommands()
         && let Some(word) = rest.first().and_then(|word| word.to_str())
@@ -115,12 +123,30 @@ fn without_lock_timeout(mut arguments: Vec<OsString>) -> Vec<OsString> {
 
 /// Joins the words before and after `--` into a name followed by a command. A name that is also a subcommand must come after
 /// `--`, and a second `--` may then precede the command.
-pub fn name_and_command(before: &[OsString], after: &[OsString]) -> Vec<OsString> {
+///
+/// # Errors
+/// The name is evidently missing, as in `lock $EMPTY -- echo hi`.
+pub fn name_and_command(before: &[OsString], after: &[OsString]) -> Result<Vec<OsString>> {
     let mut words = [before, after].concat();
     if before.is_empty() && words.get(1).is_some_and(|word| word == "--") {
         words.remove(1);
+    } else if let ([], [name, command @ ..]) = (before, after)
+        && Program::current() == Program::Batonctl
+        && is_program(name)
+    {
+        let advice = format!(
+            "no name precedes --, so {name:?} is taken as the name. Is a variable empty? If the \
+             name is intended, put another -- after it"
+        );
+        match command.first().filter(|program| !is_program(program)) {
+            Some(program) => {
+                let text = format!("program {program:?} not found: {advice}");
+                return Err(Failure::new(NOT_FOUND, text));
+            }
+            None => print_stderr(format_args!("Warning: {advice}")),
+        }
     }
-    words
+    Ok(words)
 }
 
 #[cfg(test)]

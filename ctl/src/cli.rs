@@ -5,6 +5,7 @@ use std::io::IsTerminal;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use futures_util::TryFutureExt;
 use futures_util::future::LocalBoxFuture;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
@@ -24,6 +25,7 @@ use crate::help;
 use crate::missing::Subjects;
 use crate::outage;
 use crate::output::{self, print_stderr};
+use crate::target::Target;
 
 /// Command-line client for Baton: locks, leader election, job queues and every etcdctl command.
 #[derive(Debug, Parser)]
@@ -52,6 +54,8 @@ struct Cli {
     command: Command,
     #[arg(skip)]
     subjects: Subjects,
+    #[arg(skip)]
+    target: Option<Target>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -164,6 +168,7 @@ pub async fn run() -> Result<()> {
         flags,
         command,
         subjects,
+        target,
     }) = parse(&arguments)?
     else {
         return Ok(());
@@ -194,6 +199,10 @@ pub async fn run() -> Result<()> {
         outage::monitor(&context.client);
     }
     let running = dispatch(command, &context);
+    let running = running.map_err(|failure| match &target {
+        Some(target) => target.explain(failure, context.client.user().unwrap_or_default()),
+        None => failure,
+    });
     let done = subjects.report_missing(&context, running).await;
     done.map_err(|failure| match context.flags.outage_exit_code {
         // A lost hold may have cut its command short, which the script must know.
@@ -322,7 +331,12 @@ fn parse(arguments: &[OsString]) -> Result<Option<Cli>> {
     input::check_identifiers(&matches)?;
     let cli = Cli::from_arg_matches(&matches).map_err(|error| Failure::error(error.to_string()))?;
     let subjects = Subjects::of(&matches);
-    Ok(Some(Cli { subjects, ..cli }))
+    let target = Target::of(&matches);
+    Ok(Some(Cli {
+        subjects,
+        target,
+        ..cli
+    }))
 }
 
 /// Prints help, or converts a clap error to etcdctl's wording.
@@ -339,6 +353,13 @@ fn explain(
     let argument = context(ContextKind::InvalidArg);
     let name = argument.split(['[', '=', ' ']).next().unwrap_or_default();
     let value = context(ContextKind::InvalidValue);
+    // A word after an unknown command names no command, although `v` is short for `version`.
+    let unknown = context(ContextKind::InvalidSubcommand);
+    let end = arguments
+        .iter()
+        .position(|word| !unknown.is_empty() && *word == *unknown);
+    let known = &arguments[..end.unwrap_or(arguments.len())];
+    let path = path(command, known);
     let text = match error.kind() {
         ErrorKind::DisplayHelp
         | ErrorKind::MissingSubcommand
@@ -370,18 +391,18 @@ fn explain(
             }
         }
         ErrorKind::InvalidSubcommand => {
-            let unknown = context(ContextKind::InvalidSubcommand);
-            let path = path(command, arguments);
             // clap also suggests short names, which are rarely what was meant.
             let suggested = match error.get(ContextKind::SuggestedSubcommand) {
                 Some(ContextValue::Strings(names)) => names.iter().max_by_key(|name| name.len()),
                 _ => None,
             };
             let suggested = suggested.filter(|name| name.len() + 1 >= unknown.len());
-            let near = nearest(command, arguments, &unknown);
-            let cron = unknown == "cron" && path == command.get_name();
-            let cron = cron.then(|| "run --singleton --cron".to_owned());
-            let suggested = cron.or(near).or_else(|| suggested.cloned());
+            let near = nearest(command, known, &unknown);
+            let synonym = synonym(&unknown).filter(|_| path == command.get_name());
+            let suggested = synonym
+                .map(str::to_owned)
+                .or(near)
+                .or_else(|| suggested.cloned());
             let suggested = suggested.map_or_else(String::new, |name| did_you_mean(&name));
             let unknown = masked(&unknown, arguments);
             format!("unknown command {unknown:?} for {path:?}{suggested}")
@@ -393,7 +414,6 @@ fn explain(
             lines.map(str::trim).collect::<Vec<_>>().join(" ")
         }
     };
-    let path = path(command, arguments);
     // `rate` requires a flag, so `rate list` never gets to run.
     if path == "batonctl rate" {
         let words = arguments.split(|word| word == "rate").nth(1);
@@ -414,7 +434,7 @@ fn explain(
     let is_unknown = error.kind() == ErrorKind::UnknownArgument;
     let offline = match is_unknown {
         true => offline_hint(&path, name),
-        false => offline_hint(&path, &context(ContextKind::InvalidSubcommand)),
+        false => offline_hint(&path, &unknown),
     };
     let hint = if let Some(hint) = offline {
         hint
@@ -467,6 +487,17 @@ fn offline_hint(path: &str, unknown: &str) -> Option<&'static str> {
     })
 }
 
+/// Returns the command that other tools call `word`.
+fn synonym(word: &str) -> Option<&'static str> {
+    Some(match word {
+        "cron" => "run --singleton --cron",
+        "set" => "put",
+        "delete" | "remove" | "rm" => "del",
+        "ls" => "list",
+        _ => return None,
+    })
+}
+
 /// Returns the subcommand that is one typo away from `unknown`.
 fn nearest(command: &clap::Command, arguments: &[OsString], unknown: &str) -> Option<String> {
     let mut command = command;
@@ -507,4 +538,28 @@ fn options() -> Result<()> {
         .help_template("The following options can be passed to any command:\n\n{options}\n");
     let help = command.render_long_help();
     output::print(help.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(line: &str) -> Result<Option<Cli>> {
+        parse(&Vec::from_iter(line.split(' ').map(OsString::from)))
+    }
+
+    #[test]
+    fn another_tools_verb_suggests_the_command_that_does_it() {
+        for (line, meant) in [("batonctl set k v", "put"), ("batonctl delete k", "del")] {
+            let error = parsed(line).unwrap_err().text;
+            let expected = format!("for \"batonctl\"; did you mean {meant}?");
+            assert!(error.contains(&expected), "{error}");
+        }
+    }
+
+    #[test]
+    fn the_version_flag_is_the_version_command() {
+        let cli = parsed("batonctl --version").unwrap().unwrap();
+        assert!(matches!(cli.command, Command::Version(_)));
+    }
 }

@@ -118,9 +118,14 @@ fn is_serializable(consistency: &str) -> Result<bool> {
     }
 }
 
-/// Parses a hexadecimal lease ID.
+/// Parses the ID of a lease or a session, with etcdctl's error.
+fn parse_id(text: &str) -> std::result::Result<i64, String> {
+    baton_cli_common::session_id::parse(text).map_or_else(|| go::parse_int(text, 16), Ok)
+}
+
+/// Parses the lease ID of a `lease` command.
 fn lease_id(argument: &OsStr) -> Result<i64> {
-    go::parse_int(text(argument)?, 16).map_err(|error| {
+    parse_id(text(argument)?).map_err(|error| {
         Failure::arguments(format!("bad lease ID arg ({error}), expecting ID in Hex"))
     })
 }

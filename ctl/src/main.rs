@@ -21,6 +21,7 @@ mod progress;
 mod signals;
 mod supervise;
 mod supervisor;
+mod target;
 mod terminal;
 mod timestamp;
 

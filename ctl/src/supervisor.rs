@@ -58,7 +58,7 @@ const EXEC: &str = "__exec";
 const LEFTOVER_POLL: Duration = Duration::from_millis(20);
 
 /// The shell's exit codes for a command that is missing or not executable.
-const NOT_FOUND: u8 = 127;
+pub const NOT_FOUND: u8 = 127;
 const NOT_EXECUTABLE: u8 = 126;
 
 /// Reads a clock that all local processes share and that keeps running during suspend.

@@ -124,6 +124,61 @@ async fn a_prefix_grant_for_all_kinds_covers_the_names_with_that_prefix() {
 }
 
 #[tokio::test]
+async fn a_denial_names_the_user_the_recipe_and_a_command_that_grants_it() {
+    let server = AuthServer::start().await;
+    // The first denial is that of the session.
+    for (kind, lines) in USES {
+        let line = lines[0].replace("NAME", &format!("my-{kind}"));
+        let error = server.run("a", &line).await.err;
+        assert!(error.contains("user \"a\" may not use"), "{error}");
+        assert!(error.contains(&format!("\"my-{kind}\"")), "{error}");
+        let command = error.split('`').nth(1).expect("a command");
+        server.ok("root", &command.replace("batonctl ", "")).await;
+        server.ok("a", &line).await;
+    }
+}
+
+#[tokio::test]
+async fn the_library_names_the_recipe_in_a_denial() {
+    let server = AuthServer::start().await;
+    server.grant("a lock other").await;
+    let session = server.session("a").await;
+    let (queue, counter) = (session.queue("n").unwrap(), session.counter("n").unwrap());
+    let semaphore = session.semaphore("n", 1).unwrap();
+    let once = session.run_once("n").unwrap();
+    let service = Service::new(session.client(), "n").unwrap();
+    for (kind, error) in [
+        ("lock", session.mutex("n").lock().await.err()),
+        ("election", session.election("n").campaign("").await.err()),
+        ("election", session.election("n").leader().await.err()),
+        ("semaphore", semaphore.acquire().await.err()),
+        ("queue", queue.push("job").await.err()),
+        ("queue", queue.try_pop().await.err()),
+        ("queue", queue.len().await.err()),
+        ("counter", counter.add(1).await.err()),
+        ("once", once.result().await.err()),
+        ("service", service.list().await.err()),
+    ] {
+        let Some(Error::Client(error)) = error else {
+            panic!("{kind}: {error:?}");
+        };
+        let refusal = error.refusal().filter(|it| it.is_permission_denied());
+        let command = format!("`batonctl role grant-recipe a {kind} n`");
+        assert!(
+            refusal.is_some_and(|it| it.message.contains(&command)),
+            "{error}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn etcds_commands_keep_etcds_denial() {
+    let server = AuthServer::start().await;
+    let error = server.run("a", "put k v").await.err;
+    assert_eq!(error, "Error: etcdserver: permission denied\n");
+}
+
+#[tokio::test]
 async fn revoking_a_grant_keeps_what_the_other_grants_need() {
     let server = AuthServer::start().await;
     server.grant("a lock x").await;

@@ -564,6 +564,28 @@ async fn leftover_processes_are_stopped_before_the_lock_is_released() {
 }
 
 #[tokio::test]
+async fn a_command_without_a_name_is_not_taken_for_one() {
+    let server = Server::start().await;
+    for command in ["lock", "once", "semaphore --limit=1"] {
+        let output = server.ctl(&format!("{command} -- echo hi")).await;
+        assert_eq!(output.code, Some(127), "{output}");
+        assert!(
+            output
+                .err
+                .starts_with("Error: program \"hi\" not found: no name"),
+            "{output}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_program_that_is_taken_for_the_name_gets_a_warning() {
+    let output = Server::start().await.ctl("lock -- env true").await;
+    assert_eq!(output.code, Some(0), "{output}");
+    assert!(output.err.contains("Warning: no name"), "{output}");
+}
+
+#[tokio::test]
 async fn a_misspelt_subcommand_acquires_no_lock() {
     let server = Server::start().await;
     let typo = server.ctl("lock shwo name").await;

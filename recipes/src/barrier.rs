@@ -6,6 +6,7 @@ use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::{barrier, txn};
 
 use crate::name::check_unreserved;
+use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
@@ -34,7 +35,7 @@ impl Barrier {
         }
         check_unreserved(&name).map_err(Error::Invalid)?;
         Ok(Self {
-            client: client.clone(),
+            client: client_for(client, Resource::new(Recipe::Barrier, &name)),
             name,
         })
     }

@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::contention::Contention;
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
+use crate::resource::{Recipe, Resource, client_for, explain};
 use crate::session::{Binding, Shared};
 use crate::task::run_detached;
 use crate::{Error, Session, SessionManager};
@@ -114,12 +115,8 @@ impl Counter {
     /// # Errors
     /// [`Error::Client`] if there is no response, [`Error::Invalid`] if the counter's key holds a non-integer value.
     pub async fn get(&self) -> Result<i64, Error> {
-        let response = self
-            .inner
-            .binding
-            .client()
-            .get(Get::key(&self.inner.key))
-            .await?;
+        let client = client_for(self.inner.binding.client(), self.resource());
+        let response = client.get(Get::key(&self.inner.key)).await?;
         counter::value(response.kvs.first()).map_err(|error| self.inner.invalid(error))
     }
 
@@ -134,7 +131,12 @@ impl Counter {
     /// arrived. On Baton, the outcome also stays unknown if a lost response cannot be recovered within 50 seconds.
     pub async fn add(&self, much: i64) -> Result<i64, Error> {
         let inner = self.inner.clone();
-        run_detached(async move { inner.add(much).await }).await
+        let sum = run_detached(async move { inner.add(much).await }).await;
+        sum.map_err(|error| explain(error, self.inner.binding.client(), &self.resource()))
+    }
+
+    fn resource(&self) -> Resource {
+        Resource::new(Recipe::Counter, &self.inner.name)
     }
 }
 

@@ -15,6 +15,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use crate::deadline::{ALLOWANCE, Deadline, within};
 use crate::dedup::{Lanes, TxnOutcome};
 use crate::name::check_segment;
+use crate::resource::{Recipe, Resource, explain};
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 use crate::session::Binding;
@@ -262,6 +263,12 @@ impl DoubleBarrier {
         self.enter_with(&self.bind().await?).await
     }
 
+    /// Names the barrier in an error.
+    fn explain(&self, error: Error) -> Error {
+        let resource = Resource::new(Recipe::DoubleBarrier, &self.name);
+        explain(error, self.binding.client(), &resource)
+    }
+
     async fn bind(&self) -> Result<Arc<Inner>, Error> {
         Ok(Arc::new(Inner {
             session: self.binding.session().await?,
@@ -279,7 +286,8 @@ impl DoubleBarrier {
         let mut key = MemberKey::new(inner.clone()).await?;
         let mut backoff = Backoff::new();
         loop {
-            let (mut state, mut seen) = inner.read(self.lists_members).await?;
+            let read = inner.read(self.lists_members).await;
+            let (mut state, mut seen) = read.map_err(|error| self.explain(error))?;
             if !self.lists_members && state.needs_roster(&inner.me, session.id.lease()) {
                 (state, seen) = inner.read(true).await?;
             }

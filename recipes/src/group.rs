@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use crate::directory;
 use crate::name::{check_path, check_segment};
 use crate::presence::{Listing, Presence};
+use crate::resource::{Recipe, Resource, client_for};
 use crate::{Cache, Changes, Error, KeyChange};
 
 /// A group of processes that can list and watch each other.
@@ -55,7 +56,7 @@ impl Group {
         let name = name.into();
         check_path("group name", &name)?;
         Ok(Self {
-            client: client.clone(),
+            client: client_for(client, Resource::new(Recipe::Group, &name)),
             name,
             ttl: Duration::from_secs(10),
         })

@@ -6,6 +6,7 @@ use baton_recipes_core::txn::response::{count, pairs};
 
 use crate::Error;
 use crate::name::check_segment;
+use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
 use crate::retry::{Backoff, is_transient, is_transient_watch, watch_failure};
 
@@ -33,7 +34,7 @@ impl CountdownLatch {
         let name = name.into();
         check_segment("latch name", &name)?;
         Ok(Self {
-            client: client.clone(),
+            client: client_for(client, Resource::new(Recipe::Latch, &name)),
             name,
             count,
         })

@@ -89,6 +89,7 @@ mod platform;
 mod presence;
 mod queue;
 mod rate_limiter;
+mod resource;
 mod response;
 mod retry;
 mod run_once;

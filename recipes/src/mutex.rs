@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use crate::hold::{Hold, Kind, resume_method};
 use crate::labels::is_denied;
+use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
 use crate::session::Binding;
 use crate::{Acquire, Error, Grant, LockStatus, Name, Session, SessionId, SessionManager, Token};
@@ -51,6 +52,13 @@ impl Binding {
 }
 
 impl Mutex {
+    fn client(&self) -> Client {
+        client_for(
+            self.binding.client(),
+            Resource::new(Recipe::Lock, self.name.as_str()),
+        )
+    }
+
     /// Sets the [maximum hold time](Acquire::max_hold) of every acquisition through this handle, including [`with`](Self::with).
     #[must_use]
     pub fn max_hold(mut self, time: Duration) -> Self {
@@ -123,7 +131,7 @@ impl Mutex {
     /// [`Error::Invalid`] for an invalid name, [`Error::Client`] if there is no response.
     pub async fn inspect(&self) -> Result<LockInfo, Error> {
         self.name.check()?;
-        LockInfo::read(self.binding.client(), &self.name).await
+        LockInfo::read(&self.client(), &self.name).await
     }
 
     /// Asks the holder to release the lock. The request is advisory: see [`Grant::on_revocation`]. Returns the token of the
@@ -136,7 +144,7 @@ impl Mutex {
     /// ask.
     pub async fn request_release(&self, why: &str) -> Result<Option<Token>, Error> {
         self.name.check()?;
-        let client = self.binding.client();
+        let client = &self.client();
         loop {
             let first = Get::prefix(self.name.prefix()).first_created();
             let Some(holder) = client.get(first).await?.kvs.pop() else {
@@ -168,7 +176,7 @@ impl Mutex {
     /// [`Error::NoSuchHold`] if no holder or waiter has this token, [`Error::Invalid`] for an invalid name, [`Error::Client`] if
     /// there is no response or the outcome is unknown.
     pub async fn force_release(&self, expect: Token) -> Result<i64, Error> {
-        LockInfo::force_release(self.binding.client(), &self.name, expect).await
+        LockInfo::force_release(&self.client(), &self.name, expect).await
     }
 }
 

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use crate::Error;
 use crate::contention::Contention;
 use crate::deadline::{ALLOWANCE, within};
+use crate::resource::{Recipe, Resource, client_for};
 use crate::retry::{Backoff, is_transient};
 use crate::task::run_detached;
 use crate::wall_clock::now;
@@ -78,7 +79,7 @@ impl RateLimiter {
             return Err(Error::Invalid("rate limiter name must not be empty".into()));
         }
         Ok(Self {
-            client: client.clone(),
+            client: client_for(client, Resource::new(Recipe::Rate, name)),
             key: rate_limiter::key(name),
             rate: Rate::new(permits, per).map_err(invalid)?,
             shared: Arc::default(),

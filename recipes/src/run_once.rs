@@ -11,6 +11,7 @@ use bytes::Bytes;
 use crate::deadline::Deadline;
 use crate::hold::Kind;
 use crate::name::check_segment;
+use crate::resource::{Recipe, Resource, client_for};
 use crate::retry::is_transient;
 use crate::session::Binding;
 use crate::{Acquire, Error, Grant, MutexGuard, Name, Session, SessionManager};
@@ -58,6 +59,13 @@ impl Binding {
 }
 
 impl RunOnce {
+    fn client(&self) -> baton_client::Client {
+        client_for(
+            self.binding.client(),
+            Resource::new(Recipe::Once, &self.name),
+        )
+    }
+
     /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
@@ -77,7 +85,7 @@ impl RunOnce {
     /// # Errors
     /// [`Error::Client`] if there is no response.
     pub async fn result(&self) -> Result<Option<Bytes>, Error> {
-        let client = self.binding.client();
+        let client = self.client();
         let found = client
             .get(Get::key(run_once::result_key(&self.name)))
             .await?
@@ -200,7 +208,7 @@ impl RunOnce {
         lock: &Name,
         enqueued: i64,
     ) -> Result<Option<Bytes>, WatchError> {
-        let client = self.binding.client();
+        let client = self.client();
         let key = run_once::result_key(&self.name);
         // The result's key sorts after the wait queue.
         let (start, end) = (lock.prefix(), format!("{key}\0"));
@@ -237,7 +245,7 @@ impl RunOnce {
     /// See [`Error`]. If the outcome is unknown or the future was dropped early, retry the call.
     pub async fn forget(&self) -> Result<(), Error> {
         let result = Delete::key(run_once::result_key(&self.name));
-        self.binding.client().delete(result).await?;
+        self.client().delete(result).await?;
         Ok(())
     }
 }

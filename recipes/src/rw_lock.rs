@@ -7,6 +7,7 @@ use baton_recipes_core::wait_queue::{keys, txn};
 
 use crate::hold::{Entry, Hold, Kind, resume_method};
 use crate::mutex::LockInfo;
+use crate::resource::{Recipe, Resource, client_for};
 use crate::session::Binding;
 use crate::{Acquire, Error, Grant, Name, Session, SessionManager};
 
@@ -98,7 +99,8 @@ impl RwLock {
     /// # Errors
     /// As [`Mutex::inspect`](crate::Mutex::inspect).
     pub async fn inspect(&self) -> Result<LockInfo, Error> {
-        LockInfo::read(self.binding.client(), &self.name).await
+        let resource = Resource::new(Recipe::Lock, self.name.as_str());
+        LockInfo::read(&client_for(self.binding.client(), resource), &self.name).await
     }
 }
 

@@ -121,19 +121,6 @@ fn is_denied(error: &Error) -> bool {
     error.refusal().is_some_and(Refusal::is_permission_denied)
 }
 
-/// Explains a denied session: permission on a lock's keys does not cover the session's own key.
-fn explain_open_error(error: Error) -> Failure {
-    let is_denied = is_denied(&error);
-    let mut failure = Failure::from(error);
-    if is_denied {
-        failure.text.push_str(
-            ": the user needs permission for both the lock keys and the session keys. Grant both with `batonctl role \
-             grant-recipe ROLE KIND NAME`",
-        );
-    }
-    failure
-}
-
 /// Gives an outage during `--timeout` the exit code of a timeout, without blaming a holder.
 fn not_acquired_in_outage(failure: Failure, words: Wording, name: &str) -> Failure {
     let what = format!(
@@ -154,7 +141,7 @@ impl<'a> Holding<'a> {
         signals: &'a mut Signals,
     ) -> Result<Self> {
         let timeout = Timeout::start(options.timeout);
-        let opening = options.open(context, command).map_err(explain_open_error);
+        let opening = options.open(context, command).map_err(Failure::from);
         let session = tokio::select! {
             session = timeout.prepare(opening) => match session {
                 Err(failure) if failure.is_transient && options.timeout.is_some() => {

@@ -80,7 +80,7 @@ impl Put {
                 _ => return Err(needs()),
             },
         };
-        let lease = go::parse_int(&self.lease, 16).map_err(|error| {
+        let lease = super::parse_id(&self.lease).map_err(|error| {
             Failure::arguments(format!("bad lease ID ({error}), expecting ID in Hex"))
         })?;
         Ok(pb::PutRequest {

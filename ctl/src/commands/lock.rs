@@ -206,7 +206,7 @@ fn reject_typo(name: &str, command: &[OsString]) -> Result<()> {
 
 impl Run {
     async fn run(self, context: &Context) -> Result<()> {
-        let words = name_and_command(&self.arguments, &self.command);
+        let words = name_and_command(&self.arguments, &self.command)?;
         let [name, command @ ..] = &words[..] else {
             return Err(Failure::arguments(
                 "lock takes a lock name argument and an optional command to execute",

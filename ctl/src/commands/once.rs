@@ -141,7 +141,7 @@ struct Start {
 
 impl Run {
     async fn run(self, context: &Context) -> Result<()> {
-        let words = name_and_command(&self.arguments, &self.command);
+        let words = name_and_command(&self.arguments, &self.command)?;
         let [name, command @ ..] = &words[..] else {
             return Err(Failure::arguments("once takes a name and a command"));
         };

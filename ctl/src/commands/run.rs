@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use baton_recipes::{CronNotice, CronRun, Error, Missed, Schedule, Session};
+use baton_recipes_core::resource::{Kind, Resource};
 use clap::{Args, ValueEnum};
 use tokio::sync::mpsc;
 
@@ -15,7 +16,6 @@ use super::session::Options;
 use super::stray;
 use crate::context::Context;
 use crate::error::{Failure, Result};
-use crate::output::word;
 use crate::signals::{Signals, exit_code_for};
 use crate::supervise::{self, Exit, Reporter, Task, describe_loss};
 use crate::supervisor::HoldKind;
@@ -180,7 +180,7 @@ impl Run {
         let session = tokio::select! {
             session = self.options.open(context, &self.command) => match session {
                 Ok(session) => session,
-                Err(error) => return self.explain(error),
+                Err(error) => return self.explain(context, error),
             },
             signal = signals.end() => return Failure::silent(exit_code_for(signal)),
         };
@@ -209,7 +209,7 @@ impl Run {
             };
             let run = match run {
                 Ok(run) => run,
-                Err(error) => break self.explain(error),
+                Err(error) => break self.explain(context, error),
             };
             if let Err(failure) = self.run_once(context, &session, run, signals).await {
                 break failure;
@@ -248,16 +248,13 @@ impl Run {
         }
     }
 
-    /// Adds the remedy to a denied request.
-    fn explain(&self, error: Error) -> Failure {
+    /// Names the job in a denial, also in that of its session.
+    fn explain(&self, context: &Context, error: Error) -> Failure {
         let is_denied = matches!(&error, Error::Client(error) if error.refusal().is_some_and(|it| it.is_permission_denied()));
         let mut failure = Failure::from(error);
         if is_denied {
-            failure.text.push_str(&format!(
-                ": a cron job needs permission for its lock, its key and its session. Grant them with: batonctl role \
-                 grant-recipe ROLE cron {}",
-                word(&self.name())
-            ));
+            let job = Resource::new(Kind::Cron, &self.name());
+            failure.text = job.denial(context.client.user().unwrap_or_default());
         }
         failure
     }

@@ -172,7 +172,7 @@ impl Run {
         if let Some(name) = &self.delete {
             return delete(context, name).await;
         }
-        let words = name_and_command(&self.arguments, &self.command);
+        let words = name_and_command(&self.arguments, &self.command)?;
         let [name, command @ ..] = &words[..] else {
             return Err(Failure::arguments(
                 "semaphore takes a semaphore name and a command to execute",

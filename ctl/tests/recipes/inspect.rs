@@ -36,6 +36,28 @@ async fn a_held_lock_is_listed_and_described_with_its_session() {
 }
 
 #[tokio::test]
+async fn commands_accept_a_decimal_session_id() {
+    let server = Server::start().await;
+    let client = baton_client::Client::new([&server.address]).expect("a client");
+    let ttl = std::time::Duration::from_secs(600);
+    for id in [i64::MAX, 1234] {
+        client.grant(ttl, id).await.expect("a lease");
+    }
+    for line in [
+        "describe session 1234",
+        "describe session MAX",
+        "put k v --lease=MAX",
+        "lease keep-alive --once MAX",
+        "lease revoke MAX",
+    ] {
+        let output = server
+            .ctl(&line.replace("MAX", &i64::MAX.to_string()))
+            .await;
+        assert_eq!(output.code, Some(0), "{line}: {output}");
+    }
+}
+
+#[tokio::test]
 async fn every_kind_of_recipe_is_listed_and_described() {
     let server = Server::start().await;
     let mut leader = Background::start(&server.address, &["elect", "my-election", "host"]);

@@ -15,6 +15,7 @@ use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use crate::freshness::Freshness;
+use crate::resource::{Resource, client_for};
 use crate::retry::Backoff;
 use crate::task::{Task, panic_message};
 use crate::{Cache, Error, Snapshot};
@@ -188,10 +189,12 @@ impl<T: DeserializeOwned + Send + Sync + 'static> Config<T> {
 
     /// Returns a builder for the configuration under this prefix.
     pub fn builder(client: &Client, prefix: impl Into<String>) -> ConfigBuilder<T> {
+        let prefix = prefix.into();
+        let resource = Resource::config(&prefix);
         ConfigBuilder {
-            client: client.clone(),
+            client: resource.map_or_else(|| client.clone(), |it| client_for(client, it)),
             source: Source {
-                prefix: prefix.into(),
+                prefix,
                 check: None,
                 last_good: None,
             },

@@ -21,6 +21,7 @@ pub use self::list::list_schedules;
 pub use self::notice::CronNotice;
 pub use self::schedule::{Missed, Schedule};
 use crate::labels::Labels;
+use crate::resource::{Recipe, Resource, explain};
 use crate::response::reads;
 use crate::session::{Binding, Shared};
 use crate::wall_clock::{now, system_time};
@@ -121,7 +122,9 @@ impl Cron {
     /// [`Error::Invalid`] if the schedule matches no future time. After an error with an unknown outcome, the run that was due
     /// may be skipped by all processes.
     pub async fn next(&self) -> Result<CronRun, Error> {
-        self.binding.persist(|session| self.next_in(session)).await
+        let run = self.binding.persist(|session| self.next_in(session)).await;
+        let resource = Resource::new(Recipe::Cron, self.name.as_str());
+        run.map_err(|error| explain(error, self.binding.client(), &resource))
     }
 
     async fn next_in(&self, session: Session) -> Result<CronRun, Error> {

@@ -13,6 +13,7 @@ use futures_util::stream::BoxStream;
 
 use crate::hold::{Hold, Kind, resume_method};
 use crate::mutex::{LockInfo, Waiter};
+use crate::resource::{Recipe, Resource, client_for};
 use crate::response::revision;
 use crate::session::Binding;
 use crate::{Acquire, Error, Grant, Name, Session, SessionManager, Token};
@@ -58,6 +59,13 @@ impl Binding {
 }
 
 impl Election {
+    fn client(&self) -> baton_client::Client {
+        client_for(
+            self.binding.client(),
+            Resource::new(Recipe::Election, self.name.as_str()),
+        )
+    }
+
     /// Sets the [maximum hold time](Acquire::max_hold) of every term that is won through this handle. [`run`](Self::run) and
     /// [`latch`](Self::latch) then campaign again.
     #[must_use]
@@ -109,7 +117,7 @@ impl Election {
     pub async fn leader(&self) -> Result<Option<Leader>, Error> {
         self.name.check()?;
         let first = Get::prefix(self.name.prefix()).first_created();
-        let mut response = self.binding.client().get(first).await?;
+        let mut response = self.client().get(first).await?;
         let revision = revision(response.header.as_ref());
         let first = response.kvs.pop();
         let Some(found) = first.filter(|first| self.name.session_of(first).is_some()) else {
@@ -129,7 +137,7 @@ impl Election {
     /// As [`leader`](Self::leader).
     pub async fn candidates(&self) -> Result<Vec<Waiter>, Error> {
         self.name.check()?;
-        let queue = LockInfo::read(self.binding.client(), &self.name).await?;
+        let queue = LockInfo::read(&self.client(), &self.name).await?;
         Ok(queue.holder.into_iter().chain(queue.waiters).collect())
     }
 

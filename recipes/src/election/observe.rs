@@ -115,7 +115,7 @@ impl Election {
     pub fn observer(&self) -> LeaderObserver {
         let what = format!("the leader of election {:?}", self.name.to_string());
         LeaderObserver {
-            client: self.binding.client().clone(),
+            client: self.client(),
             name: self.name.clone(),
             reported: Reported::Nothing,
             watcher: None,

@@ -86,7 +86,7 @@ impl Election {
     pub async fn successors(&self) -> Result<Vec<Candidate>, Error> {
         self.name().check()?;
         let txn = Txn::new().then(get_candidates(self.name.as_str()));
-        let (response, labels) = Labels::read_with(self.binding.client(), txn).await?;
+        let (response, labels) = Labels::read_with(&self.client(), txn).await?;
         let waiting = status::succession(reads(response).next().unwrap_or_default());
         let waiting = waiting.into_iter().map(|(priority, pair)| Candidate {
             session: SessionId::from_lease(pair.lease),

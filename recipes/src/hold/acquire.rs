@@ -20,6 +20,7 @@ use super::owner::Hold;
 use super::reservation::Reservation;
 use super::waiter::Entry;
 use crate::deadline::{Deadline, within};
+use crate::resource::explain;
 use crate::session::{Binding, Enclosing};
 use crate::telemetry::Stage;
 use crate::{Error, LossReason, Name, Session};
@@ -222,7 +223,10 @@ impl<G> Acquire<G> {
         let mut operation = self
             .kind
             .observe(Stage::Acquire, &self.names[0], &Span::current());
+        let (binding, kind, names) = (self.binding.clone(), self.kind, self.names.clone());
         let result = self.hold_in_time(entry).await;
+        let result =
+            result.map_err(|error| explain(error, binding.client(), &kind.resource(&names)));
         if let Some(operation) = &mut operation {
             operation.outcome = match &result {
                 Ok(Some(hold)) => {

@@ -339,7 +339,7 @@ async fn serve_hold(
                             count_loss(reason);
                         }
                         match reason {
-                            LossReason::Removed => tracing::warn!(session = %shared.id, %token, "hold lost: {reason}"),
+                            LossReason::Removed => tracing::warn!(session = %shared.id, name = %terms.names[0], %token, "hold lost: {reason}"),
                             LossReason::DeadlinePassed => Box::pin(work_stopped(shared, commands, limit)).await,
                             _ => break 'hold,
                         }
@@ -376,7 +376,7 @@ async fn serve_hold(
                         }
                         (Ok(_), ..) => continue,
                         (Err(error), ..) => {
-                            tracing::warn!(session = %shared.id, %token, "cannot resume the hold: {error}");
+                            tracing::warn!(session = %shared.id, name = %terms.names[0], %token, "cannot resume the hold: {error}");
                             let reason = match error {
                                 Error::Lost(reason) => reason,
                                 _ => LossReason::DeadlinePassed,

@@ -4,6 +4,7 @@ use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
 use baton_recipes_core::wait_queue::{Mode, keys, semaphore};
 use tracing::Span;
 
+use crate::resource::{Recipe, Resource};
 use crate::telemetry::{Operation, Stage};
 use crate::{Error, Name};
 
@@ -58,6 +59,20 @@ impl Kind {
         Some(Operation::start(stage, resource, name, parent))
     }
 
+    /// Returns the recipe that a hold of `names` belongs to.
+    pub(super) fn resource(self, names: &[Name]) -> Resource {
+        let (recipe, name) = match (self, names[0].as_str()) {
+            (Self::Election | Self::Candidate { .. }, name) => (Recipe::Election, name),
+            (Self::Mutex | Self::MultiLock | Self::Read | Self::Write, name) => {
+                (Recipe::Lock, name)
+            }
+            (Self::Permits(_), directory) => (Recipe::Semaphore, owner(directory)),
+            (Self::Once, directory) => (Recipe::Once, owner(directory)),
+            (Self::Queue, directory) => (Recipe::Queue, owner(directory)),
+        };
+        Resource::new(recipe, name).and(names[1..].iter().map(Name::as_str))
+    }
+
     pub(super) fn mode(self) -> Mode {
         match self {
             Self::Mutex | Self::Election | Self::Queue | Self::Once | Self::MultiLock => {
@@ -89,4 +104,9 @@ impl Kind {
             _ => names.iter().try_for_each(Name::check),
         }
     }
+}
+
+/// Returns `NAME` of a reserved directory that starts with `baton.recipes/KIND/NAME`.
+fn owner(directory: &str) -> &str {
+    directory.split('/').nth(2).unwrap_or(directory)
 }

@@ -15,6 +15,7 @@ use super::id::JobId;
 use super::new_job::NewJob;
 use super::view::{self, QueueView};
 use crate::dedup::Lanes;
+use crate::resource::{Recipe, Resource, client_for, explain};
 use crate::session::{Binding, Shared};
 use crate::{Error, Name, Session, SessionManager, wall_clock};
 
@@ -140,9 +141,18 @@ impl Queue {
     /// Returns a handle for inspecting and managing this queue.
     pub fn view(&self) -> QueueView {
         QueueView {
-            client: self.binding.client().clone(),
+            client: client_for(self.binding.client(), self.resource()),
             keys: Keys::clone(&self.keys),
         }
+    }
+
+    fn resource(&self) -> Resource {
+        Resource::new(Recipe::Queue, self.name())
+    }
+
+    /// Names the queue in an error.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        explain(error, self.binding.client(), &self.resource())
     }
 
     /// Sets the maximum number of attempts, after which a job is [dead-lettered](Self::dead_jobs). The default is that of the

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::finish::Claim;
 use super::handle::{Queue, SessionQueue, malformed};
 use super::job::Job;
+use crate::resource::{Recipe, Resource, explain};
 use crate::retry::Backoff;
 use crate::session::{Cleanup, Shared};
 use crate::task::run_detached;
@@ -40,7 +41,8 @@ impl Queue {
             let queue = self.in_session(session);
             async move { queue.pop_many(most).await }
         };
-        Box::pin(self.binding.rejoin(pop)).await
+        let jobs = Box::pin(self.binding.rejoin(pop)).await;
+        jobs.map_err(|error| self.explain(error))
     }
 
     /// Claims a job if one is available, without waiting. This is cancel safe.
@@ -92,7 +94,9 @@ impl SessionQueue {
             }
         };
         // Boxed, because a worker's futures would exceed the compiler's recursion limit.
-        session.acquire(false, Box::pin(claims)).await
+        let jobs = session.acquire(false, Box::pin(claims)).await;
+        let queue = || Resource::new(Recipe::Queue, self.name());
+        jobs.map_err(|error| explain(error, &session.client, &queue()))
     }
 
     async fn wait_for_jobs(&self, limit: usize) -> Result<Vec<Job>, Error> {

@@ -114,6 +114,7 @@ impl Queue {
             Ok(pushed)
         })
         .await
+        .map_err(|error| self.explain(error))
     }
 }
 

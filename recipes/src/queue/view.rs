@@ -6,6 +6,7 @@ use baton_recipes_core::job_queue::{Dir, Keys};
 use super::id::JobId;
 use crate::Error;
 use crate::name::check_segment;
+use crate::resource::{Recipe, Resource, client_for};
 
 /// A handle for inspecting and managing a [queue](crate::Queue). It needs no session, so it can read, cancel and purge jobs while
 /// the store is full.
@@ -22,7 +23,7 @@ impl QueueView {
     /// [`Error::Invalid`] if the name is empty or contains a `/`.
     pub fn new(client: &Client, name: &str) -> Result<Self, Error> {
         Ok(Self {
-            client: client.clone(),
+            client: client_for(client, Resource::new(Recipe::Queue, name)),
             keys: keys_of(name)?,
         })
     }

@@ -15,6 +15,7 @@ use tokio::sync::OnceCell;
 use crate::hold::{Hold, Kind, limit_of, resume_method};
 use crate::labels::Labels;
 use crate::name::check_segment;
+use crate::resource::{Recipe, Resource, client_for};
 use crate::response::{reads, revision};
 use crate::session::Binding;
 use crate::{Acquire, Error, Grant, Name, Session, SessionId, SessionManager, Token};
@@ -78,6 +79,13 @@ fn check_limit(limit: u32) -> Result<(), Error> {
 }
 
 impl Semaphore {
+    fn client(&self) -> baton_client::Client {
+        client_for(
+            self.binding.client(),
+            Resource::new(Recipe::Semaphore, &self.name),
+        )
+    }
+
     /// Returns the name.
     pub fn name(&self) -> &str {
         &self.name
@@ -129,7 +137,7 @@ impl Semaphore {
     /// [`Error::Client`] if there is no response.
     pub async fn limit(&self) -> Result<u32, Error> {
         let limit = limit_key(self.directory.as_str());
-        let response = self.binding.client().get(limit).await?;
+        let response = self.client().get(limit).await?;
         response.kvs.first().map_or(Ok(self.limit), limit_of)
     }
 
@@ -143,7 +151,7 @@ impl Semaphore {
     pub async fn set_limit(&self, limit: u32) -> Result<(), Error> {
         check_limit(limit)?;
         let put = Put::new(limit_key(self.directory.as_str()), limit.to_string());
-        self.binding.client().put(put).await?;
+        self.client().put(put).await?;
         Ok(())
     }
 
@@ -157,7 +165,7 @@ impl Semaphore {
     /// response or the outcome is unknown.
     pub async fn delete(&self) -> Result<bool, Error> {
         let request = semaphore::delete(self.directory.as_str());
-        let response = self.binding.client().txn(Txn { request }).await?;
+        let response = self.client().txn(Txn { request }).await?;
         semaphore::was_deleted(&response).ok_or_else(|| Error::SemaphoreInUse {
             name: self.name.clone(),
         })
@@ -173,7 +181,7 @@ impl Semaphore {
         let txn = Txn::new()
             .then(Get::key(limit_key(semaphore)))
             .then(queue.sort(SortTarget::Create, SortOrder::Ascend));
-        let (response, labels) = Labels::read_with(self.binding.client(), txn).await?;
+        let (response, labels) = Labels::read_with(&self.client(), txn).await?;
         let revision = revision(response.header.as_ref());
         let mut reads = reads(response);
         let mut next = || reads.next().unwrap_or_default();

@@ -15,6 +15,7 @@ use baton_recipes_core::discovery::{self, Record};
 
 use crate::Error;
 use crate::name::check_path;
+use crate::resource::{Recipe, Resource, client_for};
 
 pub use changes::{InstanceChange, InstanceChanges};
 pub use health::HealthCheck;
@@ -45,7 +46,7 @@ impl Service {
         let name = name.into();
         check_path("service name", &name)?;
         Ok(Self {
-            client: client.clone(),
+            client: client_for(client, Resource::new(Recipe::Service, &name)),
             name,
             ttl: Duration::from_secs(10),
         })

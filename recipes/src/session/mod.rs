@@ -21,7 +21,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
+use baton_cli_common::session_id;
 use baton_client::{BootInstant, Client, Put, Renewal};
+use baton_recipes_core::resource::session_denial;
 use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
 use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
@@ -51,11 +53,12 @@ const TTL_MAX: Duration = Duration::from_secs(9_000_000_000);
 
 const LEADER_STOP_TIMEOUT_MAX: Duration = Duration::from_secs(5);
 
+/// Also accepts a decimal ID that is too large to be hexadecimal, as the HTTP API returns it.
 impl FromStr for SessionId {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        i64::from_str_radix(text, 16).map(Self).map_err(|_| {
+        session_id::parse(text).map(Self).ok_or_else(|| {
             Error::Invalid(format!(
                 "invalid session ID {text:?}: expected a hexadecimal number"
             ))
@@ -481,6 +484,11 @@ async fn put_label(
         match client.put(put).await {
             Err(baton_client::Error::Unknown { .. }) if BootInstant::now() < until => {
                 backoff.pause().await;
+            }
+            Err(baton_client::Error::Refused(mut refusal)) if refusal.is_permission_denied() => {
+                let why = session_denial(client.user().unwrap_or_default());
+                refusal.message = format!("{}: {why}", refusal.message);
+                return Err(refusal.into());
             }
             response => return Ok(revision(response?.header.as_ref())),
         }

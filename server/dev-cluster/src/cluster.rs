@@ -381,7 +381,7 @@ impl Cluster {
     ) -> Result<()> {
         let leader = self.leader().await?;
         let revoked = self.client(leader, credentials)?.revoke(id).await;
-        revoked.with_context(|| format!("cannot expire session {id}"))?;
+        revoked.with_context(|| format!("cannot expire session {id:x}"))?;
         Ok(())
     }
 

@@ -31,7 +31,7 @@ Examples:
 pub struct Describe {
     /// Kind of the resource, singular or plural
     kind: Kind,
-    /// Name of the resource, or the hexadecimal ID of a session
+    /// Name of the resource, or the ID of a session
     name: String,
 }
 
@@ -119,15 +119,24 @@ async fn lock(context: &Context, of: Of) -> Result<()> {
 }
 
 async fn session(context: &Context, id: &str) -> Result<()> {
-    let session = i64::from_str_radix(id, 16).map_err(|_| {
+    let session = baton_cli_common::session_id::parse(id).ok_or_else(|| {
         Failure::arguments(format!(
             "session ID {id:?} must be a hexadecimal number, as `batonctl list sessions` prints it"
         ))
     })?;
-    let info = context
-        .client
-        .describe_session(pb::DescribeSessionRequest { session })
-        .await;
+    let describe = |session| {
+        context
+            .client
+            .describe_session(pb::DescribeSessionRequest { session })
+    };
+    let mut info = describe(session).await;
+    // A short decimal ID is also a valid hexadecimal one.
+    if info.as_ref().is_err_and(|error| error.refusal().is_some())
+        && let Ok(decimal) = id.parse()
+        && decimal != session
+    {
+        info = describe(decimal).await.or(info);
+    }
     let info = info.map_err(explain)?;
     if context.output.is_json() {
         return print_json(&info);
