@@ -193,13 +193,22 @@ func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
 			limit = time.Now().Add(a.c.t.timeout)
 		case err == errRejoin:
 		case !a.queued || !errors.Is(err, ErrUnavailable):
-			return nil, a.c.t.outageError(err)
+			return nil, a.explain(err)
 		case sleep(waiting, backoff(outages)):
 			outages++
 		default:
-			return nil, a.c.t.outageError(contextError(waiting))
+			return nil, a.explain(contextError(waiting))
 		}
 	}
+}
+
+// explain names the resource in the errors in which the server does not.
+func (a *acquisition) explain(err error) error {
+	err = a.c.t.outageError(err)
+	if e := detailsOf(err); e.Kind == ErrUnavailable || e.Kind == ErrDenied || e.Kind == ErrBusy {
+		return e.about(a.kind, a.name)
+	}
+	return err
 }
 
 // session waits for a live session, and for the client's own releases that could get the request

@@ -38,7 +38,7 @@ func (s *session) cleanUp(req request, done func()) {
 				break
 			}
 			if failures == 0 {
-				s.t.log.Warn("baton: cannot release; retrying", "session", s.id, "error", err)
+				s.t.log.Warn("baton: cannot release; retrying", "session", s.hexID, "error", err)
 			}
 			sleep(s.ctx, backoff(failures))
 		}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 )
 
@@ -73,6 +75,8 @@ type Error struct {
 	cause error
 	// inDoubt is set if an attempt of the call may have taken effect, or may still do so.
 	inDoubt bool
+	// isNamed is set if the message names a resource. A nested hold keeps the name of the lost one.
+	isNamed bool
 }
 
 // Error returns the kind and the message.
@@ -100,6 +104,19 @@ func newError(kind error, format string, args ...any) *Error {
 
 func lostError(code LossCode, message string) *Error {
 	return &Error{Kind: ErrLost, Code: code, Message: message}
+}
+
+// about returns a copy of the error whose message names the resource.
+func (e *Error) about(kind, name string) *Error {
+	if e.isNamed {
+		return e
+	}
+	named := *e
+	named.isNamed = true
+	if !strings.Contains(e.Message, strconv.Quote(name)) {
+		named.Message += fmt.Sprintf(" (%s %q)", kind, name)
+	}
+	return &named
 }
 
 // withLoss returns an error that matches both the result of some work and the loss that the work has suffered, if any.

@@ -38,6 +38,20 @@ func TestOptionsPrecedeBatonThenBatonctlThenEtcdctlVariables(t *testing.T) {
 	}
 }
 
+func TestOnlyAMisspelledVariableGetsAWarningAndOnlyOnce(t *testing.T) {
+	setEnvironment(t, "BATON_ENDPIONT=a", "BATON_UESR=a", "BATON_ENDPOINT_ORDER=listed", "BATON_PORT=1", "BATON_CERT_FILE=a")
+	reportedVariables.Clear()
+	var log bytes.Buffer
+	for range 2 {
+		if _, err := (Options{Logger: slog.New(slog.NewTextHandler(&log, nil))}).resolve(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if text := log.String(); strings.Count(text, "\n") != 2 || !strings.Contains(text, "BATON_ENDPIONT. Did you mean BATON_ENDPOINTS?") {
+		t.Fatalf("logged %s", text)
+	}
+}
+
 func TestTheDefaultLabelNamesTheProcess(t *testing.T) {
 	host, _ := os.Hostname()
 	if label, want := defaultLabel(), fmt.Sprintf("@%s pid %d: baton.test", host, os.Getpid()); !strings.Contains(label, want) {

@@ -111,6 +111,9 @@ func (o Options) resolve() (Options, error) {
 		o.Label = defaultLabel()
 	}
 	o.Logger = cmp.Or(o.Logger, slog.Default())
+	if !o.IgnoreEnvironment {
+		warnOfTypos(slog.New(guardedHandler{o.Logger.Handler()}))
+	}
 
 	var err error
 	if o.TTL, err = o.resolveDuration("TTL", o.TTL, "BATON_TTL", 10*time.Second); err != nil {

@@ -101,6 +101,9 @@ func (o *ownership) lose(loss *Error) {
 
 func (o *ownership) loseLocked(loss *Error) {
 	if !o.finished {
+		if o.hold != nil {
+			loss = loss.about(o.hold.kind, o.hold.name)
+		}
 		o.forfeit(loss)
 		o.dismissLocked(loss)
 	}

@@ -26,8 +26,9 @@ const (
 type session struct {
 	t          *transport
 	background *taskGroup
-	id         string
-	ttl        time.Duration
+	// id is decimal, for requests. hexID is for logs, as batonctl and the web UI print it.
+	id, hexID string
+	ttl       time.Duration
 	// stopMargin is the time between the deadline and the earliest expiry on the server.
 	stopMargin, renewalInterval time.Duration
 	// grace is how long the session can be suspended.
@@ -94,6 +95,7 @@ func (c *Client) openSession() (*session, error) {
 		background:  &c.background,
 		grace:       c.sessionGrace,
 		id:          strconv.FormatInt(response.Session, 10),
+		hexID:       strconv.FormatInt(response.Session, 16),
 		ttl:         fromMillis(response.TTL),
 		cleanups:    map[*request]bool{},
 		straysFound: make(chan struct{}, 1),
@@ -262,7 +264,7 @@ func (s *session) keepTrying(failure string, task func() error) {
 			continue
 		}
 		if failures == 0 && s.alive() {
-			s.t.log.Warn(failure, "session", s.id, "error", err)
+			s.t.log.Warn(failure, "session", s.hexID, "error", err)
 		}
 		sleep(s.ctx, min(backoff(failures), s.ttl/10))
 		failures++
@@ -361,15 +363,15 @@ func (s *session) enforceDeadline() {
 		s.reportLocked()
 		s.unlock()
 		if suspended && !wasSuspended && s.ctx.Err() == nil {
-			s.t.log.Warn("baton: the session is suspended, and its holds are not valid", "session", s.id)
+			s.t.log.Warn("baton: the session is suspended, and its holds are not valid", "session", s.hexID)
 		} else if wasSuspended && !suspended {
-			s.t.log.Info("baton: the cluster has confirmed the suspended session", "session", s.id)
+			s.t.log.Info("baton: the cluster has confirmed the suspended session", "session", s.hexID)
 		}
 		wasSuspended = suspended
 		sleepUntil(s.ctx, wake)
 	}
 	if loss := context.Cause(s.ctx); !errors.Is(loss, ErrClosed) {
-		s.t.log.Warn("baton: the session has ended, and its holds are lost", "session", s.id, "error", loss)
+		s.t.log.Warn("baton: the session has ended, and its holds are lost", "session", s.hexID, "error", loss)
 	}
 }
 

@@ -148,6 +148,26 @@ func TestAnUndeliveredReleaseIsRetriedInTheBackground(t *testing.T) {
 	ok(t, kept.Check())
 }
 
+func TestALossNamesTheLockAndTheLogHasTheSessionInHexadecimal(t *testing.T) {
+	ctx, s := start(t)
+	lines, logger := newLog()
+	c := s.NewClient(baton.Options{Logger: logger})
+	hold := must(c.Lock(ctx, "deploy"))(t)
+	id := c.SessionID()
+	revokeSession(t, s, fmt.Sprint(id))
+	for line := ""; !strings.Contains(line, fmt.Sprintf("session=%x ", id)); {
+		line = receive(t, lines)
+	}
+	contains(t, fmt.Sprint(hold.Check()), `lock "deploy"`)
+}
+
+func TestADeniedSessionNamesTheLock(t *testing.T) {
+	denying := mock(t, respond(http.StatusForbidden, `{"message": "denied", "reason": "PERMISSION_DENIED"}`))
+	err := errorOf(newClient(t, baton.Options{Endpoints: []string{denying}}).Lock(testContext(t), "deploy"))
+	is(t, err, baton.ErrDenied)
+	contains(t, err.Error(), `lock "deploy"`)
+}
+
 func TestAWaitersWarningIsLoggedWhenItChanges(t *testing.T) {
 	ctx, s := start(t)
 	must(s.Client.Lock(ctx, "a"))(t)

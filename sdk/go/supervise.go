@@ -31,7 +31,7 @@ func (s *session) supervise(name string, task func(), restarts int) {
 			} else if s.alive() {
 				s.supervise(name, task, restarts+1)
 			}
-			s.t.log.Error("baton: a background task has failed", "session", s.id, "task", name, "error", failure)
+			s.t.log.Error("baton: a background task has failed", "session", s.hexID, "task", name, "error", failure)
 		}()
 		if restarts == 0 || sleep(s.ctx, backoff(restarts-1)) {
 			task()

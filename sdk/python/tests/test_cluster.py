@@ -41,6 +41,17 @@ def test_expiring_a_session_loses_its_holds(single, name):
     eventually(lambda: client.session_id is None)
 
 
+def test_a_loss_names_the_lock_and_the_log_has_the_session_in_hexadecimal(single, name, caplog):
+    client = single.client(single.endpoints["m0"], ttl=2 * PATIENCE)
+    lock = client.lock(name)
+    lock.acquire()
+    logged = f"session {client.session_id:x} is lost"
+    single.expire_session(client)
+    eventually(lambda: logged in caplog.text)
+    with pytest.raises(baton.Lost, match=f"lock '{name}'"):
+        lock.held.check()
+
+
 @pytest.mark.parametrize("call", ["partition", "cut_off_clients", "move_leader"])
 def test_an_unknown_member_is_named(single, call):
     with pytest.raises(baton.BatonError, match='unknown member "m9"'):

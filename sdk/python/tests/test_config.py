@@ -21,6 +21,17 @@ def test_arguments_precede_baton_batonctl_and_etcdctl_variables(monkeypatch):
     assert endpoints() == ["http://BATONCTL:1"]
 
 
+def test_only_a_misspelled_variable_gets_a_warning_and_only_once(monkeypatch, caplog):
+    for name in ("ENDPIONT", "UESR", "ENDPOINT_ORDER", "PORT", "SERVICE_HOST", "CHAOS_DIR", "CERT_FILE"):
+        monkeypatch.setenv(f"BATON_{name}", "")
+    for _ in range(2):
+        load(None, {})
+    assert caplog.messages == [
+        "ignoring the unrecognized variable BATON_ENDPIONT. Did you mean BATON_ENDPOINTS?",
+        "ignoring the unrecognized variable BATON_UESR. Did you mean BATON_USER?",
+    ]
+
+
 def test_endpoint_forms():
     expected = ["http://a:1", "http://[::1]:2", "https://b:3", "https://c:2379", "http://d:2379", "http://[::1]:2379"]
     assert endpoints(" a:1, [::1]:2 ,https://b:3/,,https://c,d,[::1]") == expected

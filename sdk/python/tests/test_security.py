@@ -105,6 +105,12 @@ def test_missing_permission_is_denied(auth_server, name, user, reason):
     assert raised.value.reason == reason
 
 
+def test_a_denied_session_names_the_user_the_lock_and_the_remedy(auth_server):
+    with auth_server.client(user="guest:secret") as client:
+        with pytest.raises(baton.Denied, match=r"guest.*grant-recipe.*lock 'deploy'"):
+            client.lock("deploy").acquire()
+
+
 def test_credentials_are_harmless_without_authentication(baton_server, name):
     with baton_server.client(user="root:secret") as client:
         assert client.lock(name).acquire()

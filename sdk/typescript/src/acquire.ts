@@ -4,7 +4,7 @@ import { Deferred, foreground, isAborted, race, throwIfAborted, TIMED_OUT, type 
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { ALLOWANCE, Deadline } from "./deadline.js";
-import { Busy, Closed, Deadlock, hasReason, Invalid, Lost, Unavailable, Unsupported } from "./errors.js";
+import { Busy, Closed, Deadlock, Denied, hasReason, Invalid, Lost, Unavailable, Unsupported } from "./errors.js";
 import { ACQUIRE_PATH, describe, Grant, observeResource, queuesOf, type Resource } from "./grant.js";
 import type { Outcome } from "./hooks.js";
 import { RELEASE_PATH, STEADY, type Session } from "./session.js";
@@ -69,9 +69,20 @@ class Acquisition {
         const grant = await this.#attempt(await this.#awaitSession());
         if (grant) return grant;
       }
+    } catch (error) {
+      throw isAborted(signals) ? error : this.#named(error);
     } finally {
       this.#endTurn();
     }
+  }
+
+  /** Names the resource in a copy of the error, because callers share a failure to open the session. */
+  #named(error: unknown): unknown {
+    const resource = describe(this.resource);
+    for (const kind of [Busy, Denied, Unavailable]) {
+      if (error instanceof kind && !error.message.includes(resource)) return new kind(`${error.message} (${resource})`, error);
+    }
+    return error;
   }
 
   /** Lets earlier conflicting requests join first, until the timeout. The request then tries once. */

@@ -11,6 +11,8 @@ import type { CallOptions, Transport } from "./transport.js";
 import { show } from "./validate.js";
 import { int64, toLost, type HoldStatus } from "./wire.js";
 
+const NAMED = new WeakSet<Lost>();
+
 export const ACQUIRE_PATH = "/v1/session/acquire";
 
 export interface Resource {
@@ -189,6 +191,14 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   forgoResumption(): void {
     this.#mayResume = false;
     if (this.suspension) this.lose(this.suspension);
+  }
+
+  /** Names the hold in its own loss. The loss of an enclosing hold keeps that hold's name. */
+  override lose(error: Lost): void {
+    const isNamed = error.message.includes(this.description) || NAMED.has(error);
+    const named = isNamed ? error : new Lost(error.code, `${error.message} (${this.description})`, error);
+    NAMED.add(named);
+    super.lose(named);
   }
 
   dismiss(error: Lost): void {

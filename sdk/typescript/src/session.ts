@@ -98,6 +98,8 @@ export class Session {
   #isSlow = false;
   #isExpired = false;
   #isReturningStrays = false;
+  /** The ID as batonctl and the web UI print it. */
+  readonly #hexId: string;
 
   constructor(
     readonly id: bigint,
@@ -106,6 +108,7 @@ export class Session {
     settings: Settings,
     owner: Owner,
   ) {
+    this.#hexId = id.toString(16);
     this.#transport = transport;
     this.warn = settings.warn;
     this.#info = settings.info;
@@ -171,7 +174,7 @@ export class Session {
   phase(): "live" | "suspended" | "lost" | "expired" {
     const remaining = this.ended.aborted ? Infinity : this.remaining();
     if (remaining <= 0) {
-      const message = `session ${this.id} was not renewed in time: the process was paused or blocked, or the cluster was unreachable`;
+      const message = `session ${this.#hexId} was not renewed in time: the process was paused or blocked, or the cluster was unreachable`;
       if (remaining + this.grace <= 0) this.end(new Lost("RENEWAL_FAILED", message));
       else if (!this.period.aborted) this.#suspend(new Lost("SUSPENDED", message));
     }
@@ -276,7 +279,7 @@ export class Session {
           // A live session keeps what it has not released, so it also retries after a refusal.
           this.endIfExpired(error);
           if (this.isLost()) return;
-          if (failures === 0) this.warn(`cannot release a hold of session ${this.id}, retrying: ${messageOf(error)}`);
+          if (failures === 0) this.warn(`cannot release a hold of session ${this.#hexId}, retrying: ${messageOf(error)}`);
           await sleep(backoff(failures), [this.ended]);
         }
       }
@@ -374,7 +377,7 @@ export class Session {
     const checkInterval = this.#ttl / 20;
     const timing = { overdue: this.#renewalInterval + checkInterval, checkInterval, timeout: Math.ceil(this.#renewalTimeout) };
     this.#standby = new Standby(timing, (error) =>
-      this.warn(`session ${this.id} cannot be renewed while handlers block the event loop: ${messageOf(error)}`),
+      this.warn(`session ${this.#hexId} cannot be renewed while handlers block the event loop: ${messageOf(error)}`),
     );
     this.#informStandby();
   }
@@ -401,7 +404,7 @@ export class Session {
   /** Ends the session if a background task fails beyond its own retries, so that renewals never continue without it. */
   #supervise(task: Promise<void>): void {
     task.catch((cause: unknown) => {
-      const message = `the background work of session ${this.id} failed: ${messageOf(cause)}`;
+      const message = `the background work of session ${this.#hexId} failed: ${messageOf(cause)}`;
       this.warn(message);
       this.end(new Lost("RENEWAL_FAILED", message, { cause }));
     });
@@ -431,7 +434,7 @@ export class Session {
         // The holds stay suspended until they are confirmed.
         this.#period = new AbortController();
         this.#verdict.resolve();
-        this.#info(`the cluster has confirmed the suspended session ${this.id}`);
+        this.#info(`the cluster has confirmed the suspended session ${this.#hexId}`);
       }
       this.#informStandby();
       this.#renewed.resolve();
@@ -518,7 +521,7 @@ export class Session {
       } catch (error) {
         this.endIfExpired(error);
         if (this.isLost() || error === this.period.reason) continue;
-        this.warn(`cannot ${action} session ${this.id}, retrying: ${messageOf(error)}`);
+        this.warn(`cannot ${action} session ${this.#hexId}, retrying: ${messageOf(error)}`);
         await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [this.ended]);
       }
     }

@@ -7,6 +7,7 @@ import { Invalid } from "./errors.js";
 import type { Hook } from "./hooks.js";
 import type { PushMiddleware } from "./push.js";
 import * as validate from "./validate.js";
+import { warnOfTypos } from "./variables.js";
 
 /** Receives the problems that background work cannot throw to a caller. `console` and most logging libraries fit. */
 export interface Logger {
@@ -127,6 +128,7 @@ export function resolveSettings(given: ClientOptions): Settings {
     // A logger that throws or rejects must not end the renewals, or the process.
     new Promise((resolve) => resolve(logger[level]?.(`baton: ${message}`))).catch(() => undefined);
   };
+  warnOfTypos(log("warn"));
   const ttl = given.ttl ?? variable("TTL", parseDuration, ["BATON_"]) ?? 10_000;
   const stopMargin = given.stopMargin ?? variable("STOP_MARGIN", parseDurationOrZero, ["BATON_"]) ?? 0;
   if (stopMargin > ttl / 2) {

@@ -123,6 +123,17 @@ test("a waiter logs the server's warning whenever it changes", async (t) => {
   );
 });
 
+test("a loss names the lock, and its session in hexadecimal", async (t) => {
+  const fake = await mock(t, (call) => {
+    if (call.path === ACQUIRE) call.reply(200, { id: "1", state: "HELD", fencing_token: "1" });
+    else if (call.path === "/v1/session/open") call.reply(200, { session: "255", ttl_ms: 1000, safe_ms: 900 });
+    else if (call.path !== WATCH) call.refuse("UNAVAILABLE");
+  });
+  const hold = await (await connect(t, { endpoints: fake.endpoint, logger: { warn: Boolean } })).locks.acquire("orders");
+  await aborted(hold.signal);
+  assert.match(String(hold.signal.reason), /session ff .*lock "orders"/);
+});
+
 test("a session ID above 2^53 is sent back exactly", async (t) => {
   const session = "9223372036854775783";
   const responses: Record<string, object> = {

@@ -42,6 +42,22 @@ test("arguments precede BATON_, BATONCTL_ and ETCDCTL_ variables, and an empty v
   assert.deepEqual(versions, ["argument", "baton", "ctl", "etcd"]);
 });
 
+test("only a misspelled variable gets a warning, and only once", async () => {
+  const log: string[] = [];
+  const variables = { BATON_ENDPIONT: "a", BATON_UESR: "a", BATON_ENDPOINT_ORDER: "listed", BATON_PORT: "1", BATON_CERT_FILE: "a" };
+  for (let i = 0; i < 2; i++) await clientWith(variables, { logger: { warn: (line) => log.push(line) } }).close();
+  assert.deepEqual(log, [
+    "baton: ignoring the unrecognized variable BATON_ENDPIONT. Did you mean BATON_ENDPOINTS?",
+    "baton: ignoring the unrecognized variable BATON_UESR. Did you mean BATON_USER?",
+  ]);
+});
+
+test("a denied session names the lock", async (t) => {
+  const fake = await mock(t, (call) => call.refuse("PERMISSION_DENIED"));
+  const { locks } = await connect(t, { endpoints: fake.endpoint });
+  await assert.rejects(locks.acquire("deploy"), { name: "Denied", reason: "PERMISSION_DENIED", message: /lock "deploy"/ });
+});
+
 test("a session has the TTL from the environment, and a label with the host and PID", async (t) => {
   const proxy = await mock(t, (call) => call.forward());
   await using client = clientWith({ BATON_TTL: "1m30.5s" }, { endpoints: proxy.endpoint });

@@ -14,7 +14,7 @@ from typing import Literal, TypedDict
 from ..errors import Invalid
 from ..hooks import Hook
 from ..records import PushMiddleware
-from . import wire
+from . import variables, wire
 
 _PREFIXES = ("BATON_", "BATONCTL_", "ETCDCTL_")
 _BATON_ONLY = ("endpoint_order", "ttl", "label", "close_timeout", "stop_margin", "session_grace")
@@ -100,6 +100,7 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
     for name in options:
         if name not in Options.__annotations__:
             raise TypeError(f"unknown client option {name!r}: the options are {', '.join(Options.__annotations__)}")
+    variables.warn_of_typos()
     cacert, cert, key = (_text(options, name) for name in ("cacert", "cert", "key"))
     if bool(cert) != bool(key):
         raise Invalid(f"cert {cert!r} and key {key!r} must be set together")

@@ -238,6 +238,7 @@ class Engine:
         The timeout counts from `began`, by default now.
         """
         kind, name = next(iter(body.items()))
+        resource = f"{kind} {name!r}"
         expiry = math.inf if timeout is None else (began or now()) + timeout
         latest = expiry + ALLOWANCE if timeout else math.inf
         queued, failures = False, 0
@@ -261,7 +262,7 @@ class Engine:
                     session = await self.session(deadline, stop)
                 enclosure.check()
                 entry, period = session.add_entry(), session.period
-                entry.names = names
+                entry.names, entry.resource = names, resource
                 entry.depend_on(enclosure.tenures)
                 request = {**body, "no_wait": timeout == 0}
                 if parent and parent.session is session:
@@ -290,15 +291,15 @@ class Engine:
                 if not (entry and entry.session.error()):
                     patience = ALLOWANCE
                     raise
-            except Unavailable:
+            except Unavailable as error:
                 enclosure.check()
                 if not queued or now() >= expiry:
-                    raise
+                    raise wire.about(resource, error) from error.__cause__
                 await wait_any(min(expiry, now() + backoff(failures)), stop)
                 failures += 1
-            except BatonError:
+            except BatonError as error:
                 patience = ALLOWANCE
-                raise
+                raise wire.about(resource, error) from error.__cause__
             finally:
                 if entry and not keep:
                     await entry.release(min(patience, latest - now()))
@@ -306,8 +307,8 @@ class Engine:
             if timed_out and not stop.is_set():
                 # The resource may have become free without the client hearing of it.
                 if not self.transport.has_served_since(expiry):
-                    raise self._outage(f"{kind} {name!r} was not acquired in time, and the cluster does not respond")
-                raise Busy(f"{kind} {name!r} is busy" + (f" after {timeout:g} s" if timeout else ""))
+                    raise self._outage(f"{resource} was not acquired in time, and the cluster does not respond")
+                raise Busy(f"{resource} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")
 
     async def _await_releases(self, names: Iterable[str], deadline: float, stop: Signal) -> bool:

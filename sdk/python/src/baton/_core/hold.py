@@ -35,6 +35,8 @@ class Tenure:
     def __init__(self, session: Session) -> None:
         self.session = session
         self.token = 0
+        # The resource that errors name, such as `lock 'deploy'`.
+        self.resource = ""
         self.lost = Signal()
         self.ended = False
         # Unlike `lost`, does not fire for a dismissal.
@@ -111,13 +113,13 @@ class Tenure:
     def error(self) -> Lost | None:
         """Returns a new exception for a loss or dismissal that came while the application relied on the tenure."""
         error = self._error or self.loss()
-        return error and Lost(error.reason, error.code)
+        return error and wire.about(self.resource, Lost(error.reason, error.code))
 
     def check(self) -> None:
         if error := self.error():
             raise error
         if self.ended:
-            raise Lost("the hold has been released", "RELEASED")
+            raise wire.about(self.resource, Lost("the hold has been released", "RELEASED"))
 
     def end(self) -> None:
         """Records that the application's work is over, so that a later loss does not count."""
@@ -349,7 +351,7 @@ class Entry(Tenure):
             raise
         except Exception as error:
             if not isinstance(error, (BatonError, Interrupted)):
-                log.exception("a release of session %s failed; retrying", self.session.id)
+                log.exception("a release of session %s failed; retrying", self.session)
             self.session.clean_up(request)
             return
         self.session._forget_release(request)

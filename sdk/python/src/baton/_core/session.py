@@ -85,9 +85,13 @@ class Session:
         self._renewal = self._run("renewal", lambda: self._renew(sent))
         self._run("watch", self._watch)
 
+    def __str__(self) -> str:
+        """Returns the ID as batonctl and the web UI print it."""
+        return f"{int(self.id):x}"
+
     def _run(self, name: str, run: Callable[[], Awaitable[object]]) -> asyncio.Task[None]:
         """Starts a task that the session cannot do without."""
-        task = self._spawn(supervise(f"the {name} of session {self.id}", run, _MAX_RESTARTS))
+        task = self._spawn(supervise(f"the {name} of session {self}", run, _MAX_RESTARTS))
         task.add_done_callback(self._on_task_end)
         return task
 
@@ -148,7 +152,7 @@ class Session:
         self.move_deadline(sent, response)
         if is_suspended and now() < self._deadline:
             self.period = Period()
-            log.info("the cluster has confirmed the suspended session %s", self.id)
+            log.info("the cluster has confirmed the suspended session %s", self)
         self._extended._pulse()
 
     def check_incarnation(self, renewed: Json) -> None:
@@ -187,7 +191,7 @@ class Session:
             period.ended._set()
             self._report_state()
             self._run("grace timer", lambda: self._evict_unresumed(period))
-            log.warning("session %s is suspended: %s", self.id, self._transport.describe_failures())
+            log.warning("session %s is suspended: %s", self, self._transport.describe_failures())
         return True
 
     async def _evict_unresumed(self, period: Period) -> None:
@@ -218,7 +222,7 @@ class Session:
             body = {"session": self.id}
             await self._transport.send(Request("/v1/session/close", body, deadline=now() + timeout, urgent=True))
         except BatonError as error:
-            log.info("session %s was not closed and will expire: %s", self.id, error)
+            log.info("session %s was not closed and will expire: %s", self, error)
 
     async def release_except(self, kept: Collection[Tenure], timeout: float) -> None:
         """Releases the other holds and waiters of a session that is left to expire."""
@@ -283,7 +287,7 @@ class Session:
                 if wire.is_refusal(error) and self.error():
                     return
                 if not failures:
-                    log.warning("%s failed for session %s; retrying: %s", request.path, self.id, error)
+                    log.warning("%s failed for session %s; retrying: %s", request.path, self, error)
             await self._expired.wait(backoff(failures))
 
     async def _keep_deadline(self) -> None:
@@ -303,7 +307,7 @@ class Session:
         if error.code == "RENEWAL_FAILED":
             paused = f"this process was paused, or its event loop was blocked, for {stall:.1f} s"
             cause = paused if stall >= self._interval / 2 else self._transport.describe_failures()
-            log.warning("session %s is lost: %s", self.id, cause)
+            log.warning("session %s is lost: %s", self, cause)
         elif not self._restored:
             return
         while self._entries or self._claims or self._pins:
@@ -320,7 +324,7 @@ class Session:
             except Interrupted:
                 break
             except BatonError as error:
-                log.info("cannot renew session %s: %s", self.id, error)
+                log.info("cannot renew session %s: %s", self, error)
                 self.note(error)
                 due = now() + min(self._ttl / 20, 1)
                 continue
@@ -378,7 +382,7 @@ class Session:
             except Interrupted:
                 return
             except BatonError as error:
-                log.info("cannot watch session %s: %s", self.id, error)
+                log.info("cannot watch session %s: %s", self, error)
                 self.note(error)
                 await wait_any(now() + backoff(failures), self.ended)
                 failures += 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import copy
 import math
 from collections.abc import Iterable, Sequence
 from datetime import datetime, timedelta, timezone
@@ -13,6 +14,7 @@ from ..records import Data, Duration
 
 Json = dict[str, Any]
 T = TypeVar("T")
+_Error = TypeVar("_Error", bound=errors.BatonError)
 
 JOB_OPTIONS = "job-options"
 JOB_RELATIONS = "job-relations"
@@ -42,6 +44,16 @@ def error_for(reason: str, message: str) -> errors.BatonError | None:
     if reason in _LOSS_CODES:
         return errors.Lost(message, _LOSS_CODES[reason])
     return _ERRORS[reason](message, reason) if reason in _ERRORS else None
+
+
+def about(resource: str, error: _Error) -> _Error:
+    """Returns a copy of an error whose message names the resource, such as `lock 'deploy'`."""
+    # The server puts a name in double quotes.
+    if resource in str(error) or resource.replace("'", '"') in str(error):
+        return error
+    named = copy.copy(error)
+    named.args = (f"{error} ({resource})",)
+    return named
 
 
 def is_refusal(error: errors.BatonError) -> bool:

@@ -98,7 +98,7 @@ async def _renew(transport: Transport, session: Session) -> None:
     try:
         response = await transport.send(request)
     except BatonError as error:
-        log.info("cannot renew session %s: %s", session.id, error)
+        log.info("cannot renew session %s: %s", session, error)
         return
     session.check_incarnation(response)
     if session.is_live():

@@ -1,6 +1,7 @@
 package baton;
 
 import java.util.List;
+import java.util.function.BiFunction;
 
 /** One request for a hold, across the retries and sessions that it takes. */
 final class Acquisition {
@@ -80,6 +81,12 @@ final class Acquisition {
                 }
                 checkRetry();
             }
+        } catch (BusyException e) {
+            throw named(e, BusyException::new);
+        } catch (DeniedException e) {
+            throw named(e, DeniedException::new);
+        } catch (UnavailableException e) {
+            throw named(e, UnavailableException::new);
         } catch (InterruptedException e) {
             // If the loss of an enclosing callback's hold is the cause, the interrupt remains for that callback.
             Thread.currentThread().interrupt();
@@ -87,6 +94,13 @@ final class Acquisition {
             Thread.interrupted();
             throw e;
         }
+    }
+
+    /** Names the resource in a copy of the error, because callers share a failure to open the session. */
+    private BatonException named(BatonException error, BiFunction<String, String, BatonException> create) {
+        String resource = Hold.describe(request);
+        String message = error.getMessage();
+        return message.contains(resource) ? error : create.apply(message + " (" + resource + ")", error.reason());
     }
 
     /** Waits for the releases that could get the request refused. Returns false if none. */

@@ -223,7 +223,8 @@ public final class Candidate implements AutoCloseable {
                 // Only the cluster can tell a wait behind another leader from an outage.
                 Call probe = new Call("/v1/line", Hold.resourceOf(candidacy.request), Clock.after(Transport.ALLOWANCE));
                 candidacy.context.transport.runInterruptibly(probe);
-                throw new BusyException("the candidate does not lead after the timeout");
+                throw new BusyException(
+                        "the candidate does not lead " + Hold.describe(candidacy.request) + " after the timeout");
             }
             waiters.await(Math.min(Clock.after(POLL_INTERVAL), deadline), () -> term != current);
         }

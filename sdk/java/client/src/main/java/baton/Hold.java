@@ -89,7 +89,7 @@ public final class Hold extends Grant implements AutoCloseable {
     }
 
     Hold(Context context, Session session, Json request, Shard shard) {
-        super(context, session, kindOf(request) + " \"" + request.text(kindOf(request)) + "\"");
+        super(context, session, describe(request));
         this.request = request;
         this.shard = shard;
         names = new ArrayList<>(request.list("also", String.class));
@@ -205,6 +205,11 @@ public final class Hold extends Grant implements AutoCloseable {
             releaseLater();
             session.remove(member);
         }
+    }
+
+    /** Returns the resource of a request, such as {@code lock "deploy"}. */
+    static String describe(Json request) {
+        return kindOf(request) + " \"" + request.text(kindOf(request)) + "\"";
     }
 
     private static String kindOf(Json request) {

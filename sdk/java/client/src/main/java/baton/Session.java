@@ -144,7 +144,7 @@ final class Session {
         }
         if (inGrace) {
             refresh();
-            Threads.LOG.log(Level.WARNING, "the session is suspended, and its holds are not valid");
+            Threads.LOG.log(Level.WARNING, this + " is suspended, and its holds are not valid");
         } else {
             end(new LostException(LostException.Code.RENEWAL_FAILED, "the session could not be renewed in time"));
         }
@@ -307,7 +307,7 @@ final class Session {
             scheduleClockCheck();
         }
         refresh();
-        Threads.LOG.log(Level.INFO, "the cluster has confirmed the suspended session");
+        Threads.LOG.log(Level.INFO, "the cluster has confirmed the suspended " + this);
     }
 
     /** Applies the response to a successful attempt to open or renew. */
@@ -454,7 +454,7 @@ final class Session {
     /** Ends the session: signals the loss to all members, and stops its threads and calls. */
     void end(LostException cause) {
         if (stop(cause)) {
-            Threads.LOG.log(Level.WARNING, "the session has ended, and its holds are lost: " + cause.getMessage());
+            Threads.LOG.log(Level.WARNING, this + " has ended, and its holds are lost: " + cause.getMessage());
         }
     }
 
@@ -540,5 +540,11 @@ final class Session {
             Threads.LOG.log(Level.DEBUG, "cannot close the session: " + e.getMessage());
             return false;
         }
+    }
+
+    /** Has the ID as batonctl and the web UI print it. */
+    @Override
+    public String toString() {
+        return "session " + Long.toHexString(id);
     }
 }

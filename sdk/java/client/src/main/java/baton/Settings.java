@@ -1,5 +1,6 @@
 package baton;
 
+import java.lang.System.Logger.Level;
 import java.io.File;
 import java.io.FileInputStream;
 import java.io.IOException;
@@ -66,6 +67,9 @@ final class Settings {
     }
 
     Settings(Explicit given) {
+        for (String variable : given.environment.keySet()) {
+            Variables.typoWarning(variable).ifPresent(warning -> Threads.LOG.log(Level.WARNING, warning));
+        }
         Environment env = new Environment(given.environment);
         hooks = List.copyOf(given.hooks);
         pushMiddleware = List.copyOf(given.pushMiddleware);

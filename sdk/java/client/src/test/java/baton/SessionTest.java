@@ -89,6 +89,16 @@ class SessionTest {
     }
 
     @Test
+    void aDeniedSessionNamesTheLock() throws Exception {
+        try (MockServer server = server(60_000, "open", () -> error("PERMISSION_DENIED"));
+                Client client = clientOf(server).build()) {
+            String message = assertThrows(DeniedException.class, client.lock("deploy")::acquire)
+                    .getMessage();
+            assertTrue(message.endsWith("(lock \"deploy\")"), message);
+        }
+    }
+
+    @Test
     void anOldServerDoesNotSupportPriorities() throws Exception {
         String body = "{'code':3,'message':'unknown field \\'priority\\'','reason':'INVALID_ARGUMENT'}";
         try (MockServer server = server(60_000, "acquire", () -> response(400, body));

@@ -30,6 +30,14 @@ class SettingsTest {
         assertEquals(EndpointOrder.LISTED, from("BATON_ENDPOINT_ORDER", "Listed").endpointOrder);
     }
 
+    @ParameterizedTest
+    @CsvSource({"ENDPIONT,ENDPOINTS", "UESR,USER", "ENDPOINT_ORDER,", "PORT,", "SERVICE_HOST,", "CERT_FILE,"})
+    void onlyAMisspelledVariableGetsAWarningAndOnlyOnce(String typed, String meant) {
+        String expected = "ignoring the unrecognized variable BATON_" + typed + ". Did you mean BATON_" + meant + "?";
+        assertEquals(meant == null ? "" : expected, Variables.typoWarning("BATON_" + typed).orElse(""));
+        assertTrue(Variables.typoWarning("BATON_" + typed).isEmpty());
+    }
+
     @Test
     void theStopMarginIsAtMostHalfOfTheTtl() {
         assertEquals(Clock.millis(5000), from("BATON_STOP_MARGIN", "5s").stopMargin);
