@@ -287,6 +287,7 @@ tests:
       - *scraped
       - *leader
       - { series: 'baton_problems{job="baton", instance="a", kind="deadlock"}', values: 1x15 }
+      - { series: 'baton_problems{job="baton", instance="a", kind="possible_deadlock"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="lock_blocked"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="long_hold"}', values: 1x15 }
       - { series: 'baton_problems{job="baton", instance="a", kind="no_workers"}', values: 1x15 }
@@ -305,6 +306,7 @@ tests:
         eval_time: 15m
         exp_samples:
           - { labels: '{alertname="BatonDeadlock"}', value: 1 }
+          - { labels: '{alertname="BatonPossibleDeadlock"}', value: 1 }
           - { labels: '{alertname="BatonLockBlocked"}', value: 1 }
           - { labels: '{alertname="BatonLongHold"}', value: 1 }
           - { labels: '{alertname="BatonQueueWithoutWorkers"}', value: 1 }

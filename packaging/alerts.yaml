@@ -201,6 +201,14 @@ groups:
           summary: "Deadlocks: {{ $value }}"
           description: "Clients wait for each other. Run `batonctl status`, and force-release one of the locks."
 
+      - alert: BatonPossibleDeadlock
+        expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="possible_deadlock"}[1m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Possible deadlocks: {{ $value }}"
+          description: "Sessions wait for each other. Run `batonctl status`, and check whether the clients are stuck."
+
       - alert: BatonLockBlocked
         expr: max by (job, namespace, cluster) (max_over_time(baton_problems{job="baton", kind="lock_blocked"}[1m])) > 0
         for: 2m

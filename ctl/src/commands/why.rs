@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::describe_lock_request::Of as Described;
+use baton_proto::v1::resource::Kind;
 use baton_proto::v1::why_request::Of;
 use baton_recipes::SessionId;
 use baton_recipes_core::wait_queue::keys;
@@ -44,21 +46,49 @@ impl Why {
         let response = baton.why(pb::WhyRequest { of: Some(of) }).await;
         let response = response.map_err(|status| Failure::error(status.message().to_owned()))?;
         let response = response.into_inner();
+        let possible = self.possible_deadlock(context).await.unwrap_or_default();
         let mut names = SessionNames::default();
         for place in &response.places {
             names.load(context, place.session, &place.value).await;
         }
-        for wait in response.waits.iter().chain(&response.deadlock) {
+        for wait in response
+            .waits
+            .iter()
+            .chain(&response.deadlock)
+            .chain(&possible)
+        {
             names.load(context, wait.session, &wait.value).await;
             names.load(context, wait.behind, "").await;
         }
         match context.output.is_json() {
-            true => self.print_json(&response, &names),
-            false => output::print(self.render(&response, &names)),
+            true => self.print_json(&response, &possible, &names),
+            false => output::print(self.render(&response, &possible, &names)),
         }
     }
 
-    fn render(&self, response: &pb::WhyResponse, names: &SessionNames) -> String {
+    /// Asks `DescribeLock`, because waiters poll `Why`, which therefore never surveys all locks.
+    async fn possible_deadlock(&self, context: &Context) -> Option<Vec<pb::Wait>> {
+        let of = match (self.semaphore, self.queue) {
+            (true, _) => Described::Semaphore(self.name.clone()),
+            (_, true) => return None,
+            _ => Described::Lock(self.name.clone()),
+        };
+        let request = pb::DescribeLockRequest {
+            of: Some(of),
+            most: 1,
+            ..Default::default()
+        };
+        let mut graph = context.client.describe_lock(request).await.ok()?.graph?;
+        let edges = graph.possible_deadlocks.pop()?.edges;
+        Some(edges.into_iter().map(wait_of).collect())
+    }
+
+    fn render(
+        &self,
+        response: &pb::WhyResponse,
+        possible: &[pb::Wait],
+        names: &SessionNames,
+    ) -> String {
         let name = on_one_line(&self.name);
         let mut text = String::new();
         let mut line = |words: String| {
@@ -122,10 +152,24 @@ impl Why {
         for wait in &response.deadlock {
             line(format!("  {}", names.describe(wait)));
         }
+        if !possible.is_empty() {
+            line(
+                "Possible deadlock: these sessions wait for each other. If they are stuck, restart one of the clients, and make them acquire locks in one order:"
+                    .to_owned(),
+            );
+        }
+        for wait in possible {
+            line(format!("  {}", names.describe(wait)));
+        }
         text
     }
 
-    fn print_json(&self, response: &pb::WhyResponse, names: &SessionNames) -> Result<()> {
+    fn print_json(
+        &self,
+        response: &pb::WhyResponse,
+        possible: &[pb::Wait],
+        names: &SessionNames,
+    ) -> Result<()> {
         json_line(|json| {
             json.object(|json| {
                 json.field("name").text(&self.name);
@@ -140,8 +184,11 @@ impl Why {
                         json.text("foreign_key", &String::from_utf8_lossy(&place.foreign_key));
                     });
                 });
-                for (field, waits) in [("waits", &response.waits), ("deadlock", &response.deadlock)]
-                {
+                for (field, waits) in [
+                    ("waits", &response.waits[..]),
+                    ("deadlock", &response.deadlock),
+                    ("possible_deadlock", possible),
+                ] {
                     json.field(field).array(waits, |json, wait| {
                         json.object(|json| {
                             json.field("session").text(&hex(wait.session));
@@ -167,6 +214,21 @@ pub async fn describe_cycle(context: &Context, cycle: &[pb::Wait]) -> String {
     }
     let lines = cycle.iter().map(|wait| names.describe(wait));
     lines.fold(String::new(), |text, line| text + "\n  " + &line)
+}
+
+/// Converts an edge, and names its resource as `Why` does.
+fn wait_of(edge: pb::WaitEdge) -> pb::Wait {
+    let resource = edge.resource.unwrap_or_default();
+    pb::Wait {
+        session: edge.waiter.unwrap_or_default().session,
+        behind: edge.blocker.unwrap_or_default().session,
+        name: match resource.kind() {
+            Kind::Semaphore => keys::semaphore(&resource.name),
+            Kind::NestedCommand => keys::NESTED_COMMAND.to_owned(),
+            _ => resource.name,
+        },
+        ..pb::Wait::default()
+    }
 }
 
 fn hex(session: i64) -> String {
@@ -199,7 +261,10 @@ impl SessionNames {
         let what = match &wait.name[..] {
             keys::NESTED_COMMAND => return format!("{who} waits for its nested command {before}"),
             "" => "another resource".to_owned(),
-            name => format!("\"{}\"", on_one_line(name)),
+            name => match name.strip_prefix(keys::SEMAPHORES) {
+                Some(name) => format!("semaphore \"{}\"", on_one_line(name)),
+                None => format!("\"{}\"", on_one_line(name)),
+            },
         };
         format!("{who} waits for {what} behind {before}")
     }

@@ -888,6 +888,9 @@ pub mod problem {
         IsolatedJobs = 41,
         /// A new connection between two members would fail, because one rejects the certificate of the other.
         CertificateRejected = 42,
+        /// Sessions have waited for each other for 10 s, and none of their locks has changed hands. Only
+        /// a `WARNING`, because a session's holder and its waiter may be independent tasks.
+        PossibleDeadlock = 43,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -939,6 +942,7 @@ pub mod problem {
                 Self::JobsFailing => "JOBS_FAILING",
                 Self::IsolatedJobs => "ISOLATED_JOBS",
                 Self::CertificateRejected => "CERTIFICATE_REJECTED",
+                Self::PossibleDeadlock => "POSSIBLE_DEADLOCK",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -987,6 +991,7 @@ pub mod problem {
                 "JOBS_FAILING" => Some(Self::JobsFailing),
                 "ISOLATED_JOBS" => Some(Self::IsolatedJobs),
                 "CERTIFICATE_REJECTED" => Some(Self::CertificateRejected),
+                "POSSIBLE_DEADLOCK" => Some(Self::PossibleDeadlock),
                 _ => None,
             }
         }
@@ -1171,6 +1176,7 @@ pub struct DescribeLockResponse {
     #[prost(message, optional, tag = "3")]
     pub info: ::core::option::Option<LockInfo>,
     /// The wait-for graph around `places`, without the edges within this wait queue, and at most one deadlock.
+    /// Includes what the holders' sessions wait for, and a possible deadlock that the lock is part of.
     #[prost(message, optional, tag = "4")]
     pub graph: ::core::option::Option<WaitGraph>,
     /// The write guards that require this lock, on prefixes that the caller may read.
@@ -1182,7 +1188,8 @@ pub struct GetWaitGraphRequest {}
 /// The wait-for graph of clients, and its deadlocks.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WaitGraph {
-    /// Up to 500 edges. Omits the waiters that the caller may not read.
+    /// Up to 500 edges. Omits the waiters that the caller may not read. `GetWaitGraph` also omits the
+    /// standbys of elections and cron jobs, and lists the first waiter of each lock before any second.
     #[prost(message, repeated, tag = "1")]
     pub edges: ::prost::alloc::vec::Vec<WaitEdge>,
     /// Up to 100 deadlocks that involve a waiter that the caller may read.
@@ -1194,6 +1201,10 @@ pub struct WaitGraph {
     /// Whether the graph was too large to search. It is then empty, although there may be a deadlock.
     #[prost(bool, tag = "4")]
     pub incomplete: bool,
+    /// Up to 100 cycles of whole sessions that are a `POSSIBLE_DEADLOCK`, and involve a waiter that
+    /// the caller may read.
+    #[prost(message, repeated, tag = "5")]
+    pub possible_deadlocks: ::prost::alloc::vec::Vec<Deadlock>,
 }
 /// A cycle in the wait-for graph.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2214,7 +2225,8 @@ pub struct QueueStatsResponse {
     /// Jobs that workers have claimed.
     #[prost(uint64, tag = "2")]
     pub taken: u64,
-    /// Jobs that are delayed or in retry backoff, and suspects that wait for isolation.
+    /// Jobs that are delayed or in retry backoff, suspects that wait for isolation, and successors
+    /// that wait for a job with their key.
     #[prost(uint64, tag = "3")]
     pub delayed: u64,
     /// Jobs that are blocked by an earlier job of their group, or wait for a set.
@@ -2497,7 +2509,7 @@ pub struct JobInfo {
     #[prost(uint32, tag = "3")]
     pub priority: u32,
     /// When a delayed job becomes available, as Unix time in milliseconds. 0 for a suspect that waits
-    /// for isolation.
+    /// for isolation, and for a successor that waits for a job with its key.
     #[prost(uint64, tag = "4")]
     pub due_ms: u64,
     /// When a dead job was dead-lettered, as Unix time in milliseconds.
@@ -4334,7 +4346,8 @@ pub enum JobState {
     Available = 1,
     /// Claimed by a worker.
     Claimed = 2,
-    /// Delayed by its producer, in retry backoff, or a suspect that waits for isolation.
+    /// Delayed by its producer, in retry backoff, a suspect that waits for isolation, or a successor
+    /// that waits for a job with its key.
     Delayed = 3,
     /// Blocked by an earlier job of its group, or by the parts of a set.
     Blocked = 4,

@@ -20715,6 +20715,7 @@ impl serde::Serialize for problem::Kind {
             Self::JobsFailing => "JOBS_FAILING",
             Self::IsolatedJobs => "ISOLATED_JOBS",
             Self::CertificateRejected => "CERTIFICATE_REJECTED",
+            Self::PossibleDeadlock => "POSSIBLE_DEADLOCK",
         };
         serializer.serialize_str(variant)
     }
@@ -20769,6 +20770,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
             "JOBS_FAILING",
             "ISOLATED_JOBS",
             "CERTIFICATE_REJECTED",
+            "POSSIBLE_DEADLOCK",
         ];
 
         struct GeneratedVisitor;
@@ -20852,6 +20854,7 @@ impl<'de> serde::Deserialize<'de> for problem::Kind {
                     "JOBS_FAILING" => Ok(problem::Kind::JobsFailing),
                     "ISOLATED_JOBS" => Ok(problem::Kind::IsolatedJobs),
                     "CERTIFICATE_REJECTED" => Ok(problem::Kind::CertificateRejected),
+                    "POSSIBLE_DEADLOCK" => Ok(problem::Kind::PossibleDeadlock),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -32629,6 +32632,9 @@ impl serde::Serialize for WaitGraph {
         if self.incomplete {
             len += 1;
         }
+        if !self.possible_deadlocks.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("baton.v1.WaitGraph", len)?;
         if !self.edges.is_empty() {
             struct_ser.serialize_field("edges", &self.edges)?;
@@ -32641,6 +32647,9 @@ impl serde::Serialize for WaitGraph {
         }
         if self.incomplete {
             struct_ser.serialize_field("incomplete", &self.incomplete)?;
+        }
+        if !self.possible_deadlocks.is_empty() {
+            struct_ser.serialize_field("possibleDeadlocks", &self.possible_deadlocks)?;
         }
         struct_ser.end()
     }
@@ -32656,6 +32665,8 @@ impl<'de> serde::Deserialize<'de> for WaitGraph {
             "deadlocks",
             "truncated",
             "incomplete",
+            "possible_deadlocks",
+            "possibleDeadlocks",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -32664,6 +32675,7 @@ impl<'de> serde::Deserialize<'de> for WaitGraph {
             Deadlocks,
             Truncated,
             Incomplete,
+            PossibleDeadlocks,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
             fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
@@ -32689,6 +32701,7 @@ impl<'de> serde::Deserialize<'de> for WaitGraph {
                             "deadlocks" => Ok(GeneratedField::Deadlocks),
                             "truncated" => Ok(GeneratedField::Truncated),
                             "incomplete" => Ok(GeneratedField::Incomplete),
+                            "possibleDeadlocks" | "possible_deadlocks" => Ok(GeneratedField::PossibleDeadlocks),
                             _ => Err(serde::de::Error::unknown_field(value, FIELDS)),
                         }
                     }
@@ -32712,6 +32725,7 @@ impl<'de> serde::Deserialize<'de> for WaitGraph {
                 let mut deadlocks__ = None;
                 let mut truncated__ = None;
                 let mut incomplete__ = None;
+                let mut possible_deadlocks__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Edges => {
@@ -32738,6 +32752,12 @@ impl<'de> serde::Deserialize<'de> for WaitGraph {
                             }
                             incomplete__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::PossibleDeadlocks => {
+                            if possible_deadlocks__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("possibleDeadlocks"));
+                            }
+                            possible_deadlocks__ = Some(map_.next_value()?);
+                        }
                     }
                 }
                 Ok(WaitGraph {
@@ -32745,6 +32765,7 @@ impl<'de> serde::Deserialize<'de> for WaitGraph {
                     deadlocks: deadlocks__.unwrap_or_default(),
                     truncated: truncated__.unwrap_or_default(),
                     incomplete: incomplete__.unwrap_or_default(),
+                    possible_deadlocks: possible_deadlocks__.unwrap_or_default(),
                 })
             }
         }

@@ -24,6 +24,7 @@ mod multi_lock;
 mod mutex;
 mod mutex_stress;
 mod outage;
+mod possible_deadlocks;
 mod queue;
 mod queue_policy;
 mod queue_stress;

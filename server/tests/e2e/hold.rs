@@ -624,8 +624,8 @@ async fn a_call_that_would_deadlock_is_rejected_with_the_cycle() {
     let _waits = crate::support::lock(client, "a", lease);
     until_queue_len(client, "a", 2).await;
     let cycle = format!(
-        "session {session} waits for \"b\" behind session {lease}; \
-         session {lease} waits for \"a\" behind session {session}"
+        "session {session:x} waits for \"b\" behind session {lease:x}; \
+         session {lease:x} waits for \"a\" behind session {session:x}"
     );
     // A try-lock reports the deadlock too.
     for wait_ms in [None, Some(0)] {

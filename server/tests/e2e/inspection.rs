@@ -378,6 +378,64 @@ async fn each_independent_deadlock_is_reported() {
 }
 
 #[tokio::test]
+#[ignore = "real time"]
+async fn only_a_cycle_of_sessions_through_locks_is_a_possible_deadlock() {
+    let cluster = start_single().await;
+    let api = Api(&cluster.members[0], "");
+    // Two sessions each acquire one resource, and then wait for the other's.
+    let cross = async |a: Value, b: Value| {
+        let sessions = [
+            api.acquire("", a.clone()).await,
+            api.acquire("", b.clone()).await,
+        ];
+        for (session, mut request) in sessions.into_iter().zip([b, a]) {
+            (request["session"], request["id"]) = (session, json!(2));
+            api.call("/v1/session/acquire", request).await;
+        }
+    };
+    let permit = |name, limit| json!({"semaphore": name, "permits": 1, "limit": limit});
+    cross(json!({"election": "e"}), json!({"election": "f"})).await;
+    cross(json!({"lock": "same"}), json!({"lock": "same"})).await;
+    cross(permit("pool", 2), permit("pool", 2)).await;
+    api.deadlock(["certain", "nested"], [1, 2]).await;
+    cross(json!({"lock": "sdk", "value": "v"}), permit("s", 1)).await;
+    for key in ["etcd/3", "other/4", "other/3", "etcd/4"] {
+        api.put(key, "", key[key.len() - 1..].parse().unwrap())
+            .await;
+    }
+    api.until_problem("WARNING POSSIBLE_DEADLOCK etcd").await;
+    let mut problems = api.problems().await;
+    problems.sort();
+    assert_eq!(
+        problems,
+        [
+            "CRITICAL DEADLOCK certain",
+            "WARNING LONG_HOLD pool",
+            "WARNING LONG_HOLD same",
+            "WARNING POSSIBLE_DEADLOCK etcd",
+            "WARNING POSSIBLE_DEADLOCK sdk",
+        ]
+    );
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_long_wait_queue_does_not_push_another_lock_out_of_the_graph() {
+    let cluster = start_single().await;
+    let api = Api(&cluster.members[0], "");
+    for lease in 1..=502 {
+        api.put(&format!("busy/{lease:x}"), "", lease).await;
+    }
+    for lease in [503, 504] {
+        api.put(&format!("quiet/{lease:x}"), "", lease).await;
+    }
+    let graph = api.call("/v1/waits", json!({})).await;
+    let names = column(&graph["edges"], "/resource/name");
+    assert_eq!(names[..3], ["busy", "quiet", "busy"]);
+    assert_eq!((names.len(), &graph["truncated"]), (500, &json!(true)));
+}
+
+#[tokio::test]
 async fn locks_are_paginated_ordered_and_found_by_a_waiters_label() {
     let cluster = start_single().await;
     let api = Api(&cluster.members[0], "");

@@ -361,8 +361,8 @@ async fn the_call_that_closes_a_deadlock_is_rejected_with_the_cycle() {
     // etcd clients do not retry this code.
     assert_eq!(code, Code::Unknown);
     let cycle = format!(
-        "session {second} waits for \"p\" behind session {first}; \
-         session {first} waits for \"q\" behind session {second}"
+        "session {second:x} waits for \"p\" behind session {first:x}; \
+         session {first:x} waits for \"q\" behind session {second:x}"
     );
     assert!(text.ends_with(&cycle), "{text}");
     until_queue_is(other, "p", &[first]).await;

@@ -1,5 +1,6 @@
 //! The cells and the JSON output that the inspection commands share.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use baton_proto::v1 as pb;
@@ -102,29 +103,43 @@ fn node(node: Option<&pb::WaitNode>) -> String {
     }
 }
 
-/// Prints the edges of a wait-for graph, those of deadlocks first.
+/// Prints the edges of a wait-for graph, those of cycles first.
 pub fn print_graph(context: &Context, graph: &pb::WaitGraph) -> Result<()> {
-    let numbered = graph.deadlocks.iter().zip(1..);
-    let deadlocked = numbered.flat_map(|(it, number)| it.edges.iter().map(move |it| (it, number)));
-    let deadlocked: Vec<(_, u32)> = deadlocked.collect();
+    let certain = graph.deadlocks.iter().map(|it| (it, ""));
+    let possible = graph
+        .possible_deadlocks
+        .iter()
+        .map(|it| (it, " (possible)"));
+    let mut edges = Vec::new();
+    for ((cycle, remark), number) in certain.chain(possible).zip(1..) {
+        edges.extend(
+            cycle
+                .edges
+                .iter()
+                .map(|it| (it, format!("#{number}{remark}"))),
+        );
+    }
+    let waiter = |edge: &pb::WaitEdge| {
+        let session = edge.waiter.as_ref().map(|it| it.session);
+        (
+            session,
+            resource(edge.resource.as_ref()),
+            edge.fencing_token,
+        )
+    };
+    let in_cycles: BTreeSet<_> = edges.iter().map(|it| waiter(it.0)).collect();
     let others = graph
         .edges
         .iter()
-        .filter(|edge| deadlocked.iter().all(|it| it.0 != *edge));
-    let edges = deadlocked
-        .iter()
-        .copied()
-        .chain(others.map(|edge| (edge, 0)));
-    let rows = edges.map(|(edge, deadlock)| {
+        .filter(|it| !in_cycles.contains(&waiter(it)));
+    edges.extend(others.map(|edge| (edge, "-".to_owned())));
+    let rows = edges.into_iter().map(|(edge, deadlock)| {
         vec![
             node(edge.waiter.as_ref()),
             resource(edge.resource.as_ref()),
             edge.fencing_token.to_string(),
             node(edge.blocker.as_ref()),
-            match deadlock {
-                0 => "-".to_owned(),
-                number => format!("#{number}"),
-            },
+            deadlock,
         ]
     });
     let columns = [

@@ -63,6 +63,9 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
             "Restore the member's connection to the leader. Until then, the locks stay held unless their leases expire."),
         Kind::Deadlock => ("Deadlock", &["BatonDeadlock"],
             "Force-release one of the locks, and make the clients acquire locks in one order."),
+        Kind::PossibleDeadlock => ("Possible deadlock", &["BatonPossibleDeadlock"],
+            "`batonctl why NAME` shows the cycle. If the clients are stuck, restart one of them, and make them acquire locks in one order. \
+             If their holders and waiters are independent tasks, the cycle ends by itself."),
         Kind::LockBlocked => ("Blocked lock", &["BatonLockBlocked"],
             "Delete the key, or rename the lock."),
         Kind::LongHold => ("Long hold", &["BatonLongHold"],

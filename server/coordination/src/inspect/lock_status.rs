@@ -154,6 +154,11 @@ impl LockStatus {
         Ok(*usage.await? != Usage::Lock)
     }
 
+    /// Whether the waiters are, or probably are, the other candidates of an election.
+    pub(super) fn has_standbys(&self) -> bool {
+        self.usage.get().is_some_and(|usage| *usage != Usage::Lock)
+    }
+
     pub(super) fn is_semaphore(&self) -> bool {
         self.resource.kind() == Kind::Semaphore
     }

@@ -14,6 +14,7 @@ use bytes::Bytes;
 use tokio::task::consume_budget;
 
 use super::lock_status::{LockStatus, keyed_place, read_status};
+use super::possible_deadlocks::Stall;
 use super::viewer::Viewer;
 use super::{resource, waits};
 use crate::Coordinator;
@@ -120,11 +121,20 @@ pub async fn describe(
         place.release_requested = requested_at > Some(place.fencing_token);
     }
     let graph = coordinator.waits_around(caller, &places, &name).await?;
+    let mut possible = None;
+    // Most locks have not stalled, and need no survey.
+    if !status.has_standbys() && Stall::of(coordinator, &queue).is_some() {
+        let survey = coordinator.survey().await?;
+        let mut cycles = survey.possible_deadlocks.iter();
+        possible = cycles
+            .find(|cycle| cycle.iter().any(|it| it.name == name))
+            .cloned();
+    }
     Ok(pb::DescribeLockResponse {
         places,
         next: page.next,
         info: summarize(&viewer, &[&status]).await?.pop(),
-        graph: Some(waits::render(&viewer, graph).await?),
+        graph: Some(waits::render(&viewer, graph, possible.as_slice()).await?),
         guards: guards(&viewer, &name),
     })
 }

@@ -13,6 +13,7 @@ mod lock_status;
 pub mod locks;
 pub mod monitoring;
 pub mod overview;
+mod possible_deadlocks;
 mod problems;
 mod resource;
 pub mod sessions;

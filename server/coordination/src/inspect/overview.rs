@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use baton_proto::log::Caller;
-use baton_proto::v1::problem::Severity;
+use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
 use batond_base::clock::millis;
 use batond_base::config::{BATON_VERSION, ETCD_VERSION};
@@ -56,6 +56,8 @@ pub async fn get(
         ..pb::Overview::default()
     };
     let mut found = survey.problems_by(request.into(), |it| viewer.authorize(it).is_ok());
+    // Without quorum, no lock can change hands.
+    found.retain(|it| has_quorum || it.kind() != Kind::PossibleDeadlock);
     found.extend(cluster.problems(has_quorum));
     found.extend(backup.and_then(Backup::problem));
     let mut found = viewer

@@ -1,6 +1,6 @@
 //! The rules by which a resource has a problem.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use baton_proto::mvccpb::KeyValue;
@@ -13,6 +13,7 @@ use baton_recipes_core::wait_queue::foreign::ForeignKey;
 
 use super::conditions;
 use super::lock_status::{LockStatus, Usage};
+use super::possible_deadlocks::LASTING;
 use super::resource::{self, describe};
 use super::survey::Survey;
 
@@ -97,16 +98,22 @@ impl Survey {
         thresholds: Thresholds,
         is_visible: impl Fn(&pb::Resource) -> bool,
     ) -> Vec<pb::Problem> {
-        let (mut problems, mut deadlocked) = (Vec::new(), Vec::new());
-        for cycle in self.waits.iter().flat_map(|waits| &waits.deadlocks) {
+        let (mut problems, mut deadlocked) = (Vec::new(), BTreeSet::new());
+        let certain = self.waits.iter().flat_map(|waits| &waits.deadlocks);
+        let possible = self
+            .possible_deadlocks
+            .iter()
+            .map(|it| (Kind::PossibleDeadlock, it));
+        for (kind, cycle) in certain.map(|it| (Kind::Deadlock, it)).chain(possible) {
             let resources = cycle.iter().map(|wait| resource::of_wait_queue(&wait.name));
             let resources = resources.filter(|it| !it.name.is_empty() && is_visible(it));
-            let resources: Vec<_> = resources.take(NAMED_MAX).collect();
-            problems.extend(deadlock(&resources, cycle.len()));
-            deadlocked.extend(resources);
+            let resources: Vec<_> = resources.collect();
+            problems.extend(deadlock(kind, &resources, cycle.len()));
+            deadlocked.extend(resources.into_iter().map(|it| (it.kind, it.name)));
         }
         let waited_for = self.locks.iter().filter(|lock| lock.waiters > 0);
-        let waited_for = waited_for.filter(|lock| !deadlocked.contains(&lock.resource));
+        let waited_for = waited_for
+            .filter(|lock| !deadlocked.contains(&(lock.resource.kind, lock.resource.name.clone())));
         // The standbys of a cron job wait for its lock during every run. That is normal until the next run is due.
         let intervals: BTreeMap<_, _> = self.schedules.iter().filter_map(run_interval).collect();
         let waited_for = waited_for.filter(|lock| {
@@ -153,20 +160,26 @@ pub(super) fn roughly(duration: Duration) -> String {
     format!("{} {name}", seconds / size)
 }
 
-fn deadlock(resources: &[pb::Resource], clients: usize) -> Option<pb::Problem> {
-    let names: Vec<_> = resources.iter().map(describe).collect();
-    let message = match clients {
-        1 => format!(
-            "deadlock: a client waits for itself on {}",
-            names.join(", ")
+fn deadlock(kind: Kind, resources: &[pb::Resource], clients: usize) -> Option<pb::Problem> {
+    let names: Vec<_> = resources.iter().take(NAMED_MAX).map(describe).collect();
+    let (names, lasting) = (names.join(", "), roughly(LASTING));
+    let (severity, message) = match (kind, clients) {
+        (Kind::PossibleDeadlock, _) => (
+            Severity::Warning,
+            format!(
+                "possible deadlock: {clients} sessions have waited for each other for over {lasting} on {names}"
+            ),
         ),
-        _ => format!(
-            "deadlock: {clients} clients wait for each other on {}",
-            names.join(", ")
+        (_, 1) => (
+            Severity::Critical,
+            format!("deadlock: a client waits for itself on {names}"),
+        ),
+        _ => (
+            Severity::Critical,
+            format!("deadlock: {clients} clients wait for each other on {names}"),
         ),
     };
-    let first = resources.first()?.clone();
-    Some(new(Kind::Deadlock, Severity::Critical, first, message))
+    Some(new(kind, severity, resources.first()?.clone(), message))
 }
 
 /// Returns the name of a running cron job, which is also its lock's, and the time from the current run's tick to the next.

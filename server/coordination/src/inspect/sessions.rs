@@ -44,12 +44,15 @@ pub async fn list(
     let viewer = Viewer::linearizable(coordinator, caller).await?;
     let filter = Filter::new(&request.filter);
     let labeled = viewer.labeled(&filter).await?;
+    // The HTTP API and older clients print session IDs in decimal.
+    let decimal = request.filter.parse().ok();
     let first_from = |from| Some(viewer.core().state().read().leases_from(from).next()?.0);
     let (mut ids, mut page) = (BTreeSet::new(), pb::ListSessionsResponse::default());
     while let Some(id) = from.and_then(first_from) {
         from = id.checked_add(1);
         consume_budget().await;
         let is_match = labeled.contains(&id) || filter.matches(&LeaseHex(id).to_string());
+        let is_match = is_match || decimal == Some(id);
         if !is_match || !is_visible(&viewer, id) {
             continue;
         }

@@ -20,7 +20,8 @@ use tokio::time::Instant;
 use super::directories::classify;
 use super::leased_key::LeasedKey;
 use super::lock_status::{LockStatus, read_status};
-use crate::locks::wait_queue::AllWaits;
+use super::possible_deadlocks::{self, Stall};
+use crate::locks::wait_queue::{AllWaits, Wait};
 use crate::rpc::error::RpcError;
 use crate::{Coordinator, job_queue, schedule, shards};
 
@@ -47,8 +48,9 @@ pub(crate) struct Survey {
     pub(super) groups: Vec<pb::GroupInfo>,
     /// Names of the double barriers that have a participant.
     pub(super) barriers: BTreeSet<String>,
-    /// `None` if the wait-for graph is too large to search.
+    /// Without the edges of standbys. `None` if the wait-for graph is too large to search.
     pub(super) waits: Option<AllWaits>,
+    pub(super) possible_deadlocks: Vec<Vec<Wait>>,
 }
 
 /// The last survey if it was expensive, and the time until which it is reused. The lock also serializes surveys.
@@ -155,7 +157,7 @@ impl Census {
 
     async fn survey(self, coordinator: &Coordinator) -> Result<Survey, RpcError> {
         let core = coordinator.core();
-        let (mut locks, mut waiters) = (Vec::new(), Vec::new());
+        let (mut locks, mut waiters, mut stalls) = (Vec::new(), Vec::new(), Vec::new());
         for name in self.wait_queues {
             let queue = read_status(core, name).await?;
             let status = LockStatus::new(coordinator, &queue).await?;
@@ -166,23 +168,52 @@ impl Census {
                         .waiters()
                         .map(|it| (it.pair.lease, it.pair.create_revision)),
                 );
+                stalls.extend(Stall::of(coordinator, &queue));
                 locks.push(status);
             }
             consume_budget().await;
         }
         locks.sort_by(|a, b| a.order().cmp(&b.order()));
         let (services, groups) = classify(core, self.directories).await?;
+        let schedules = schedule::all(core).await?;
+        let standbys = with_standbys(&locks, &schedules);
+        stalls.retain(|it| !standbys.contains(it.name()));
+        let mut waits = coordinator.wait_queues.all_waits(&waiters).await?;
+        if let Some(AllWaits { waits, deadlocks }) = &mut waits {
+            waits.retain(|it| !standbys.contains(&*it.name));
+            let deadlocked: BTreeSet<_> = deadlocks.iter().flatten().map(|it| &*it.name).collect();
+            stalls.retain(|it| !deadlocked.contains(it.name()));
+            let nested = waits.iter().filter(|it| it.name == keys::NESTED_COMMAND);
+            stalls.extend(nested.map(Stall::of_nested_command));
+        }
         Ok(Survey {
             locks,
             queues: job_queue::manage::all_queues(coordinator).await?,
-            schedules: schedule::all(core).await?,
+            schedules,
             services,
             shard_groups: shards::summary::all(core).await?,
             groups,
             barriers: self.barriers,
-            waits: coordinator.wait_queues.all_waits(&waiters).await?,
+            waits,
+            possible_deadlocks: possible_deadlocks::find(&stalls),
         })
     }
+}
+
+/// Returns the names of the elections and cron jobs, whose waiters are standbys that block no work.
+fn with_standbys<'a>(
+    locks: &'a [LockStatus],
+    schedules: &'a [pb::ScheduleInfo],
+) -> BTreeSet<&'a str> {
+    let elections = locks.iter().filter(|it| it.has_standbys());
+    let schedules = schedules.iter().filter_map(|it| it.schedule.as_ref());
+    let cron_jobs = schedules
+        .filter(|it| it.queue.is_empty())
+        .map(|it| &*it.name);
+    elections
+        .map(|it| &*it.resource.name)
+        .chain(cron_jobs)
+        .collect()
 }
 
 impl LockStatus {

@@ -5,13 +5,17 @@ use std::collections::btree_map::Entry;
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use tokio::task::consume_budget;
 
 use super::resource;
 use super::viewer::Viewer;
 use crate::Coordinator;
 use crate::locks::status::waits::{Edge, VisibleWaits};
-use crate::locks::wait_queue::Actor;
+use crate::locks::wait_queue::{Actor, Wait};
 use crate::rpc::error::RpcError;
+
+/// Maximum number of possible deadlocks in a response.
+const POSSIBLE_MAX: usize = 100;
 
 /// The GetWaitGraph RPC: returns the cluster's wait-for graph, as far as the caller may see it.
 pub async fn graph(
@@ -21,18 +25,18 @@ pub async fn graph(
 ) -> Result<pb::WaitGraph, RpcError> {
     let viewer = Viewer::linearizable(coordinator, caller).await?;
     let survey = coordinator.survey().await?;
-    let waits = survey.waits.as_ref();
-    render(
-        &viewer,
-        waits.map(|it| coordinator.visible_waits(caller, it)),
-    )
-    .await
+    let waits = match &survey.waits {
+        Some(waits) => Some(coordinator.visible_waits(caller, waits).await),
+        None => None,
+    };
+    render(&viewer, waits, &survey.possible_deadlocks).await
 }
 
-/// Converts a graph, which is `None` if it was too large to search. Omits the deadlocks that have no readable edge.
+/// Converts a graph, which is `None` if it was too large to search. Omits the cycles that have no readable edge.
 pub(super) async fn render(
     viewer: &Viewer<'_>,
     all: Option<VisibleWaits>,
+    possible_deadlocks: &[Vec<Wait>],
 ) -> Result<pb::WaitGraph, RpcError> {
     let mut graph = pb::WaitGraph::default();
     let Some(all) = all else {
@@ -48,13 +52,18 @@ pub(super) async fn render(
         graph.edges.push(renderer.edge(edge).await?);
     }
     for cycle in &all.deadlocks {
-        if cycle.iter().any(|edge| edge.is_readable) {
-            let mut edges = Vec::with_capacity(cycle.len());
-            for edge in cycle {
-                edges.push(renderer.edge(edge).await?);
-            }
-            graph.deadlocks.push(pb::Deadlock { edges });
+        graph.deadlocks.extend(renderer.cycle(cycle).await?);
+    }
+    for cycle in possible_deadlocks {
+        let edge = |wait| viewer.coordinator.edge(viewer.caller, wait);
+        let cycle: Vec<_> = cycle.iter().map(edge).collect();
+        graph
+            .possible_deadlocks
+            .extend(renderer.cycle(&cycle).await?);
+        if graph.possible_deadlocks.len() == POSSIBLE_MAX {
+            break;
         }
+        consume_budget().await;
     }
     Ok(graph)
 }
@@ -66,6 +75,17 @@ struct Renderer<'a> {
 }
 
 impl Renderer<'_> {
+    async fn cycle(&mut self, cycle: &[Edge]) -> Result<Option<pb::Deadlock>, RpcError> {
+        if !cycle.iter().any(|edge| edge.is_readable) {
+            return Ok(None);
+        }
+        let mut edges = Vec::with_capacity(cycle.len());
+        for edge in cycle {
+            edges.push(self.edge(edge).await?);
+        }
+        Ok(Some(pb::Deadlock { edges }))
+    }
+
     async fn edge(&mut self, edge: &Edge) -> Result<pb::WaitEdge, RpcError> {
         let (wait, is_readable) = (&edge.wait, edge.is_readable);
         let token = self.viewer.core().state().read().create_revision(&wait.key);

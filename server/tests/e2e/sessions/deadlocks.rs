@@ -53,8 +53,25 @@ async fn independent_holds_of_a_session_are_not_a_deadlock() {
         ["a", "b"],
     )
     .await;
-    let why = why(client, "a").await;
-    assert_eq!((why.waits, why.deadlock), (vec![], vec![]));
+    assert_eq!(why(client, "a").await.deadlock, []);
+}
+
+#[tokio::test]
+async fn why_shows_each_lock_that_the_holders_session_waits_for_once() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let (first, second) = (Session::open(client).await, Session::open(client).await);
+    let lease = grant(client, 600).await;
+    acquire(client, "c", lease).await;
+    first.holds(lock(1, "a")).await;
+    second.holds(lock(1, "b")).await;
+    first.waits(lock(2, "b")).await;
+    first.waits(lock(3, "b")).await;
+    second.waits(read_lock(2, "c")).await;
+    assert_eq!(
+        edges(&why(client, "a").await.waits),
+        [(first.id, "b", second.id), (second.id, "c", lease)]
+    );
 }
 
 #[tokio::test]
@@ -92,7 +109,7 @@ async fn nesting_a_lock_in_itself_is_a_deadlock_that_names_both_holds() {
     let message = deadlock(&session, inside(1, lock(2, "a"))).await;
     let (id, inner) = (session.id, outer + 1);
     let cycle = format!(
-        "session {id} ({LABEL}, token {inner}) waits for \"a\" behind session {id} (token {outer})"
+        "session {id:x} ({LABEL}, token {inner}) waits for \"a\" behind session {id:x} (token {outer})"
     );
     assert!(message.ends_with(&cycle), "{message}");
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::inspect::{LockStatus, Survey};
 
 /// The problems of recipes. Those of the cluster itself have etcd's metrics.
-const PROBLEMS: [Kind; 14] = [
+const PROBLEMS: [Kind; 15] = [
     Kind::Backlog,
     Kind::DeadJobs,
     Kind::Deadlock,
@@ -21,6 +21,7 @@ const PROBLEMS: [Kind; 14] = [
     Kind::LongHold,
     Kind::NoWorkers,
     Kind::OverdueClaims,
+    Kind::PossibleDeadlock,
     Kind::QueueFull,
     Kind::ScheduleFailing,
     Kind::ScheduleOverdue,

@@ -195,12 +195,23 @@ impl Coordinator {
 
     /// Returns a lower bound on how long an entry of `status` has held or waited.
     pub(crate) fn age(&self, status: &Status, entry: StatusEntry<'_>) -> Duration {
-        let mut since = entry.pair.create_revision;
-        if entry.index == 0 && entry.position() == 0 && status.limit().is_none() {
-            let directory = KeyRange::directory(status.name().as_bytes());
-            since = self.core().state().read().first_since(&directory, since);
-        }
-        self.wait_queues.since(since)
+        let since = match entry.index == 0 && entry.position() == 0 && status.limit().is_none() {
+            true => self.first_since(status, entry.pair),
+            false => Some(entry.pair.create_revision),
+        };
+        since.map_or(Duration::ZERO, |since| self.wait_queues.since(since))
+    }
+
+    /// Returns the revision at which the key `first` became the oldest of `status`, or `None` if it
+    /// has been deleted since it was read.
+    pub(crate) fn first_since(&self, status: &Status, first: &KeyValue) -> Option<i64> {
+        let directory = match status.limit() {
+            Some(_) => KeyRange::directory(semaphore::queue(status.name()).as_bytes()),
+            None => KeyRange::directory(status.name().as_bytes()),
+        };
+        let (state, created) = (self.core().state().read(), first.create_revision);
+        let exists = state.create_revision(&first.key) == Some(created);
+        exists.then(|| state.first_since(&directory, created))
     }
 
     /// Returns the holders, waiters and oldest foreign keys of a queue, and an election's

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use baton_proto::etcdserverpb::RangeRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
+use tokio::task::consume_budget;
 
 use crate::Coordinator;
 use crate::locks::wait_queue::{AllWaits, Wait};
@@ -44,32 +45,53 @@ impl Coordinator {
         let Some(around) = self.wait_queues.waits_around(&waiters, name).await? else {
             return Ok(None);
         };
+        // A wait that is not nested is no edge of the search, but may still be why a holder hangs.
+        let holders = places.iter().filter(|it| it.holds).map(|it| it.session);
+        let holders: Vec<_> = holders.collect();
+        let mut unnested = self.wait_queues.waits_of_sessions(&holders, name).await?;
+        let known: BTreeSet<_> = around
+            .waits
+            .iter()
+            .map(|it| (it.actor.session, &it.name))
+            .collect();
+        unnested.retain(|it| !known.contains(&(it.actor.session, &it.name)));
         let graph = AllWaits {
-            waits: around.waits,
+            waits: [around.waits, unnested].concat(),
             deadlocks: vec![around.deadlock],
-            is_truncated: false,
         };
-        Ok(Some(self.visible_waits(caller, &graph)))
+        Ok(Some(self.visible_waits(caller, &graph).await))
     }
 
     /// Filters a graph by the caller's permissions.
-    pub(crate) fn visible_waits(&self, caller: &Caller, graph: &AllWaits) -> VisibleWaits {
-        let edge = |wait: &Wait| {
-            let key = RangeRequest {
-                key: wait.key.clone(),
-                ..RangeRequest::default()
-            };
-            let state = self.core().state().read();
-            Edge {
-                wait: wait.clone(),
-                is_readable: state.may_read(Some(caller), &key).is_ok(),
+    pub(crate) async fn visible_waits(&self, caller: &Caller, graph: &AllWaits) -> VisibleWaits {
+        let mut edges = Vec::new();
+        for wait in &graph.waits {
+            edges.extend(Some(self.edge(caller, wait)).filter(|edge| edge.is_readable));
+            if edges.len() > AllWaits::SHOWN_MAX {
+                break;
             }
-        };
-        let (edges, cycles) = (graph.waits.iter().map(edge), graph.deadlocks.iter());
+            consume_budget().await;
+        }
+        let is_truncated = edges.len() > AllWaits::SHOWN_MAX;
+        edges.truncate(AllWaits::SHOWN_MAX);
+        let cycle = |waits: &Vec<Wait>| waits.iter().map(|it| self.edge(caller, it)).collect();
         VisibleWaits {
-            edges: edges.filter(|edge| edge.is_readable).collect(),
-            deadlocks: cycles.map(|it| it.iter().map(edge).collect()).collect(),
-            is_truncated: graph.is_truncated,
+            edges,
+            deadlocks: graph.deadlocks.iter().map(cycle).collect(),
+            is_truncated,
+        }
+    }
+
+    /// Checks whether the caller may read a wait.
+    pub(crate) fn edge(&self, caller: &Caller, wait: &Wait) -> Edge {
+        let key = RangeRequest {
+            key: wait.key.clone(),
+            ..RangeRequest::default()
+        };
+        let state = self.core().state().read();
+        Edge {
+            wait: wait.clone(),
+            is_readable: state.may_read(Some(caller), &key).is_ok(),
         }
     }
 }

@@ -38,7 +38,7 @@ pub struct Actor {
 
 impl Actor {
     /// Returns the actor that stands for all keys of a lease.
-    pub(super) fn lease(session: i64) -> Self {
+    pub(crate) fn lease(session: i64) -> Self {
         Self {
             session,
             token: None,

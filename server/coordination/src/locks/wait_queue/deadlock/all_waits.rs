@@ -7,20 +7,21 @@ use super::wait_graph::{Graph, Wait};
 use crate::locks::wait_queue::WaitQueues;
 use crate::locks::wait_queue::waiter::WaitError;
 
-/// Maximum number of edges to collect.
-const WAITS_MAX: usize = 500;
 /// Maximum number of deadlocks to collect. Each costs a pass over the graph.
 const DEADLOCKS_MAX: usize = 100;
 
 /// A wait-for graph.
 #[derive(Debug)]
 pub struct AllWaits {
-    /// The edges.
+    /// The edges, in the order in which a response includes them.
     pub waits: Vec<Wait>,
     /// Cycles that must each be broken.
     pub deadlocks: Vec<Vec<Wait>>,
-    /// Whether there are further edges.
-    pub is_truncated: bool,
+}
+
+impl AllWaits {
+    /// Maximum number of edges in a response.
+    pub const SHOWN_MAX: usize = 500;
 }
 
 impl WaitQueues {
@@ -35,9 +36,7 @@ impl WaitQueues {
             consume_budget().await;
         }
         let inspect = |mut graph: Graph| {
-            let (mut waits, _) = graph.waits(&actors, "", WAITS_MAX + 1);
-            let is_truncated = waits.len() > WAITS_MAX;
-            waits.truncate(WAITS_MAX);
+            let waits = graph.all_waits(AllWaits::SHOWN_MAX + 1);
             graph.retain_deadlocked();
             let next_deadlock = || {
                 let cycle = graph.any_cycle(&actors)?;
@@ -49,7 +48,6 @@ impl WaitQueues {
                 deadlocks: std::iter::from_fn(next_deadlock)
                     .take(DEADLOCKS_MAX)
                     .collect(),
-                is_truncated,
             }
         };
         self.search(&actors, &[], i64::MAX, Leases::Split, inspect)

@@ -4,6 +4,7 @@ mod actor;
 mod all_waits;
 mod report;
 mod search;
+mod session_waits;
 mod wait_graph;
 mod waits_around;
 

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use baton_proto::log::Caller;
-use baton_recipes_core::wait_queue::keys;
+use baton_recipes_core::wait_queue::keys::{self, LeaseHex};
 use bytes::Bytes;
 
 use crate::locks::wait_queue::{Actor, Wait, Waiter};
@@ -69,8 +69,9 @@ fn name(actor: Actor, details: impl IntoIterator<Item = String>) -> String {
     // The value of a waiter is often its session's label.
     details.dedup();
     details.extend(actor.token.map(|token| format!("token {token}")));
+    let session = LeaseHex(actor.session);
     match details.is_empty() {
-        true => format!("session {}", actor.session),
-        false => format!("session {} ({})", actor.session, details.join(", ")),
+        true => format!("session {session}"),
+        false => format!("session {session} ({})", details.join(", ")),
     }
 }

@@ -164,6 +164,15 @@ impl<'a> Blocked<'a> {
         self.blockers(from)
     }
 
+    /// Returns the edge to the nearest blocker in a lock, or to the oldest holder of a semaphore.
+    fn direct_wait(self) -> Option<Wait> {
+        let behind = match self.queue.limit {
+            Some(_) => self.blockers(0).next(),
+            None => self.blockers(0).next_back(),
+        };
+        behind.map(|behind| self.wait(behind))
+    }
+
     fn wait(self, behind: Actor) -> Wait {
         Wait {
             actor: self.entry.actor,
@@ -256,11 +265,7 @@ impl Graph {
                     return (waits, seen);
                 }
                 if waiter.queue.name != name {
-                    let behind = match waiter.queue.limit {
-                        Some(_) => waiter.blockers(0).next(),
-                        None => waiter.blockers(0).next_back(),
-                    };
-                    waits.extend(behind.map(|behind| waiter.wait(behind)));
+                    waits.extend(waiter.direct_wait());
                 }
                 let blockers = waiter.new_blockers(&mut visited);
                 next.extend(blockers.filter(|blocker| seen.insert(*blocker)));
@@ -271,6 +276,32 @@ impl Graph {
             }
         }
         (waits, seen)
+    }
+
+    /// Returns up to `per_queue` waits of each queue, and the waits for nested commands. All first
+    /// waiters precede all second ones, and longer queues precede shorter ones, so that a truncated
+    /// list shows as many queues as possible.
+    pub fn all_waits(&self, per_queue: usize) -> Vec<Wait> {
+        let mut ranked = Vec::new();
+        for (number, queue) in self.queues.iter().enumerate() {
+            let entries = queue.entries.iter().enumerate().skip(queue.granted);
+            let length = entries.len();
+            let waits = entries.filter_map(|(at, entry)| {
+                let entry = entry.as_ref().filter(|it| it.waiter.is_some())?;
+                let at = (number, at);
+                Blocked { queue, at, entry }.direct_wait()
+            });
+            let waits = waits.take(per_queue).enumerate();
+            ranked.extend(waits.map(|(rank, wait)| ((rank, Reverse(length)), wait)));
+        }
+        for &actor in self.actors.keys() {
+            let nested = self
+                .descendants(actor)
+                .filter_map(|it| Wait::nested(actor, it));
+            ranked.extend(nested.map(|wait| ((0, Reverse(0)), wait)));
+        }
+        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.into_iter().map(|(_, wait)| wait).collect()
     }
 
     /// Repeatedly removes the actors that can proceed.
@@ -427,6 +458,14 @@ mod tests {
         let mut lock = queue(None, [(1, READ), (1, EXCLUSIVE)]);
         lock.entries[1].created = lock.entries[0].created;
         assert_eq!(cycle(lock), None);
+    }
+
+    #[test]
+    fn the_first_waiter_of_every_queue_is_listed_before_any_second() {
+        let lock = |sessions: std::ops::Range<i64>| queue(None, sessions.map(|it| (it, EXCLUSIVE)));
+        let waits = Graph::new([lock(0..2), lock(10..20), lock(20..23)]).all_waits(3);
+        let sessions: Vec<_> = waits.iter().map(|it| it.actor.session).collect();
+        assert_eq!(sessions, [11, 21, 1, 12, 22, 13]);
     }
 
     #[test]
