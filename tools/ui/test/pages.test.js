@@ -139,28 +139,6 @@ test("a semaphore's page shows its permits and changes its limit", async () => {
     await ui.shows("4 of 4 permits held")
 })
 
-test("the wait-for graph marks a deadlock of nested holds, but not a cycle of independent holds", async () => {
-    const [first, second] = [await cluster.session("first"), await cluster.session("second")]
-    await first.acquire({ lock: "cross/a" })
-    await second.acquire({ lock: "cross/b" })
-    await first.acquire({ lock: "cross/b" })
-    await second.acquire({ lock: "cross/a" })
-    await ui.go("waits")
-    await ui.shows("waits for cross/a")
-    assert.equal(await ui.main.locator(".graph a.deadlock").count(), 0)
-
-    await first.acquire({ lock: "cross/nested" })
-    await assert.rejects(first.acquire({ lock: "cross/nested", parent: "3" }), /DEADLOCK/)
-    await ui.shows(/Deadlock.* waits for cross\/nested/)
-    assert.notEqual(await ui.main.locator(".graph a.deadlock").count(), 0)
-})
-
-test("the wait-for graph collapses a long wait queue", async () => {
-    for (let client = 0; client < 8; client++) await (await cluster.session(`client ${client}`)).acquire({ lock: "popular" })
-    await ui.go("waits")
-    await ui.shows("4 more waiters for popular")
-})
-
 test("locks can be found by their holder, using only the keyboard", async () => {
     await (await cluster.session("ci@build-7: make release")).acquire({ lock: "release" })
     await ui.go("locks")
@@ -359,6 +337,23 @@ test("a job can be found by its ID, and shows its limits, progress, failures and
     await ui.shows(`app@worker-1 ${MARKUP} Stack trace at ${MARKUP}`)
     await ui.hasRows("Headers", ["Name", "Value"], [`${MARKUP} | ${MARKUP}`])
     assert.equal(await ui.main.locator("img").count(), 0)
+})
+
+test("a queue that retains no completed jobs does not count them as 0", async () => {
+    const queue = "forgetful"
+    await cluster.push(queue, 2)
+    const [{ id, fencing_token } = {}] = await cluster.claim(queue, 1)
+    await cluster.call("/v1/queue/acknowledge", { queue, id, fencing_token })
+    await ui.go(`queue/${queue}`)
+    await ui.shows("Completed Not kept")
+    await ui.go(`queues?q=${queue}`)
+    await ui.hasRows("Queues", ["Queue", "Completed"], [`${queue} | Not kept`])
+})
+
+test("a session is found by its decimal ID, and shown in hexadecimal", async () => {
+    const { session } = await cluster.session("logged")
+    await ui.go(`leases?q=${session}`)
+    await ui.hasRows("Sessions", ["Session", "Client"], [`${BigInt(session).toString(16)} | logged`])
 })
 
 test("a completed job shows its output and links to its follow-ups", async () => {

@@ -83,6 +83,7 @@ static FILES: [File; 42] = files![
     "views/shards.js",
     "views/sign-in.js",
     "views/users.js",
+    "views/wait-graph.js",
     "views/waits.js",
 ];
 

@@ -8,14 +8,17 @@ import { count, duration, int, number, truncate } from "../core/format.js"
 import { isRoot } from "../core/permissions.js"
 import { query } from "../core/poll.js"
 import { route } from "../core/route.js"
-import { actionsColumn, PAGE_SIZE, pager, table } from "../core/table.js"
+import { actionsColumn, PAGE_SIZE, pager, showMore, table } from "../core/table.js"
 import { badge, callout, code, empty, keyLink, loaded, muted, pageHeader, pageLink, section, sessionName } from "../core/widgets.js"
 import { addGuardButton, guardTable } from "./guards.js"
 import { holdHistory } from "./hold-history.js"
 import { placeLink, typeOf } from "./locks.js"
 import { problemBadges } from "./problems.js"
 import { leaseBadge, selector } from "./resources.js"
-import { deadlockCallouts, waitGraph } from "./waits.js"
+import { waitGraph } from "./wait-graph.js"
+import { deadlockCallouts, waitList } from "./waits.js"
+
+const HOLDER_WAITS_PER_PAGE = 5
 
 /**
  * @param {pb.Resource & { name: string }} resource
@@ -38,6 +41,7 @@ export function lockPage(resource, isElection) {
         loaded(result, ({ places = [], next, graph = {}, guards = [] }) => [
             deadlockCallouts(graph),
             summary(info),
+            holderWaits(places, graph),
             places.length > 0 && placeTable(info, places, !after),
             pager(next),
             graph.edges && section("Related waits", waitGraph(graph)),
@@ -51,6 +55,23 @@ export function lockPage(resource, isElection) {
             ],
         ]),
     ]
+}
+
+/**
+ * Lists what the holders' sessions wait for, unless the explanation of a cycle does.
+ * @param {pb.Place[]} places
+ * @param {pb.WaitGraph} graph
+ */
+function holderWaits(places, { edges = [], deadlocks = [], possible_deadlocks = [] }) {
+    const holders = new Set(places.filter(place => place.holds).map(place => place.session))
+    /** @param {pb.WaitEdge} edge */
+    const keyOf = ({ waiter, resource }) => `${waiter?.session} ${resource?.kind} ${resource?.name}`
+    const waits = new Map(edges.filter(edge => holders.has(edge.waiter?.session)).map(edge => [keyOf(edge), edge]))
+    for (const edge of [...deadlocks, ...possible_deadlocks].flatMap(cycle => cycle.edges ?? [])) waits.delete(keyOf(edge))
+    const { rows, more } = showMore("holder waits", [...waits.values()], HOLDER_WAITS_PER_PAGE)
+    return (
+        rows.length > 0 && callout("info", `${holders.size > 1 ? "A" : "The"} holder's session is waiting:`, waitList(rows), more)
+    )
 }
 
 /** @param {pb.LockInfo} info */

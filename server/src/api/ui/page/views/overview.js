@@ -23,7 +23,8 @@ export function overviewPage() {
                 "Jobs",
                 tiles(
                     "Jobs",
-                    STATES.map(({ title, stat, state }) => ({
+                    // Only retained jobs are counted, and a 0 would say that no job has completed.
+                    STATES.filter(({ state }) => state !== "COMPLETED" || totals.jobs?.completed).map(({ title, stat, state }) => ({
                         title,
                         value: tally(totals.jobs?.[stat], state === "DEAD" ? "bad" : undefined),
                         href: url("queues"),

@@ -37,7 +37,7 @@ export const titleOf = problem => problem.title ?? "Problem"
  * Returns the message, without a prefix that repeats the title.
  * @param {pb.Problem} problem
  */
-const messageOf = problem => escapeText(problem.message).replace(/^(no quorum|deadlock): /, "")
+const messageOf = problem => escapeText(problem.message).replace(/^(no quorum|deadlock|possible deadlock): /, "")
 
 /** Polls the overview, which every page needs. It is slow while a member is down, but must then report the recovery soon. */
 export function overview() {

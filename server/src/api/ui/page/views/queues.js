@@ -26,7 +26,11 @@ let initial = { queue: "", state: STATES[0] }
  * @param {pb.QueueInfo} info
  * @param {State} state
  */
-const jobCount = ({ stats }, { stat, state }) => tally(stats?.[stat], state === "DEAD" ? "bad" : undefined)
+function jobCount({ stats, policy }, { stat, state }) {
+    // Only retained jobs are counted, and a 0 would say that no job has completed.
+    if (state === "COMPLETED" && !stats?.completed) return muted(int(policy?.completed_retention_ms) > 0 ? "None kept" : "Not kept")
+    return tally(stats?.[stat], state === "DEAD" ? "bad" : undefined)
+}
 
 /** @param {pb.QueueInfo} info */
 const oldestAge = ({ oldest_age_ms }) => (oldest_age_ms === undefined ? muted("–") : duration(oldest_age_ms))
@@ -71,11 +75,11 @@ const queueTable = queues =>
         { title: "Queue", class: "name", cell: info => nameLink("queue", info.queue) },
         ...STATES.map(state => ({
             title: state.title,
-            class: "number",
+            class: "number nowrap",
             cell: (/** @type {pb.QueueInfo} */ info) =>
                 info.stats?.[state.stat]
                     ? h("a", { href: url("queue", info.queue, { state: state.title.toLowerCase() }) }, jobCount(info, state))
-                    : tally(0),
+                    : jobCount(info, state),
         })),
         { title: "Oldest job", class: "number", cell: oldestAge },
         { title: "Idle workers", class: "number minor", cell: info => tally(info.stats?.waiting) },

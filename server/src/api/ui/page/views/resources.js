@@ -1,5 +1,6 @@
 // Links to the resources that problems, sessions and the wait-for graph refer to, and the state of leases.
 
+import { escapeText } from "../core/bytes.js"
 import { duration, int } from "../core/format.js"
 import { url } from "../core/route.js"
 import { badge, muted, nameLink } from "../core/widgets.js"
@@ -38,8 +39,10 @@ export const resourceUrl = (resource, parameters) =>
  * Describes a resource that has no name, or whose name the user may not read.
  * @param {pb.Resource} [resource]
  */
-export const namelessText = resource =>
-    resource?.kind === "NESTED_COMMAND" ? "a nested command" : "a resource that you may not read"
+const namelessText = resource => (resource?.kind === "NESTED_COMMAND" ? "a nested command" : "a resource that you may not read")
+
+/** @param {pb.Resource} [resource] */
+export const nameOf = resource => escapeText(resource?.name) || namelessText(resource)
 
 /** @param {pb.Resource} [resource] */
 export const resourceLink = resource =>
