@@ -122,7 +122,8 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     if (maxHold !== undefined) sessions.inBackground(() => this.limitTo(maxHold, () => this.#exceed(maxHold)));
   }
 
-  override lose(error: Lost): void {
+  override lose(loss: Lost): void {
+    const error = this.#named(loss);
     // A listener of the signal may release the hold, which would look like a dismissal.
     const complete = this.isEnded ? undefined : this.#complete;
     if (complete) this.#complete = undefined;
@@ -194,11 +195,11 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   }
 
   /** Names the hold in its own loss. The loss of an enclosing hold keeps that hold's name. */
-  override lose(error: Lost): void {
-    const isNamed = error.message.includes(this.description) || NAMED.has(error);
-    const named = isNamed ? error : new Lost(error.code, `${error.message} (${this.description})`, error);
+  #named(loss: Lost): Lost {
+    const isNamed = NAMED.has(loss) || loss.message.includes(this.description);
+    const named = isNamed ? loss : new Lost(loss.code, `${loss.message} (${this.description})`, loss);
     NAMED.add(named);
-    super.lose(named);
+    return named;
   }
 
   dismiss(error: Lost): void {
