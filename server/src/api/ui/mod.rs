@@ -41,7 +41,7 @@ macro_rules! files {
     };
 }
 
-static FILES: [File; 42] = files![
+static FILES: [File; 43] = files![
     "core/actions.js",
     "core/api.js",
     "core/bytes.js",
