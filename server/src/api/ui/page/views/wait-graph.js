@@ -10,7 +10,7 @@ import { nameOf, resourceUrl } from "./resources.js"
 
 /**
  * @typedef {{ title: string, detail: string, href?: string, column: number, row: number, isLock?: boolean }} Box
- * @typedef {{ from: Box, to: Box }} Arrow
+ * @typedef {{ from: Box, to: Box, offset?: number }} Arrow
  * @typedef {{ boxes: Box[], arrows: Arrow[], rows: number, class?: string, caption?: string }} Figure
  */
 
@@ -96,7 +96,9 @@ function ring({ edges = [] }) {
         const row = isRight ? index - 1 : (contents.length - index) % contents.length
         return { ...content, column: Number(isRight), row: row * RING_STEP }
     })
-    const arrows = boxes.map((from, index) => ({ from, to: boxes[(index + 1) % boxes.length] ?? from }))
+    // In a ring of one row, the two arrows must not cover each other.
+    const offset = edges.length > 1 ? 0 : HEIGHT / 4
+    const arrows = boxes.map((from, index) => ({ from, to: boxes[(index + 1) % boxes.length] ?? from, offset }))
     return { boxes, arrows, rows: (edges.length - 1) * RING_STEP + 1 }
 }
 
@@ -162,7 +164,8 @@ function trees(edges) {
         }
         for (const waits of locks) {
             const resource = waits[0]?.resource
-            const rest = waits.slice(WAITERS_SHOWN).filter(edge => !blockedBy.has(idOf(edge.waiter)))
+            const firsts = new Set([...groupBy(waits, edge => idOf(edge.waiter)).values()].map(([first]) => first))
+            const rest = waits.slice(WAITERS_SHOWN).filter(edge => !(firsts.has(edge) && blockedBy.has(idOf(edge.waiter))))
             const hidden = new Set(rest.length > 1 ? rest : [])
             for (const { waiter } of waits.filter(edge => !hidden.has(edge)))
                 addWaiters(tree, add({ ...client(waiter), detail: `waits for ${nameOf(resource)}` }), idOf(waiter))
@@ -193,13 +196,12 @@ const xOf = (/** @type {Box} */ box) => box.column * (WIDTH + GAP_X)
 const yOf = (/** @type {Box} */ box) => box.row * (HEIGHT + GAP_Y)
 
 /** @param {Arrow} arrow */
-function pathOf({ from, to }) {
+function pathOf({ from, to, offset = 0 }) {
     if (from.column === to.column) {
         const [y, toY] = from.row < to.row ? [yOf(from) + HEIGHT, yOf(to)] : [yOf(from), yOf(to) + HEIGHT]
         return `M${xOf(from) + WIDTH / 2} ${y}V${toY}`
     }
-    // An arrow to the right is raised, so that it cannot hide the opposite arrow.
-    if (from.column < to.column) return `M${xOf(from) + WIDTH} ${yOf(from) + HEIGHT / 4}H${xOf(to)}`
+    if (from.column < to.column) return `M${xOf(from) + WIDTH} ${yOf(from) + HEIGHT / 2 - offset}H${xOf(to)}`
     const [x, y, toX, toY] = [xOf(from), yOf(from) + HEIGHT / 2, xOf(to) + WIDTH, yOf(to) + HEIGHT / 2]
     return `M${x} ${y}C${(x + toX) / 2} ${y} ${(x + toX) / 2} ${toY} ${toX + 8} ${toY}H${toX}`
 }
