@@ -183,6 +183,7 @@ on_both! {
 
     async fn a_check_after_the_deadline_makes_the_loss_final(server: Server) {
         let (baton, (done, state)) = (handle(&server.client), oneshot::channel());
+        #[allow(clippy::disallowed_methods, reason = "runs a second runtime")]
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.unwrap().block_on(async {
@@ -255,6 +256,7 @@ on_both! {
         let (claimed, job) = oneshot::channel();
         let ((block, blocking), (unblock, unblocked)) = (oneshot::channel(), std::sync::mpsc::channel::<()>());
         let queue = baton.queue("q").unwrap();
+        #[allow(clippy::disallowed_methods, reason = "runs a second runtime")]
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.unwrap().block_on(async {
