@@ -41,13 +41,12 @@ def test_expiring_a_session_loses_its_holds(single, name):
     eventually(lambda: client.session_id is None)
 
 
-def test_a_loss_names_the_lock_and_the_log_has_the_session_in_hexadecimal(single, name, caplog):
+def test_a_loss_names_the_lock(single, name):
     client = single.client(single.endpoints["m0"], ttl=2 * PATIENCE)
     lock = client.lock(name)
     lock.acquire()
-    logged = f"session {client.session_id:x} is lost"
     single.expire_session(client)
-    eventually(lambda: logged in caplog.text)
+    assert lock.held.lost.wait(PATIENCE)
     with pytest.raises(baton.Lost, match=f"lock '{name}'"):
         lock.held.check()
 

@@ -41,6 +41,16 @@ def test_loss_fires_while_a_renewal_hangs_and_the_session_stays_until_release(pr
         eventually(lambda: proxy.seen("/v1/session/close"))
 
 
+def test_the_log_has_the_session_id_in_hexadecimal(
+    client: baton.Client, name: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    acquired(client, name)
+    later, expected = session.now() + 60, f"session {client.session_id:x} is lost"
+    with monkeypatch.context() as patch:
+        patch.setattr(session, "now", lambda: later)
+        eventually(lambda: expected in caplog.text)
+
+
 def test_a_paused_client_does_not_blame_the_server(
     client: baton.Client, name: str, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
