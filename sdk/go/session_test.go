@@ -162,7 +162,7 @@ func TestALossNamesTheLockAndTheLogHasTheSessionInHexadecimal(t *testing.T) {
 }
 
 func TestADeniedSessionNamesTheLock(t *testing.T) {
-	denying := mock(t, respond(http.StatusForbidden, `{"message": "denied", "reason": "PERMISSION_DENIED"}`))
+	denying := mock(t, respond(http.StatusForbidden, `{"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}`))
 	err := errorOf(newClient(t, baton.Options{Endpoints: []string{denying}}).Lock(testContext(t), "deploy"))
 	is(t, err, baton.ErrDenied)
 	contains(t, err.Error(), `lock "deploy"`)

@@ -1,5 +1,6 @@
 package baton;
 
+import java.lang.System.Logger.Level;
 import java.time.Duration;
 import java.util.List;
 import java.util.Locale;
@@ -19,6 +20,14 @@ final class Environment {
 
     Environment(Map<String, String> variables) {
         this.variables = variables;
+    }
+
+    /** Like the constructor, and logs a warning for each misspelled variable. */
+    static Environment checked(Map<String, String> variables) {
+        for (String variable : variables.keySet()) {
+            Variables.typoWarning(variable).ifPresent(warning -> Threads.LOG.log(Level.WARNING, warning));
+        }
+        return new Environment(variables);
     }
 
     /** Returns the name of the first variable that is set for a setting that batonctl has too. */

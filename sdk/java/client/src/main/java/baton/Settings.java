@@ -1,6 +1,5 @@
 package baton;
 
-import java.lang.System.Logger.Level;
 import java.io.File;
 import java.io.FileInputStream;
 import java.io.IOException;
@@ -67,10 +66,7 @@ final class Settings {
     }
 
     Settings(Explicit given) {
-        for (String variable : given.environment.keySet()) {
-            Variables.typoWarning(variable).ifPresent(warning -> Threads.LOG.log(Level.WARNING, warning));
-        }
-        Environment env = new Environment(given.environment);
+        Environment env = Environment.checked(given.environment);
         hooks = List.copyOf(given.hooks);
         pushMiddleware = List.copyOf(given.pushMiddleware);
         handlerMiddleware = List.copyOf(given.handlerMiddleware);

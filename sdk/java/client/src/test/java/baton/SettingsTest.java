@@ -34,7 +34,9 @@ class SettingsTest {
     @CsvSource({"ENDPIONT,ENDPOINTS", "UESR,USER", "ENDPOINT_ORDER,", "PORT,", "SERVICE_HOST,", "CERT_FILE,"})
     void onlyAMisspelledVariableGetsAWarningAndOnlyOnce(String typed, String meant) {
         String expected = "ignoring the unrecognized variable BATON_" + typed + ". Did you mean BATON_" + meant + "?";
-        assertEquals(meant == null ? "" : expected, Variables.typoWarning("BATON_" + typed).orElse(""));
+        assertEquals(
+                meant == null ? "" : expected,
+                Variables.typoWarning("BATON_" + typed).orElse(""));
         assertTrue(Variables.typoWarning("BATON_" + typed).isEmpty());
     }
 
