@@ -23,6 +23,8 @@ pub enum FaultKind {
     Terminate,
     /// Kills and restarts the Raft leader.
     Member,
+    /// Kills all members after the other faults, and restarts them when every session is lost.
+    Outage,
 }
 
 impl FaultKind {

@@ -159,6 +159,23 @@ impl Hold {
     }
 }
 
+/// A key with which a client holds a resource or waits for it.
+#[derive(Debug, Default)]
+pub struct Request {
+    /// The resource.
+    pub resource: usize,
+    /// The client's lease.
+    pub lease: i64,
+    /// Number of the replica whose running process owned the lease at the time.
+    pub replica: Option<u8>,
+    /// Whether the client is a worker that waits for a job.
+    pub is_idle_worker: bool,
+    /// Time at which the key was created.
+    pub from: Nanos,
+    /// Time at which the key was deleted.
+    pub until: Option<Nanos>,
+}
+
 /// The state of a job.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -209,7 +226,7 @@ pub struct Line {
 pub struct Fault {
     /// The kind.
     pub kind: FaultKind,
-    /// The targeted replica, unless the target is a member.
+    /// The targeted replica, unless the target is a member or the cluster.
     pub replica: Option<u8>,
     /// A description for the user.
     pub what: String,
@@ -221,7 +238,7 @@ pub struct Fault {
     pub is_proved: bool,
     /// Whether the replica was stopped in its sleep, and therefore not between a write and the report of that write.
     pub was_asleep: bool,
-    /// The targeted hold, unless the target is a producer.
+    /// The targeted hold. The kill of a producer has none, nor has an outage after other hits.
     pub hold: Option<usize>,
     /// The planned age of that hold, as a fraction of the typical hold time.
     pub fraction: f64,
@@ -276,6 +293,9 @@ pub struct History {
     /// The holds that have not ended.
     #[serde(skip)]
     pub open: BTreeSet<usize>,
+    /// The requests of holders and waiters.
+    #[serde(skip)]
+    pub requests: Vec<Request>,
     /// The jobs.
     pub jobs: Vec<Job>,
     /// The times of each replica's pushes, thinned out to one per second.
@@ -344,9 +364,15 @@ impl History {
 
     /// Returns the faults that hit a holder.
     pub fn hits(&self) -> impl Iterator<Item = &Fault> {
-        self.faults
-            .iter()
-            .filter(|fault| fault.is_proved && fault.replica.is_some() && fault.hold.is_some())
+        self.faults.iter().filter(|fault| {
+            let affects_holder = fault.replica.is_some() || fault.kind == FaultKind::Outage;
+            fault.is_proved && affects_holder && fault.hold.is_some()
+        })
+    }
+
+    /// Returns the outage, if the run has had it.
+    pub fn outage(&self) -> Option<&Fault> {
+        self.faults.iter().find(|it| it.kind == FaultKind::Outage)
     }
 
     /// Returns the position of each kill that was aimed at a producer.

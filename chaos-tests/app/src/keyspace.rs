@@ -6,10 +6,10 @@ use baton_client::mvccpb::{Event, KeyValue};
 use baton_recipes_core::job_queue::{self, Dir};
 use baton_recipes_core::wait_queue::keys::{self, SEMAPHORES};
 use baton_recipes_core::wait_queue::status::Status;
-use baton_recipes_core::wait_queue::{Position, Rule, semaphore};
+use baton_recipes_core::wait_queue::{Position, semaphore};
 use baton_recipes_core::{RESERVED, shards};
 
-use crate::history::{History, Hold, Job, JobState, Kind, Nanos, Resource};
+use crate::history::{History, Hold, Job, JobState, Kind, Nanos, Request, Resource};
 
 /// Indexes from keys to the records of a [`History`].
 #[derive(Debug, Default)]
@@ -21,6 +21,7 @@ pub struct Keyspace {
     waiters: BTreeMap<Vec<u8>, usize>,
     limits: BTreeMap<usize, u32>,
     holds: BTreeMap<Vec<u8>, usize>,
+    requests: BTreeMap<Vec<u8>, usize>,
     jobs: BTreeMap<(usize, String), usize>,
     /// The ID of the job that has each deduplication key.
     key_owners: BTreeMap<Vec<u8>, String>,
@@ -75,11 +76,36 @@ impl Keyspace {
             })
     }
 
+    /// Records that a key's lease holds or awaits a resource, unless that is known.
+    fn request(&mut self, resource: usize, pair: &KeyValue, history: &mut History) {
+        let known = self.requests.get(&*pair.key);
+        if pair.lease == 0 || known.is_some_and(|it| history.requests[*it].lease == pair.lease) {
+            return;
+        }
+        self.end_request(pair, history);
+        self.requests
+            .insert(pair.key.to_vec(), history.requests.len());
+        history.requests.push(Request {
+            resource,
+            lease: pair.lease,
+            is_idle_worker: job_queue::split_key(&pair.key).is_some_and(|it| it.1 == Dir::Line),
+            from: history.now,
+            ..Request::default()
+        });
+    }
+
+    fn end_request(&mut self, pair: &KeyValue, history: &mut History) {
+        if let Some(request) = self.requests.remove(&*pair.key) {
+            history.requests[request].until = Some(history.now);
+        }
+    }
+
     /// Returns the new hold, or `None` if the key already holds.
     fn grant(&mut self, resource: usize, pair: &KeyValue, history: &mut History) -> Option<usize> {
         if is_deleted(pair) || self.holds.contains_key(&*pair.key) {
             return None;
         }
+        self.request(resource, pair, history);
         let hold = history.holds.len();
         self.holds.insert(pair.key.to_vec(), hold);
         history.open.insert(hold);
@@ -96,6 +122,7 @@ impl Keyspace {
     }
 
     fn release(&mut self, pair: &KeyValue, history: &mut History) {
+        self.end_request(pair, history);
         if let Some(hold) = self.holds.remove(&*pair.key) {
             history.open.remove(&hold);
             history.holds[hold].until = Some(history.now);
@@ -110,6 +137,7 @@ impl Keyspace {
             self.release(pair, history);
         } else if let Some(hold) = self.holds.get(&*pair.key) {
             history.holds[*hold].lease = pair.lease;
+            self.request(history.holds[*hold].resource, pair, history);
         } else {
             let resource = self.resource(Kind::Key, &String::from_utf8_lossy(&pair.key), history);
             self.grant(resource, pair, history);
@@ -142,13 +170,19 @@ impl Keyspace {
                 && !directory.starts_with(RESERVED);
             is_waiter.then(|| Position::exclusive(directory.as_bytes(), pair.lease))
         });
-        let name = position
-            .filter(|it| pair.lease != 0 && it.rule != Rule::Candidate)?
-            .name();
+        let position = position.filter(|_| pair.lease != 0)?;
+        // A candidate with a priority waits outside the election's queue.
+        if let Some(leader) = position.leader() {
+            let election = self.resource(Kind::Lock, &leader.name(), history);
+            self.request(election, pair, history);
+            return None;
+        }
+        let name = position.name();
         let resource = match name.strip_prefix(SEMAPHORES) {
             Some(name) => self.resource(Kind::Semaphore, name, history),
             None => self.resource(Kind::Lock, &name, history),
         };
+        self.request(resource, pair, history);
         if self.waiters.insert(pair.key.to_vec(), resource).is_none() {
             self.wait_queues
                 .entry(resource)
@@ -187,6 +221,14 @@ impl Keyspace {
             if self.grant(resource, pair, history).is_some() {
                 history.resources[resource].is_suspended = false;
             }
+        } else if let shards::Key::Worker(_) = key {
+            // A worker asks for all shards of its group, so any of them stands for the group.
+            let mut later = self.resources.range((Kind::Shard, prefix.clone())..);
+            if let Some(((Kind::Shard, name), shard)) = later.next()
+                && name.starts_with(&prefix)
+            {
+                self.request(*shard, pair, history);
+            }
         } else if key == shards::Key::Config {
             for resource in &mut history.resources {
                 resource.is_suspended |=
@@ -208,6 +250,10 @@ impl Keyspace {
             Dir::Later => keys.parse_later(&pair.key)?.1,
             Dir::Job | Dir::Body | Dir::Item | Dir::Dead | Dir::Claim => {
                 keys.id(dir, &pair.key)?.to_owned()
+            }
+            Dir::Line => {
+                self.request(resource, pair, history);
+                return None;
             }
             Dir::Dedup if is_deleted(pair) => {
                 self.key_owners.remove(&*pair.key);

@@ -17,6 +17,7 @@ mod message;
 mod nemesis;
 mod observer;
 mod options;
+mod outage;
 pub mod plan;
 pub mod position;
 mod process_tree;

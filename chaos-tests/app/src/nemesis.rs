@@ -9,7 +9,7 @@ use rustix::process::Signal;
 
 use crate::events::Phase;
 use crate::fault_kind::FaultKind::{
-    CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
+    CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Outage, Pause, Terminate,
 };
 use crate::history::{Fault, History, Hold, IDLE_MAX, Kind, MILLISECOND, Nanos, SECOND};
 use crate::observer::Observer;
@@ -56,6 +56,7 @@ impl Nemesis<'_> {
         let mut was_asleep = false;
         match kind {
             Member => return self.fail_member().await.map(|()| true),
+            Outage => unreachable!("an outage is not a step of a plan"),
             Pause | Kill | KillAfterAck | Terminate => was_asleep = self.freeze().await?,
             CutOff => self.set_network(Mode::Stall),
             KillBeforeAck | DropResponse => self.set_network(Mode::StallRequests),
@@ -105,7 +106,7 @@ impl Nemesis<'_> {
                 self.observer.sleep(self.work_time().min(SECOND)).await?;
             }
             Terminate => self.tree().signal(Signal::CONT),
-            Kill | KillAfterAck | Member => {}
+            Kill | KillAfterAck | Member | Outage => {}
         }
         let ports = self.observer.replica(replica).proxy_ports();
         was_asleep = was_asleep && kind != Terminate && !self.tree().has_unread_data(&ports);

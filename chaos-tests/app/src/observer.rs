@@ -43,6 +43,8 @@ pub struct Observer {
     revision: i64,
     keyspace: Keyspace,
     traffic: Arc<Mutex<Traffic>>,
+    /// The requests whose lease has not appeared in any replica's traffic yet.
+    unattributed: Vec<usize>,
     events: EventFile,
     events_read: Nanos,
     polled: Nanos,
@@ -70,6 +72,7 @@ impl Observer {
             watcher,
             keyspace: Keyspace::default(),
             traffic: Arc::default(),
+            unattributed: Vec::new(),
             events: EventFile::create(&directory.join("events.jsonl"))?,
             events_read: 0,
             polled: 0,
@@ -150,7 +153,10 @@ impl Observer {
         if let Ok(changes) = changes {
             let changes = changes.context("cannot watch the cluster's keys")?;
             self.revision = changes.revision;
+            let requests = self.history.requests.len();
             self.keyspace.apply(&changes.events, &mut self.history);
+            self.unattributed
+                .extend(requests..self.history.requests.len());
             let pairs = changes.events.iter().filter_map(|event| event.kv.as_ref());
             for pair in pairs.filter(|pair| pair.lease != 0) {
                 self.traffic.lock().owner(pair.lease);
@@ -161,6 +167,7 @@ impl Observer {
             self.polled = self.history.now;
             self.read_events(false)?;
             self.record_pushes();
+            self.attribute_requests();
             self.poll_replicas()?;
             self.attribute(self.history.open.clone());
             let (history, stage) = (&self.history, &self.stage);
@@ -194,6 +201,22 @@ impl Observer {
                 times.push(now);
             }
         }
+    }
+
+    fn attribute_requests(&mut self) {
+        let History { requests, now, .. } = &mut self.history;
+        self.unattributed.retain(|index| {
+            let request = &mut requests[*index];
+            let Some(owner) = self.traffic.lock().owner(request.lease) else {
+                // The response that names the lease can follow the key's deletion.
+                return request.until.is_none_or(|it| it + SECOND > *now);
+            };
+            let replica = &self.replicas[usize::from(owner.replica) - 1];
+            if !replica.is_load && owner.at >= replica.start {
+                request.replica = Some(owner.replica);
+            }
+            false
+        });
     }
 
     /// Records the replica of each hold, and whether a fault or an exit has affected it.

@@ -6,7 +6,7 @@ use rand::seq::SliceRandom;
 use serde::Serialize;
 
 use crate::fault_kind::FaultKind::{
-    self, CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Pause, Terminate,
+    self, CutOff, DropResponse, Kill, KillAfterAck, KillBeforeAck, Member, Outage, Pause, Terminate,
 };
 use crate::history::{GroupName, History, Kind};
 use crate::options::Options;
@@ -36,6 +36,16 @@ impl Step {
     }
 }
 
+/// The condition under which the other faults are followed by an outage.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OutageRule {
+    /// The other faults have lasted at least as long as the outage will.
+    InLongRun,
+    /// The user has named the outage.
+    Always,
+}
+
 /// The faults that each resource gets, in order.
 #[derive(Debug, PartialEq, Serialize)]
 pub struct Plan {
@@ -47,6 +57,9 @@ pub struct Plan {
     pub jobs: Vec<Step>,
     /// The fault to which the plan is narrowed.
     pub only: Option<SingleFault>,
+    /// The outage, unless it is excluded.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outage: Option<OutageRule>,
 }
 
 impl Plan {
@@ -154,6 +167,10 @@ impl Plan {
                 ],
             ),
             only: None,
+            outage: match only {
+                [] => Some(OutageRule::InLongRun),
+                _ => only.contains(&Outage).then_some(OutageRule::Always),
+            },
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::logs;
 use crate::nemesis::Nemesis;
 use crate::observer::Observer;
 use crate::options::{Options, shell};
+use crate::outage;
 use crate::plan::Plan;
 use crate::position::Position;
 use crate::producer;
@@ -26,6 +27,8 @@ use crate::supervisor::{CANNOT_RUN, Launcher};
 const CHECK_SPACING: u64 = 20;
 /// Minimum time between two rounds of kills of producers.
 const PRODUCER_SPACING: Nanos = 15 * SECOND;
+/// Time for which the replicas are observed before an outage that is the only fault.
+const WARM_UP: Nanos = 10 * SECOND;
 /// A backlog is waited for if its rate lets it drain within this multiple of `--timeout`.
 const DRAIN_TIMEOUTS: f64 = 4.0;
 
@@ -152,15 +155,26 @@ impl Run<'_> {
             self.observer.stage = "running without faults".to_owned();
             self.observer.sleep(options.seconds * SECOND).await?;
         }
-        let has_violation = scope == Scope::Faults && self.inject_faults(plan).await?;
+        let began = self.observer.now();
+        let mut has_violation = scope == Scope::Faults && self.inject_faults(plan).await?;
+        let gaps = coverage::gaps(&self.observer.history, plan);
+        // The outage comes last, because a later kill would restart a replica that has given up.
+        let has_outage = scope == Scope::Faults
+            && !has_violation
+            && outage::inject(&mut self.observer, &mut self.cluster, options, plan, began).await?;
         let mut judgement = check::coverage(&self.observer.history);
         if plan.only_push().is_some() && !self.observer.history.faults.is_empty() {
             // This plan has no fault for a holder.
             judgement.inconclusive.clear();
         } else if !has_violation && judgement.inconclusive.is_empty() {
-            judgement.inconclusive = coverage::gaps(&self.observer.history, plan);
+            judgement.inconclusive = gaps;
         }
         self.judgements.push(judgement);
+        if has_outage {
+            let judgement = outage::judge(&mut self.observer, options).await?;
+            has_violation = !judgement.violations.is_empty();
+            self.judgements.push(judgement);
+        }
         if !has_violation {
             self.recover().await?;
         }
@@ -231,6 +245,10 @@ impl Run<'_> {
         observer.stage = format!("injecting faults until {} s", deadline / SECOND);
         if let Some(position) = plan.only_push() {
             return self.repeat_kill(position, deadline).await.map(|()| false);
+        }
+        if plan.holds.is_empty() && plan.jobs.is_empty() && plan.outage.is_some() {
+            let warm_up = WARM_UP.min(options.seconds * SECOND);
+            return observer.sleep(warm_up).await.map(|()| false);
         }
         let mut producers_due = 0;
         let (mut aim, mut misses, mut retries, mut next_check) = (Aim::new(options, plan), 0, 0, 0);

@@ -16,7 +16,7 @@ impl Checker {
 
 /// Returns the usual remedy, if the checker has found a violation.
 pub fn remedy(judgement: &Judgement) -> Option<&'static str> {
-    let mut all = [STALE, OVERLAP, REPEATED, LOST, PROGRESS, COMMAND].into_iter();
+    let mut all = [STALE, OVERLAP, REPEATED, LOST, PROGRESS, RECOVERY, COMMAND].into_iter();
     Some(
         all.find(|it| it.name == judgement.checker && !judgement.violations.is_empty())?
             .remedy,
@@ -54,6 +54,13 @@ pub const PROGRESS: Checker = Checker {
     promise: "Every lock, election, queue and shard in use makes progress after the faults.",
     remedy: "Release holds on every error path. After a lost session, acquire or campaign again, or exit so that the \
         process is restarted. If the application is only slow, raise --timeout.",
+};
+pub const RECOVERY: Checker = Checker {
+    name: "recovery",
+    promise: "Every running replica campaigns, locks or claims again after an outage.",
+    remedy: "Look in the replica's log for the error that ended its loop or thread. Retry after \
+        Unavailable, OutcomeUnknown and Lost (with an etcd client, on a new session), or exit so \
+        that the process is restarted. If the replica is only slow, raise --timeout.",
 };
 pub const COMMAND: Checker = Checker {
     name: "check",

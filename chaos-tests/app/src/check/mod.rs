@@ -6,6 +6,7 @@ mod effect;
 mod fencing;
 mod jobs;
 pub mod progress;
+pub mod recovery;
 
 use chaos_tests::verdict::Judgement;
 

@@ -96,9 +96,19 @@ fn lock_problem(
             )
         });
     }
+    (!is_active && is_abandoned(history, lock)).then(|| {
+        format!(
+            "no replica acquired it or campaigned again after its loss. The last holder was {}",
+            last.holder()
+        )
+    })
+}
+
+/// Whether several replicas have held a lock, and a fault has ended the last hold of each.
+pub(super) fn is_abandoned(history: &History, lock: &Resource) -> bool {
     // An application that has run out of work releases its last hold normally.
     let last_holds: BTreeMap<_, _> = history.holds_of(lock).map(|it| (it.replica, it)).collect();
-    let is_abandoned = last_holds.len() > 1 && last_holds.values().all(|hold| hold.is_hit);
+    let last = history.holds_of(lock).next_back().map_or(0, |it| it.from);
     // With a lock per entity, the application moves on to other names.
     let has_moved_on = || {
         history.resources.iter().any(|other| {
@@ -109,16 +119,13 @@ fn lock_problem(
             } else {
                 holds.next()
             };
-            other.kind == lock.kind && hold.is_some_and(|it| it.from > last.from)
+            other.kind == lock.kind && hold.is_some_and(|it| it.from > last)
         })
     };
-    (is_abandoned && !is_active && !run_once::is_lock(lock.name.as_bytes()) && !has_moved_on())
-        .then(|| {
-            format!(
-                "no replica acquired it or campaigned again after its loss. The last holder was {}",
-                last.holder()
-            )
-        })
+    last_holds.len() > 1
+        && last_holds.values().all(|hold| hold.is_hit)
+        && !run_once::is_lock(lock.name.as_bytes())
+        && !has_moved_on()
 }
 
 /// Distinguishes an application that has run out of work from one that has stopped working.
@@ -130,10 +137,12 @@ fn check_idle_application(history: &History, judgement: &mut Judgement) {
     else {
         return;
     };
+    // A replica may keep exiting while the cluster is down.
+    let since = last.from.max(history.outage().map_or(0, |it| it.until));
     let crashes: Vec<_> = history
         .exits
         .iter()
-        .filter(|exit| exit.is_crash && exit.at > last.from)
+        .filter(|exit| exit.is_crash && exit.at > since)
         .collect();
     if let Some(crash) = crashes.last()
         && crashes

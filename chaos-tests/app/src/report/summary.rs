@@ -11,6 +11,7 @@ use chaos_tests::verdict::{Outcome, Verdict};
 use crate::check::{self, coverage, progress};
 use crate::history::{History, Hold, MILLISECOND, Nanos, SECOND};
 use crate::options::{Options, SHORT_TTL};
+use crate::outage;
 use crate::plan::Plan;
 
 /// A hold time below which acquiring and releasing can take longer than the work.
@@ -62,6 +63,13 @@ impl Report<'_> {
         notes.extend(check::under_different_locks(self.history));
         if !self.history.has_breakpoints {
             notes.push("No fault was aimed between messages, which needs seccomp in Linux 5.8 or later. See the replicas' logs.".to_owned());
+        }
+        if self.plan.outage.is_some() && self.history.outage().is_none() {
+            notes.push(format!(
+                "Recovery was not tested: the run was too short for an outage, which follows at \
+                 least {} s of other faults. Run longer, or pass --faults outage.",
+                outage::seconds(self.history.ttl)
+            ));
         }
         notes
     }

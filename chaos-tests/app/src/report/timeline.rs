@@ -97,7 +97,7 @@ pub fn figure(history: &History, verdict: &Verdict) -> Markup {
 fn family(fault: &Fault) -> Family {
     match fault.kind {
         FaultKind::CutOff | FaultKind::DropResponse => Family::Cut,
-        FaultKind::Member => Family::Upkeep,
+        FaultKind::Member | FaultKind::Outage => Family::Upkeep,
         _ => Family::Process,
     }
 }

@@ -194,6 +194,29 @@ fn a_correct_application_passes() {
 }
 
 #[test]
+fn an_outage_exposes_the_replica_that_gives_up_beside_those_that_retry() {
+    let options = [
+        "--faults=outage",
+        "--seconds=1",
+        "--timeout=5",
+        r#"--service=quitter:1="$CTL" lock l -- sh -c 'touch led; sleep 600'; sleep 600"#,
+    ];
+    let script = r#"while sleep 0.2; do test -e led && "$CTL" lock l -- sleep 600; done"#;
+    let output = Run::start(&options, script).finish(1);
+    assert_contains(
+        &output,
+        "replica 3 (quitter) is running, but has stopped locking or campaigning for `l`",
+    );
+    assert_eq!(output.matches("BROKEN recovery").count(), 1, "{output}");
+}
+
+#[test]
+fn a_short_run_passes_with_a_note_instead_of_an_outage() {
+    let mut run = Run::start(&["--hits=1"], r#"exec "$CTL" lock l -- sleep 600"#);
+    assert_contains(&run.finish(0), "Note: Recovery was not tested");
+}
+
+#[test]
 fn a_failed_check_is_a_junit_failure_with_its_output() {
     let options = [
         "--hits=1",

@@ -1,7 +1,8 @@
 //! Event lines, messages, options and seeds.
 
 use baton_chaos::events::parse;
-use baton_chaos::plan::Plan;
+use baton_chaos::fault_kind::FaultKind::{Outage, Pause};
+use baton_chaos::plan::{OutageRule, Plan};
 use baton_chaos::statement::Statement;
 use baton_test_cluster::inputs::inputs;
 use clap::{Args, Command};
@@ -49,6 +50,16 @@ fn a_mutated_line_is_rejected_or_round_trips() {
 fn the_seed_fixes_the_plan() {
     assert_eq!(Plan::new(1, &[]), Plan::new(1, &[]));
     assert_ne!(Plan::new(1, &[]).holds, Plan::new(2, &[]).holds);
+}
+
+#[test]
+fn a_list_of_faults_has_an_outage_only_if_it_names_one() {
+    assert_eq!(Plan::new(1, &[]).outage, Some(OutageRule::InLongRun));
+    assert_eq!(Plan::new(1, &[Pause]).outage, None);
+    assert_eq!(
+        Plan::new(1, &[Pause, Outage]).outage,
+        Some(OutageRule::Always)
+    );
 }
 
 fn service_error(value: &str) -> Option<String> {

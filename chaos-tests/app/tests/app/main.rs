@@ -4,4 +4,5 @@ mod checkers;
 mod coverage;
 mod end_to_end;
 mod inputs;
+mod recovery;
 mod scenario;

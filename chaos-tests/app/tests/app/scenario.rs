@@ -44,6 +44,9 @@ impl Scenario {
         for hold in &mut self.history.holds {
             hold.replica = hold.lease.try_into().ok();
         }
+        for request in &mut self.history.requests {
+            request.replica = request.lease.try_into().ok();
+        }
         (0..self.history.holds.len()).for_each(|hold| self.history.detect_takeover(hold));
         self.revision
     }
@@ -98,6 +101,24 @@ impl Scenario {
             position: None,
             unwritten_since: None,
         });
+    }
+
+    pub fn wait(&mut self, seconds: u64) {
+        self.history.now += seconds * SECOND;
+    }
+
+    /// Has an outage after 3 s, and lets the leases of `lost` expire when the cluster is back.
+    pub fn outage(&mut self, lost: &[&str]) {
+        self.wait(3);
+        self.history.ttl = 2;
+        self.pause(false, |run| run.wait(12));
+        let fault = self.history.faults.last_mut().unwrap();
+        (fault.kind, fault.replica, fault.hold) = (FaultKind::Outage, None, None);
+        for hold in &self.history.open {
+            self.history.holds[*hold].is_disturbed = true;
+        }
+        self.wait(2);
+        self.commit(&Vec::from_iter(lost.iter().map(|key| (*key, None))));
     }
 
     pub fn line(&mut self, line: &Value) {
