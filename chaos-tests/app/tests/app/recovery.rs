@@ -120,6 +120,13 @@ fn a_replica_that_is_restarted_has_recovered() {
 }
 
 #[test]
+fn the_restart_of_another_replica_is_no_excuse() {
+    let mut run = election();
+    exit(&mut run, 2);
+    assert_reports(&mut run, "replica 1");
+}
+
+#[test]
 fn a_restart_before_the_outage_is_no_excuse() {
     let mut run = Scenario::default();
     exit(&mut run, 1);
@@ -133,6 +140,25 @@ fn a_replica_is_not_judged_before_its_rivals_are_cut_off() {
     let mut run = election();
     run.wait(60);
     assert_eq!(recovery::check(&run.history, TIMEOUT, None).violations, []);
+}
+
+#[test]
+fn a_replica_is_not_judged_while_the_rivals_of_another_lock_are_cut_off() {
+    let mut run = Scenario::default();
+    run.join("a", 1);
+    run.join("b", 1);
+    run.outage(&["a/1", "b/1"]);
+    assert_reports(&mut run, "`b`");
+}
+
+#[test]
+fn a_brief_hold_of_another_client_is_no_excuse() {
+    let mut run = election();
+    run.wait(30);
+    run.join("l", 2);
+    let group = recovery::suspects(&run.history, TIMEOUT).remove(0).group;
+    let judgement = recovery::check(&run.history, TIMEOUT, Some(&group));
+    assert_eq!(judgement.violations.len(), 1);
 }
 
 #[test]
@@ -188,6 +214,63 @@ fn a_replica_that_stopped_without_a_fault_is_finished() {
     run.outage(&["l/2"]);
     come_back(&mut run, "l", 2);
     assert_passes(&mut run);
+}
+
+#[test]
+fn a_replica_that_stopped_during_the_fault_of_another_is_finished() {
+    let mut run = Scenario::default();
+    run.pause(true, |run| lock_every(run, 1, 2));
+    lock_every(&mut run, 1, 1);
+    run.join("l", 1);
+    run.outage(&["l/1"]);
+    come_back(&mut run, "l", 1);
+    assert_passes(&mut run);
+}
+
+#[test]
+fn the_time_between_two_terms_of_a_poller_is_not_its_period() {
+    let mut run = Scenario::default();
+    run.join("l", 1);
+    run.pause(true, Scenario::expire);
+    run.join("l", 2);
+    run.wait(40);
+    run.expire();
+    run.join("l", 1);
+    run.outage(&["l/1"]);
+    come_back(&mut run, "l", 2);
+    assert_reports(&mut run, "replica 1");
+}
+
+#[test]
+fn a_first_hold_that_the_outage_interrupts_at_once_is_not_a_leadership() {
+    let mut run = Scenario::default();
+    run.join("l", 1);
+    run.outage(&["l/1"]);
+    run.history.requests[0].from += 2 * SECOND;
+    assert_passes(&mut run);
+}
+
+#[test]
+fn a_pause_after_the_outage_is_not_a_period() {
+    let mut run = Scenario::default();
+    lock_every(&mut run, 1, 1);
+    lock_every(&mut run, 1, 2);
+    lock_once(&mut run, "l", 1);
+    run.outage(&[]);
+    come_back(&mut run, "l", 2);
+    assert_reports(&mut run, "replica 1");
+}
+
+#[test]
+fn short_requests_beside_a_long_one_leave_no_pause() {
+    let mut run = Scenario::default();
+    run.join("l", 1);
+    for _ in 0..2 {
+        run.wait(20);
+        lock_once(&mut run, "l", 2);
+    }
+    run.outage(&["l/1"]);
+    assert_reports(&mut run, "replica 1");
 }
 
 #[test]
@@ -264,6 +347,15 @@ fn a_replica_may_move_on_to_a_new_lock() {
 }
 
 #[test]
+fn neither_a_new_queue_nor_the_new_lock_of_another_replica_is_a_next_phase() {
+    let mut run = election();
+    come_back(&mut run, "l", 2);
+    lock_once(&mut run, "next", 2);
+    run.claim("a", 1);
+    assert_reports(&mut run, "replica 1");
+}
+
+#[test]
 fn another_lock_does_not_hide_a_stopped_candidate() {
     let mut run = Scenario::default();
     run.join("other", 1);
@@ -300,6 +392,16 @@ fn a_worker_that_polls_is_reported_only_if_it_leaves_a_job() {
     assert_passes(&mut run);
     run.put(&job_key("job", "d"));
     assert_reports(&mut run, "stopped claiming jobs of queue `q`");
+}
+
+#[test]
+fn a_worker_that_polls_gets_time_to_find_a_job() {
+    let mut run = polling_worker();
+    run.wait(30);
+    run.put(&job_key("job", "d"));
+    let group = recovery::suspects(&run.history, TIMEOUT).remove(0).group;
+    let judgement = recovery::check(&run.history, TIMEOUT, Some(&group));
+    assert_eq!(judgement.violations, []);
 }
 
 #[test]
