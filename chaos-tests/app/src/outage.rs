@@ -45,7 +45,7 @@ pub async fn inject(
     }
     observer.stage = "injecting the outage".to_owned();
     observer.sleep(CALM).await?;
-    // As the only fault, the outage must hit a holder. Otherwise it must not hide a gap in coverage.
+    // The outage counts as a hit only if it was asked for and no other fault has hit a holder.
     let needs_hold =
         plan.outage == Some(OutageRule::Always) && observer.history.hits().next().is_none();
     if needs_hold {
