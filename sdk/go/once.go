@@ -75,6 +75,10 @@ func (o *Once) read(ctx context.Context) (result []byte, revision int64, err err
 	}
 	var response rangeResponse
 	if err := o.c.t.read(ctx, "/v3/kv/range", object{"key": []byte(o.key("result"))}, &response); err != nil {
+		if reasonOf(err) == "PERMISSION_DENIED" {
+			// Unlike etcd's API, this call names the task and the remedy.
+			err = cmp.Or(o.c.t.read(ctx, "/v1/once/get", object{"once": o.name}, nil), err)
+		}
 		return nil, 0, err
 	}
 	if len(response.KVs) == 0 {

@@ -111,6 +111,12 @@ def test_a_denied_session_names_the_user_the_lock_and_the_remedy(auth_server):
             client.lock("deploy").acquire()
 
 
+def test_a_denied_task_is_named(auth_server):
+    with auth_server.client(user="guest:secret") as client:
+        with pytest.raises(baton.Denied, match="grant-recipe guest once migrate"):
+            client.once("migrate").get()
+
+
 def test_credentials_are_harmless_without_authentication(baton_server, name):
     with baton_server.client(user="root:secret") as client:
         assert client.lock(name).acquire()

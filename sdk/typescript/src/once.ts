@@ -2,7 +2,7 @@
 
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Deadline } from "./deadline.js";
-import { Compacted, Invalid, messageOf } from "./errors.js";
+import { Compacted, hasReason, Invalid, messageOf } from "./errors.js";
 import type { Grant } from "./grant.js";
 import { acquireHold, Hold, runUnder } from "./hold.js";
 import { keyField, prefixRange } from "./kv.js";
@@ -79,7 +79,14 @@ export class Once {
 
   /** Also returns the revision of the read, which `/v1/once/get` does not report. */
   async #read(options?: CallOptions): Promise<{ result: OnceResult | null; revision: bigint }> {
-    const { kvs, header } = await this.#core.transport.call<Response>("/v3/kv/range", keyField(this.#resultKey), options);
+    const { transport } = this.#core;
+    const { kvs, header } = await transport
+      .call<Response>("/v3/kv/range", keyField(this.#resultKey), options)
+      .catch(async (error: unknown) => {
+        // Unlike etcd's API, this call names the task and the remedy.
+        if (hasReason(error, "PERMISSION_DENIED")) await transport.call("/v1/once/get", { once: this.name }, options);
+        throw error;
+      });
     return { result: kvs?.[0] ? toResult(toKeyValue(kvs[0])) : null, revision: int64(header?.revision) };
   }
 

@@ -11,7 +11,7 @@ from .._core import wire
 from .._core.claimant import Claimant
 from .._core.engine import EngineRef
 from .._core.timing import ALLOWANCE, Interrupted, now, race
-from ..errors import Compacted, Invalid
+from ..errors import Compacted, Denied, Invalid
 from ..records import Content
 from . import _push
 from ._locks import Hold, Lock
@@ -57,7 +57,14 @@ class Once:
     async def _read(self, timeout: float | None = None) -> tuple[bytes | None, int]:
         """Returns the result and the revision of the read, which `/v1/once/get` does not report."""
         engine, path, body = self._engine(), "/v3/kv/range", {"key": wire.encode("name", self._result_key)}
-        found = await (engine.read_by(now() + timeout + ALLOWANCE, path, body) if timeout else engine.read(path, body))
+        read = engine.read_by(now() + timeout + ALLOWANCE, path, body) if timeout else engine.read(path, body)
+        try:
+            found = await read
+        except Denied as error:
+            # Unlike etcd's API, this call names the task and the remedy.
+            if error.reason == "PERMISSION_DENIED":
+                await engine.read("/v1/once/get", {"once": self._name})
+            raise
         result = base64.b64decode(found["kvs"][0].get("value", "")) if found.get("kvs") else None
         return result, int(found["header"]["revision"])
 

@@ -38,7 +38,11 @@ public final class Once {
 
     /** Returns the stored result, if the task has completed. */
     public Optional<byte[]> get() {
-        return resultOf(context.transport.read("/v3/kv/range", resultKey()));
+        try {
+            return resultOf(context.transport.read("/v3/kv/range", resultKey()));
+        } catch (DeniedException e) {
+            throw explained(e);
+        }
     }
 
     /** Deletes the result, so that the task can run again. Returns whether there was one. */
@@ -49,7 +53,12 @@ public final class Once {
     private <E extends Exception> byte[] runWithin(long timeout, Acquirable.Computation<byte[], E> task)
             throws E, InterruptedException {
         Acquisition acquisition = new Acquisition(context, Json.of("lock", prefix + "line"), true, 0, timeout);
-        Json before = acquisition.read("/v3/kv/range", resultKey());
+        Json before;
+        try {
+            before = acquisition.read("/v3/kv/range", resultKey());
+        } catch (DeniedException e) {
+            throw explained(e);
+        }
         Optional<byte[]> stored = resultOf(before);
         if (stored.isPresent()) {
             return stored.get();
@@ -87,6 +96,14 @@ public final class Once {
             // Without the history, the current state decides.
             return Optional.empty();
         }
+    }
+
+    /** Throws the denial of a call that, unlike etcd's API, names the task and the remedy. */
+    private DeniedException explained(DeniedException denial) {
+        if (denial.reason().equals("PERMISSION_DENIED")) {
+            context.transport.read("/v1/once/get", Json.of("once", name));
+        }
+        return denial;
     }
 
     /** The result is read as a key, because {@code /v1/once/get} does not report the revision. */
