@@ -42,20 +42,20 @@ async fn work(session: Session, seed: u64) {
 
 #[tokio::test]
 #[ignore = "real time"]
-async fn among_busy_tasks_that_share_sessions_only_a_real_cycle_is_a_possible_deadlock() {
+async fn a_real_cycle_is_a_possible_deadlock_and_busy_tasks_that_share_sessions_are_not() {
     let server = Server::of(&baton(), 1).await;
     let mut sessions = Vec::new();
     for _ in 0..4 {
         sessions.push(server.long_session().await);
     }
-    // So many tasks that their waits outlast the threshold, although no hold does.
+    // So many tasks that their waits outlast the threshold, and so do the holds of waiting tasks.
     let mut tasks = JoinSet::new();
     for (seed, session) in (0..160).zip(sessions.iter().cycle()) {
         tasks.spawn(work(session.clone(), seed));
     }
     // Lets the workload's waits become older than those of the real cycle, which ends the test.
     sleep(Duration::from_secs(5)).await;
-    let (first, second) = (&sessions[0], &sessions[1]);
+    let (first, second) = (server.long_session().await, server.long_session().await);
     let _held = (
         first.mutex("p").lock().await.unwrap(),
         second.mutex("q").lock().await.unwrap(),

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use tokio::task::consume_budget;
 
 use super::lock_status::{LockStatus, keyed_place, read_status};
-use super::possible_deadlocks::Stall;
+use super::possible_deadlocks::Stalls;
 use super::viewer::Viewer;
 use super::{resource, waits};
 use crate::Coordinator;
@@ -121,9 +121,10 @@ pub async fn describe(
         place.release_requested = requested_at > Some(place.fencing_token);
     }
     let graph = coordinator.waits_around(caller, &places, &name).await?;
-    let mut possible = None;
+    let (mut possible, mut stalls) = (None, Stalls::default());
+    stalls.add(coordinator, &queue);
     // Most locks have not stalled, and need no survey.
-    if !status.has_standbys() && Stall::of(coordinator, &queue).is_some() {
+    if !status.has_standbys() && !stalls.is_empty() {
         let survey = coordinator.survey().await?;
         let mut cycles = survey.possible_deadlocks.iter();
         possible = cycles

@@ -3,6 +3,9 @@
 //! Unless a client reports nesting, its holder and its waiter may be independent tasks, so such a
 //! cycle proves nothing. But independent tasks finish, and their locks change hands. The search
 //! therefore sees only the wait queues that have [stalled](Stall).
+//!
+//! A lock also stalls while its holder works its way through other wait queues. So a cycle must
+//! last longer if one of its sessions is *busy*: it has just acquired, or has a wait that can end.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,95 +18,152 @@ use crate::locks::wait_queue::{Actor, Wait};
 
 /// Minimum age of every hold and every wait in a possible deadlock.
 pub(super) const LASTING: Duration = Duration::from_secs(10);
+/// The same with a busy session. By then, each of the locks would be reported as a long hold.
+const LASTING_IF_BUSY: Duration = Duration::from_secs(60);
 
-/// A wait queue that has not changed hands for [`LASTING`], with the waiters that are as old.
+/// A wait queue that has waiters, and has not changed hands for [`LASTING`].
 #[derive(Debug)]
-pub(super) struct Stall {
+struct Stall {
     name: String,
     is_semaphore: bool,
     holders: BTreeSet<i64>,
-    /// The fencing token and the key of each session's oldest waiter. Excludes `holders`: a session
-    /// that waits behind itself usually runs more tasks than the resource admits.
-    waiters: BTreeMap<i64, (i64, Bytes)>,
+    /// The oldest waiter of each session. Excludes `holders`: a session that waits behind itself
+    /// usually runs more tasks than the resource admits.
+    waiters: BTreeMap<i64, Waiter>,
 }
 
-impl Stall {
-    /// Returns `None` unless the wait queue has stalled.
-    pub(super) fn of(coordinator: &Coordinator, status: &Status) -> Option<Self> {
-        let is_old = |revision| coordinator.wait_queues.since(revision) >= LASTING;
+#[derive(Debug)]
+struct Waiter {
+    token: i64,
+    key: Bytes,
+    /// How long it has waited behind the current holders.
+    stalled: Duration,
+}
+
+/// The input of the search.
+#[derive(Debug, Default)]
+pub(super) struct Stalls {
+    stalls: Vec<Stall>,
+    /// The sessions in the wait queues that have recently changed hands.
+    busy: BTreeSet<i64>,
+}
+
+impl Stalls {
+    pub(super) fn add(&mut self, coordinator: &Coordinator, status: &Status) {
+        let Some(first) = status.holders().next() else {
+            return;
+        };
+        let since = |revision| coordinator.wait_queues.since(revision);
+        let is_semaphore = status.limit().is_some();
+        // Some clients rewrite their key when they acquire permits.
+        let joined = status.holders().map(|it| match is_semaphore {
+            true => it.pair.mod_revision,
+            false => it.pair.create_revision,
+        });
+        let advanced = coordinator.first_since(status, first.pair);
+        let held = advanced.map_or(Duration::ZERO, |at| since(joined.fold(at, i64::max)));
+        if held < LASTING {
+            self.busy.extend(status.entries().map(|it| it.pair.lease));
+            return;
+        }
         let holders: BTreeSet<_> = status.holders().map(|it| it.pair.lease).collect();
         let mut waiters = BTreeMap::new();
-        for pair in status.waiters().map(|it| it.pair) {
-            if !holders.contains(&pair.lease) && is_old(pair.create_revision) {
-                let waiter = || (pair.create_revision, pair.key.clone());
-                waiters.entry(pair.lease).or_insert_with(waiter);
-            }
+        let pairs = status.waiters().map(|it| it.pair);
+        for pair in pairs.filter(|it| !holders.contains(&it.lease)) {
+            waiters.entry(pair.lease).or_insert_with(|| Waiter {
+                token: pair.create_revision,
+                key: pair.key.clone(),
+                stalled: held.min(since(pair.create_revision)),
+            });
         }
-        let first = status.holders().next().filter(|_| !waiters.is_empty())?;
-        let is_semaphore = status.limit().is_some();
-        let acquired = coordinator.first_since(status, first.pair)?;
-        // Some clients rewrite their key when they acquire permits.
-        let rewrites = status.holders().filter(|_| is_semaphore);
-        let acquired = rewrites.fold(acquired, |at, it| at.max(it.pair.mod_revision));
-        is_old(acquired).then(|| Self {
-            name: status.name().to_owned(),
-            is_semaphore,
-            holders,
-            waiters,
-        })
+        if !waiters.is_empty() {
+            self.stalls.push(Stall {
+                name: status.name().to_owned(),
+                is_semaphore,
+                holders,
+                waiters,
+            });
+        }
     }
 
-    /// Converts the wait of a `batonctl` for its nested command. It lasts if the command's does.
-    pub(super) fn of_nested_command(wait: &Wait) -> Self {
-        Self {
+    /// Adds the wait of a `batonctl` for its nested command. It lasts if the command's does.
+    pub(super) fn add_nested_command(&mut self, wait: &Wait) {
+        let waiter = Waiter {
+            token: 0,
+            key: wait.key.clone(),
+            stalled: Duration::MAX,
+        };
+        self.stalls.push(Stall {
             name: wait.name.clone(),
             is_semaphore: false,
             holders: [wait.behind.session].into(),
-            waiters: [(wait.actor.session, (0, wait.key.clone()))].into(),
-        }
+            waiters: [(wait.actor.session, waiter)].into(),
+        });
     }
 
-    pub(super) fn name(&self) -> &str {
-        &self.name
+    /// Ignores the waiters of the wait queues with these names.
+    pub(super) fn remove(&mut self, names: &BTreeSet<&str>) {
+        self.stalls.retain(|it| !names.contains(&*it.name));
     }
-}
 
-/// Returns cycles that share no session, each starting at its newest waiter.
-pub(super) fn find(stalls: &[Stall]) -> Vec<Vec<Wait>> {
-    // The nodes are the stalls, which point at their holders, and then the sessions, which point at
-    // the stalls that they wait for.
-    let all = stalls
-        .iter()
-        .flat_map(|it| it.holders.iter().chain(it.waiters.keys()));
-    let sessions = Vec::from_iter(BTreeSet::from_iter(all.copied()));
-    let node = |session: &i64| stalls.len() + sessions.partition_point(|it| it < session);
-    let mut edges = vec![Vec::new(); stalls.len() + sessions.len()];
-    for (at, stall) in stalls.iter().enumerate() {
-        edges[at].extend(stall.holders.iter().map(node));
-        for waiter in stall.waiters.keys() {
-            edges[node(waiter)].push(at);
-        }
+    pub(super) fn is_empty(&self) -> bool {
+        self.stalls.is_empty()
     }
-    let needs_one = |at| stalls.get(at).is_some_and(|it: &Stall| it.is_semaphore);
-    let cycles = disjoint_cycles(&edges, can_proceed(&edges, needs_one));
-    let waits = |cycle: Vec<usize>| {
-        let session = |at: usize| sessions[cycle[at % cycle.len()] - stalls.len()];
-        let wait = |at: usize| {
-            let (stall, waiter) = (stalls.get(cycle[at])?, session(at + cycle.len() - 1));
-            let (token, key) = stall.waiters.get(&waiter)?.clone();
-            let wait = Wait {
-                actor: Actor::lease(waiter),
-                key,
-                name: stall.name.clone(),
-                behind: Actor::lease(session(at + 1)),
+
+    /// Returns cycles that share no session, each starting at its newest waiter.
+    pub(super) fn possible_deadlocks(&self) -> Vec<Vec<Wait>> {
+        let mut cycles = self.cycles(LASTING, &self.busy, true);
+        let found = cycles.iter().flatten().map(|it| it.actor.session).collect();
+        cycles.extend(self.cycles(LASTING_IF_BUSY, &found, false));
+        cycles
+    }
+
+    /// Returns the cycles of the waits that are `lasting`, apart from those of the `ignored`
+    /// sessions. With `needs_one_wait`, a session proceeds as soon as any of its waits ends.
+    fn cycles(
+        &self,
+        lasting: Duration,
+        ignored: &BTreeSet<i64>,
+        needs_one_wait: bool,
+    ) -> Vec<Vec<Wait>> {
+        // The nodes are the stalls, which point at their holders, and then the sessions, which
+        // point at the stalls that they wait for.
+        let stalls = &self.stalls;
+        let all = stalls
+            .iter()
+            .flat_map(|it| it.holders.iter().chain(it.waiters.keys()));
+        let sessions = Vec::from_iter(BTreeSet::from_iter(all.copied()));
+        let node = |session: &i64| stalls.len() + sessions.partition_point(|it| it < session);
+        let mut edges = vec![Vec::new(); stalls.len() + sessions.len()];
+        for (at, stall) in stalls.iter().enumerate() {
+            edges[at].extend(stall.holders.iter().map(node));
+            for (session, waiter) in &stall.waiters {
+                if waiter.stalled >= lasting && !ignored.contains(session) {
+                    edges[node(session)].push(at);
+                }
+            }
+        }
+        let needs_one = |at: usize| stalls.get(at).map_or(needs_one_wait, |it| it.is_semaphore);
+        let cycles = disjoint_cycles(&edges, can_proceed(&edges, needs_one));
+        let waits = |cycle: Vec<usize>| {
+            let session = |at: usize| sessions[cycle[at % cycle.len()] - stalls.len()];
+            let wait = |at: usize| {
+                let (stall, actor) = (stalls.get(cycle[at])?, session(at + cycle.len() - 1));
+                let waiter = stall.waiters.get(&actor)?;
+                let wait = Wait {
+                    actor: Actor::lease(actor),
+                    key: waiter.key.clone(),
+                    name: stall.name.clone(),
+                    behind: Actor::lease(session(at + 1)),
+                };
+                Some((waiter.token, wait))
             };
-            Some((token, wait))
+            let (tokens, mut waits): (Vec<_>, Vec<_>) = (0..cycle.len()).filter_map(wait).unzip();
+            waits.rotate_left((0..tokens.len()).max_by_key(|at| tokens[*at]).unwrap_or(0));
+            waits
         };
-        let (tokens, mut waits): (Vec<_>, Vec<_>) = (0..cycle.len()).filter_map(wait).unzip();
-        waits.rotate_left((0..tokens.len()).max_by_key(|at| tokens[*at]).unwrap_or(0));
-        waits
-    };
-    cycles.into_iter().map(waits).collect()
+        cycles.into_iter().map(waits).collect()
+    }
 }
 
 /// Returns for each node whether it proceeds, which it does after all its successors, or after any
@@ -112,7 +172,11 @@ fn can_proceed(edges: &[Vec<usize>], needs_one: impl Fn(usize) -> bool) -> Vec<b
     let mut predecessors = vec![Vec::new(); edges.len()];
     let mut needed = Vec::with_capacity(edges.len());
     for (from, successors) in edges.iter().enumerate() {
-        needed.push(if needs_one(from) { 1 } else { successors.len() });
+        needed.push(
+            successors
+                .len()
+                .min(if needs_one(from) { 1 } else { usize::MAX }),
+        );
         for to in successors {
             predecessors[*to].push(from);
         }
@@ -160,14 +224,16 @@ mod tests {
 
     /// A lock whose waiters have their sessions as fencing tokens.
     fn lock(holders: &[i64], waiters: &[i64]) -> Stall {
+        let waiter = |token| Waiter {
+            token,
+            key: Bytes::new(),
+            stalled: Duration::ZERO,
+        };
         Stall {
             name: String::new(),
             is_semaphore: false,
             holders: holders.iter().copied().collect(),
-            waiters: waiters
-                .iter()
-                .map(|it| (*it, (*it, Bytes::new())))
-                .collect(),
+            waiters: waiters.iter().map(|it| (*it, waiter(*it))).collect(),
         }
     }
 
@@ -178,43 +244,70 @@ mod tests {
         }
     }
 
-    fn cycles(stalls: &[Stall]) -> Vec<Vec<i64>> {
+    /// Returns the sessions of each cycle, once all waits have `stalled`.
+    fn cycles(mut stalls: Vec<Stall>, busy: &[i64], stalled: Duration) -> Vec<Vec<i64>> {
+        for waiter in stalls.iter_mut().flat_map(|it| it.waiters.values_mut()) {
+            waiter.stalled = stalled;
+        }
+        let busy = busy.iter().copied().collect();
+        let cycles = Stalls { stalls, busy }.possible_deadlocks();
         let sessions = |cycle: Vec<Wait>| cycle.iter().map(|it| it.actor.session).collect();
-        find(stalls).into_iter().map(sessions).collect()
+        cycles.into_iter().map(sessions).collect()
+    }
+
+    fn old_cycles(stalls: Vec<Stall>) -> Vec<Vec<i64>> {
+        cycles(stalls, &[], LASTING_IF_BUSY)
     }
 
     #[test]
     fn a_cycle_starts_at_its_newest_waiter_and_omits_the_sessions_that_it_blocks() {
-        let stalls = [lock(&[1], &[3, 9]), lock(&[2], &[1]), lock(&[3], &[2])];
-        assert_eq!(cycles(&stalls), [[3, 1, 2]]);
+        let stalls = vec![lock(&[1], &[3, 9]), lock(&[2], &[1]), lock(&[3], &[2])];
+        assert_eq!(old_cycles(stalls), [[3, 1, 2]]);
+    }
+
+    #[test]
+    fn a_cycle_must_last_longer_if_a_session_is_busy() {
+        let crosswise = || vec![lock(&[1], &[2]), lock(&[2], &[1])];
+        assert!(cycles(crosswise(), &[], LASTING / 2).is_empty());
+        assert_eq!(cycles(crosswise(), &[], LASTING), [[2, 1]]);
+        assert!(cycles(crosswise(), &[1], LASTING).is_empty());
+        assert_eq!(cycles(crosswise(), &[1], LASTING_IF_BUSY), [[2, 1]]);
+    }
+
+    #[test]
+    fn a_cycle_must_last_longer_if_a_session_has_a_wait_that_can_end() {
+        let stalls = || vec![lock(&[1], &[2]), lock(&[2], &[1]), lock(&[3], &[2])];
+        assert!(cycles(stalls(), &[], LASTING).is_empty());
+        assert_eq!(old_cycles(stalls()), [[2, 1]]);
     }
 
     #[test]
     fn one_stuck_reader_blocks_a_writer() {
-        assert_eq!(cycles(&[lock(&[1, 2], &[3]), lock(&[3], &[2])]), [[3, 2]]);
+        assert_eq!(
+            old_cycles(vec![lock(&[1, 2], &[3]), lock(&[3], &[2])]),
+            [[3, 2]]
+        );
     }
 
     #[test]
     fn a_semaphore_is_stuck_only_if_all_its_holders_are() {
-        assert!(find(&[semaphore(&[1, 2], &[3]), lock(&[3], &[2])]).is_empty());
-        assert_eq!(
-            find(&[semaphore(&[1, 2], &[3]), lock(&[3], &[1, 2])]).len(),
-            1
-        );
+        let stalls = |waiters: &[i64]| vec![semaphore(&[1, 2], &[3]), lock(&[3], waiters)];
+        assert!(old_cycles(stalls(&[2])).is_empty());
+        assert_eq!(old_cycles(stalls(&[1, 2])).len(), 1);
     }
 
     #[test]
     fn a_cycle_that_waits_for_another_is_found_too() {
         let stalls = [(1, &[2, 3][..]), (2, &[1]), (3, &[4]), (4, &[3])];
         let stalls = stalls.map(|(holder, waiters)| lock(&[holder], waiters));
-        assert_eq!(cycles(&stalls), [[2, 1], [4, 3]]);
+        assert_eq!(old_cycles(stalls.into()), [[2, 1], [4, 3]]);
     }
 
     #[test]
     fn a_long_chain_is_a_cycle_only_once_it_is_closed() {
-        let mut stalls: Vec<_> = (1..20_000).map(|it| lock(&[it], &[it + 1])).collect();
-        assert!(find(&stalls).is_empty());
-        stalls.push(lock(&[20_000], &[1]));
-        assert_eq!(find(&stalls)[0].len(), 20_000);
+        let chain = || (1..20_000).map(|it| lock(&[it], &[it + 1]));
+        assert!(old_cycles(chain().collect()).is_empty());
+        let closed = chain().chain([lock(&[20_000], &[1])]);
+        assert_eq!(old_cycles(closed.collect())[0].len(), 20_000);
     }
 }

@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::directories::classify;
 use super::leased_key::LeasedKey;
 use super::lock_status::{LockStatus, read_status};
-use super::possible_deadlocks::{self, Stall};
+use super::possible_deadlocks::Stalls;
 use crate::locks::wait_queue::{AllWaits, Wait};
 use crate::rpc::error::RpcError;
 use crate::{Coordinator, job_queue, schedule, shards};
@@ -157,7 +157,7 @@ impl Census {
 
     async fn survey(self, coordinator: &Coordinator) -> Result<Survey, RpcError> {
         let core = coordinator.core();
-        let (mut locks, mut waiters, mut stalls) = (Vec::new(), Vec::new(), Vec::new());
+        let (mut locks, mut waiters, mut stalls) = (Vec::new(), Vec::new(), Stalls::default());
         for name in self.wait_queues {
             let queue = read_status(core, name).await?;
             let status = LockStatus::new(coordinator, &queue).await?;
@@ -168,7 +168,7 @@ impl Census {
                         .waiters()
                         .map(|it| (it.pair.lease, it.pair.create_revision)),
                 );
-                stalls.extend(Stall::of(coordinator, &queue));
+                stalls.add(coordinator, &queue);
                 locks.push(status);
             }
             consume_budget().await;
@@ -177,14 +177,13 @@ impl Census {
         let (services, groups) = classify(core, self.directories).await?;
         let schedules = schedule::all(core).await?;
         let standbys = with_standbys(&locks, &schedules);
-        stalls.retain(|it| !standbys.contains(it.name()));
+        stalls.remove(&standbys);
         let mut waits = coordinator.wait_queues.all_waits(&waiters).await?;
         if let Some(AllWaits { waits, deadlocks }) = &mut waits {
             waits.retain(|it| !standbys.contains(&*it.name));
-            let deadlocked: BTreeSet<_> = deadlocks.iter().flatten().map(|it| &*it.name).collect();
-            stalls.retain(|it| !deadlocked.contains(it.name()));
+            stalls.remove(&deadlocks.iter().flatten().map(|it| &*it.name).collect());
             let nested = waits.iter().filter(|it| it.name == keys::NESTED_COMMAND);
-            stalls.extend(nested.map(Stall::of_nested_command));
+            nested.for_each(|wait| stalls.add_nested_command(wait));
         }
         Ok(Survey {
             locks,
@@ -195,7 +194,7 @@ impl Census {
             groups,
             barriers: self.barriers,
             waits,
-            possible_deadlocks: possible_deadlocks::find(&stalls),
+            possible_deadlocks: stalls.possible_deadlocks(),
         })
     }
 }
