@@ -26,6 +26,7 @@ impl Target {
             "counter" => (Kind::Counter, &["name"]),
             "describe" => (described(*matches.get_one("kind")?)?, &["name"]),
             "elect" => (Kind::Election, &["arguments"]),
+            "follow" => (Kind::Config, &["prefix"]),
             "group" => (Kind::Group, &["name"]),
             "latch" => (Kind::Latch, &["name"]),
             "lock" => (Kind::Lock, &["name", "arguments", "command"]),
@@ -39,7 +40,13 @@ impl Target {
             _ => return None,
         };
         let first = |id: &&str| matches.try_get_raw(id).ok()??.next();
-        let name = ids.iter().find_map(first)?.to_str()?.to_owned();
+        let name = ids.iter().find_map(first)?.to_str()?;
+        let name = match (kind, name.strip_suffix('/')) {
+            (Kind::Config, Some(name)) => name.to_owned(),
+            // No recipe grant covers such a prefix.
+            (_, None) if command == "follow" => return None,
+            _ => name.to_owned(),
+        };
         Some(Self { kind, name })
     }
 
@@ -63,6 +70,7 @@ fn described(kind: inspect::Kind) -> Option<Kind> {
     use inspect::Kind as Described;
     Some(match kind {
         Described::Barrier => Kind::Barrier,
+        Described::Config => Kind::Config,
         Described::Counter => Kind::Counter,
         Described::DoubleBarrier => Kind::DoubleBarrier,
         Described::Election => Kind::Election,
@@ -75,6 +83,6 @@ fn described(kind: inspect::Kind) -> Option<Kind> {
         Described::Semaphore => Kind::Semaphore,
         Described::Service => Kind::Service,
         Described::ShardGroup => Kind::Shards,
-        Described::Config | Described::Schedule | Described::Session => return None,
+        Described::Schedule | Described::Session => return None,
     })
 }

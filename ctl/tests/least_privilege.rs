@@ -172,6 +172,15 @@ async fn the_library_names_the_recipe_in_a_denial() {
 }
 
 #[tokio::test]
+async fn a_denied_configuration_is_named() {
+    let server = AuthServer::start().await;
+    for line in ["follow mail/", "describe config mail"] {
+        let error = server.run("a", line).await.err;
+        assert!(error.contains("grant-recipe a config mail`"), "{error}");
+    }
+}
+
+#[tokio::test]
 async fn etcds_commands_keep_etcds_denial() {
     let server = AuthServer::start().await;
     let error = server.run("a", "put k v").await.err;

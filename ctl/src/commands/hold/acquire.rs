@@ -89,8 +89,8 @@ impl<'a> Holding<'a> {
                         if is_denied && is_enqueued {
                             // Closing the session would be denied too, because the key is attached to its lease.
                             failure.text.push_str(&format!(
-                                "\nThe permission for {:?} was revoked, so this waiter stays queued until its TTL of {} \
-                                 expires. A user with the permission can remove it sooner: see batonctl lock show {}",
+                                "\nIf the permission for {:?} was revoked during the wait, this waiter stays \
+                                 queued until its TTL of {} expires. A user with the permission can remove it sooner: see batonctl lock show {}",
                                 self.name,
                                 go::duration(self.session.ttl()),
                                 word(self.name)
