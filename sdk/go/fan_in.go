@@ -67,7 +67,7 @@ func (c *Client) encodeBatch(
 	if jobs, err = c.encodeJobs(ctx, queue, slices.Concat(parts, then)); err != nil {
 		return "", nil, err
 	}
-	set = setName(slices.Concat(jobs[len(parts):], jobs[:len(parts)]))
+	set = setName(jobs[len(parts):])
 	for i, job := range jobs {
 		switch {
 		case job["part_of"] != nil || job["after"] != nil:
@@ -83,8 +83,8 @@ func (c *Client) encodeBatch(
 }
 
 // setName prefers the first key to a random name, because a repeated batch must name the same set.
-func setName(jobs []object) string {
-	for _, job := range jobs {
+func setName(waiting []object) string {
+	for _, job := range waiting {
 		if key, _ := job["key"].(string); key != "" {
 			return key
 		}

@@ -67,9 +67,9 @@ func TestPushBatch(t *testing.T) {
 		}
 		equal(t, must(q.Stats(ctx))(t), baton.QueueStats{Available: 1, Blocked: 1})
 	})
-	run("a key names the set, a waiting job's first", func(ctx context.Context, t *testing.T, q queueFixture) {
+	run("only a waiting job's key names the set", func(ctx context.Context, t *testing.T, q queueFixture) {
 		equal(t, must(q.PushBatch(ctx, keyedParts, keyedThen))(t).Set, "w")
-		equal(t, must(q.PushBatch(ctx, newJobs(1, "part", baton.JobKey("k")), then))(t).Set, "k")
+		equal(t, must(q.PushBatch(ctx, newJobs(1, "part", baton.JobKey("k")), then))(t).Set == "k", false)
 	})
 	run("an invalid batch is refused", func(ctx context.Context, t *testing.T, q queueFixture) {
 		is(t, errorOf(q.PushBatch(ctx, parts, nil)), baton.ErrInvalid)

@@ -38,17 +38,15 @@ impl Batch {
             return Err(Error::Invalid(why.to_owned()));
         }
         let mut all = then.iter().chain(&parts).map(|job| &job.0.metadata);
-        if all
-            .clone()
-            .any(|it| it.relations.part_of.is_some() || it.relations.after.is_some())
-        {
+        if all.any(|it| it.relations.part_of.is_some() || it.relations.after.is_some()) {
             let why =
                 "a job of a batch must not have part_of or after: the batch names its own set";
             return Err(Error::Invalid(why.to_owned()));
         }
         // A repeated batch must name the same set, or its keys would belong to another one.
         let random = || format!("{:016x}{:016x}", chance(), chance());
-        let set = all.find_map(|it| it.key.clone()).unwrap_or_else(random);
+        let key = then.iter().find_map(|job| job.0.metadata.key.clone());
+        let set = key.unwrap_or_else(random);
         let waiting = then.into_iter().map(|mut job| {
             job.0.allows_empty_set = true;
             job.after(&set)

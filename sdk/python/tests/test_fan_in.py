@@ -53,9 +53,14 @@ def test_repeated_batch_with_keys_adds_nothing(jobs):
     assert (again.set, again.parts[0].existed, again.then[0].existed) == (first.set, True, True)
 
 
-@pytest.mark.parametrize(("key", "expected"), [("x", "x"), ("", "b")])
-def test_set_is_named_after_the_first_key_of_the_waiting_jobs_or_else_the_parts(jobs, key, expected):
-    assert jobs.push_batch(["a", baton.NewJob("b", key="b")], ["w", baton.NewJob("x", key=key)]).set == expected
+def test_set_is_named_after_the_first_key_of_the_waiting_jobs(jobs):
+    assert jobs.push_batch(["a", baton.NewJob("b", key="b")], ["w", baton.NewJob("x", key="x")]).set == "x"
+
+
+def test_another_batch_cannot_share_a_keyed_part(jobs):
+    jobs.push_batch([baton.NewJob("a", key="a")], ["x"])
+    with pytest.raises(baton.Invalid):
+        jobs.push_batch([baton.NewJob("a", key="a")], ["y"])
 
 
 def test_listing_and_purging_select_one_batch(jobs):

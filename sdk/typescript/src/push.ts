@@ -155,12 +155,11 @@ export function encodeBatch(
   NEW_JOBS(parts, "parts");
   NEW_JOBS(then, "then");
   if (then.length === 0) throw new Invalid("then must not be empty: a batch needs a job that waits for its parts");
-  const all = [...then, ...parts];
-  if (all.some((job) => job.partOf || job.after)) {
+  if ([...then, ...parts].some((job) => job.partOf || job.after)) {
     throw new Invalid("a job of a batch must not have partOf or after: the batch names its own set");
   }
   // A repeated batch must name the same set, or its keys would belong to another one.
-  const set = all.find((job) => job.key)?.key ?? randomBytes(16).toString("hex");
+  const set = then.find((job) => job.key)?.key ?? randomBytes(16).toString("hex");
   const encode = (job: NewJob<unknown>, relation: Partial<EncodedJob>): EncodedJob =>
     Object.assign(encodeJob(queue, job, middleware), relation);
   const jobs = [

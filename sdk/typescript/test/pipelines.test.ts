@@ -122,10 +122,10 @@ test("a repeated batch with keys adds nothing", async (t) => {
   assert.deepEqual([parts[0]?.existed, then[0]?.existed], [true, true]);
 });
 
-test("the first key of the waiting jobs, or else of the parts, names the set", async (t) => {
+test("only a waiting job's key names the set", async (t) => {
   const queue = await newQueue(t);
   assert.equal((await queue.pushBatch([{ payload: 1, key: "p" }], [{ payload: 2, key: "w" }])).set, "w");
-  assert.equal((await queue.pushBatch([{ payload: 1, key: "k" }], THEN)).set, "k");
+  assert.notEqual((await queue.pushBatch([{ payload: 1, key: "k" }], THEN)).set, "k");
 });
 
 test("an invalid batch is refused", async (t) => {

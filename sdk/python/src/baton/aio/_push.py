@@ -77,7 +77,7 @@ class Batch:
         if any(job.part_of or job.after for job in self.with_options):
             raise Invalid("a job of a batch must not have part_of or after: the batch names its own set")
         # A repeated batch must name the same set, or its keys would belong to another one.
-        keys = (wire.text("key", job.key) for job in self.with_options if job.key)
+        keys = (wire.text("key", job.key) for job in self._then if isinstance(job, NewJob) and job.key)
         self.set = next(keys, None) or os.urandom(16).hex()
 
     def __iter__(self) -> Iterator[NewJob]:

@@ -15,15 +15,13 @@ record JobBatch(String set, List<NewJob> jobs) {
         if (then.isEmpty()) {
             throw new InvalidException("then must not be empty: a batch needs a job that waits for its parts");
         }
-        List<Json> fields = Stream.concat(then.stream(), parts.stream())
-                .map(job -> job.fields)
-                .toList();
-        if (fields.stream().anyMatch(job -> job.has("part_of") || job.has("after"))) {
+        Stream<Json> fields = Stream.concat(then.stream(), parts.stream()).map(job -> job.fields);
+        if (fields.anyMatch(job -> job.has("part_of") || job.has("after"))) {
             throw new InvalidException("a job of a batch must not have partOf or after: the batch names its own set");
         }
         // A repeated batch must name the same set, or its keys would belong to another one.
-        String set = fields.stream()
-                .map(job -> job.text("key"))
+        String set = then.stream()
+                .map(job -> job.fields.text("key"))
                 .filter(key -> !key.isEmpty())
                 .findFirst()
                 .orElseGet(() -> UUID.randomUUID().toString().replace("-", ""));
