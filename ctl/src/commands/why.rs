@@ -98,7 +98,11 @@ impl Why {
         if response.places.is_empty() {
             line(match self.queue {
                 true => format!("Queue \"{name}\" has no claimed jobs or waiting workers"),
-                false => format!("\"{name}\" has no holders or waiters"),
+                false if self.semaphore => format!("\"{name}\" has no holders or waiters"),
+                false => format!(
+                    "\"{name}\" has no holders or waiters. For a semaphore or a queue, add \
+                     --semaphore or --queue"
+                ),
             });
         }
         let mut place = 0;

@@ -65,7 +65,7 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
             "Force-release one of the locks, and make the clients acquire locks in one order."),
         Kind::PossibleDeadlock => ("Possible deadlock", &["BatonPossibleDeadlock"],
             "`batonctl why NAME` shows the cycle. If the clients are stuck, restart one of them, and make them acquire locks in one order. \
-             If their holders and waiters are independent tasks, the cycle ends by itself."),
+             If their holders and waiters are independent tasks, the cycle is harmless; use an election for a standby."),
         Kind::LockBlocked => ("Blocked lock", &["BatonLockBlocked"],
             "Delete the key, or rename the lock."),
         Kind::LongHold => ("Long hold", &["BatonLongHold"],

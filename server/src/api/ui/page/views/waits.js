@@ -71,7 +71,7 @@ const possibleDeadlock = edges =>
         ": these sessions wait for each other, and their locks do not change hands.",
         waitList(edges),
         "If the clients are stuck, restart one of them, and make them acquire locks in one order. ",
-        "If their holders and waiters are independent tasks, the cycle ends by itself.",
+        "If their holders and waiters are independent tasks, the cycle is harmless.",
     )
 
 /** @param {pb.WaitEdge} edge */
