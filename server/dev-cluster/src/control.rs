@@ -212,10 +212,12 @@ async fn execute(cluster: &mut Cluster, action: Action) -> Result<Value, Failure
                     .as_i64()
                     .or_else(|| id.as_str()?.parse().ok())
                     .or_else(|| i64::from_str_radix(id.as_str()?, 16).ok())
-                    .ok_or_else(|| invalid(format!("session {id} is not a session ID")))?,
+                    .ok_or_else(|| {
+                        invalid(format!("session {id} is not a decimal or hexadecimal ID"))
+                    })?,
                 (None, Some(id), None) => i64::from_str_radix(&id, 16)
                     .or_else(|_| id.parse())
-                    .map_err(|_| invalid(format!("lease {id:?} is not a session ID")))?,
+                    .map_err(|_| invalid(format!("lease {id:?} is not a hexadecimal ID")))?,
                 (None, None, Some(key)) => cluster.lease_of(&key, credentials.clone()).await?,
                 _ => return Err(invalid("set exactly one of `session`, `lease` and `key`")),
             };
