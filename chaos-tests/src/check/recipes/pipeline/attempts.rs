@@ -11,9 +11,13 @@ use crate::workload::recipes::pipeline::{ATTEMPTS, Payload, TIME_LIMIT_MS};
 /// Least time that the server gives a worker to start a suspect.
 const START_TIMEOUT_MS: Nanos = 5000;
 
-/// The jobs, by ID.
 #[derive(Default)]
-pub(super) struct Attempts(BTreeMap<String, Job>);
+pub(super) struct Attempts {
+    /// The jobs, by ID.
+    jobs: BTreeMap<String, Job>,
+    /// Upper bound on the number of suspects that may run without isolation.
+    trials: u32,
+}
 
 #[derive(Default)]
 struct Job {
@@ -25,6 +29,8 @@ struct Job {
     used_max: u32,
     /// Lower bound on the number of attempts that were abandoned since the last outcome.
     crashes: u32,
+    /// Upper bound on the number of attempts that were ever abandoned.
+    crashes_max: u32,
     /// Whether a later job has replaced this one, which cancels its retries.
     is_superseded: bool,
 }
@@ -37,13 +43,13 @@ impl Attempts {
                 && payload.replaces
                 && !payload.key.is_empty()
             {
-                for (other, job) in &mut self.0 {
+                for (other, job) in &mut self.jobs {
                     job.is_superseded |= other != id && job.payload.key == payload.key;
                 }
             }
         }
         for (id, change) in &step.changes {
-            let job = self.0.entry(id.clone()).or_default();
+            let job = self.jobs.entry(id.clone()).or_default();
             let is_obsolete = job.is_superseded && calls.deletes_superseded;
             let broken = match change {
                 Change::Claimed if is_obsolete => Some("ran after it was replaced".to_owned()),
@@ -56,6 +62,7 @@ impl Attempts {
                 Change::Stored(payload) if *payload != job.payload => {
                     *job = Job {
                         payload: payload.clone(),
+                        crashes_max: job.crashes_max,
                         ..Job::default()
                     };
                     None
@@ -63,7 +70,11 @@ impl Attempts {
                 Change::Claimed => {
                     job.token = step.revision;
                     let delivery = calls.deliveries.get(&(id.as_str(), job.token));
-                    delivery.and_then(|(_, delivery)| job.deliver(delivery, judgement))
+                    delivery.and_then(|(_, it)| job.deliver(it, &mut self.trials, judgement))
+                }
+                Change::Acknowledged(_) if job.crashes_max >= 2 => {
+                    self.trials += 2;
+                    None
                 }
                 Change::Unclaimed => job.unclaim(id, step, calls, judgement),
                 Change::Dead => {
@@ -88,20 +99,28 @@ impl Job {
     }
 
     /// Returns the rule that the delivery breaks.
-    fn deliver(&mut self, delivery: &Delivery, judgement: &mut Judgement) -> Option<String> {
+    fn deliver(
+        &mut self,
+        delivery: &Delivery,
+        trials: &mut u32,
+        judgement: &mut Judgement,
+    ) -> Option<String> {
         judgement.count("suspects", usize::from(delivery.is_isolated));
         let (attempt, limit, crashes) = (delivery.attempt, self.limit(), self.crashes);
         let (min, max) = (self.used_min, self.used_max);
         self.used_min = attempt.saturating_sub(1);
         self.used_max = self.used_min;
         let is_suspect = crashes >= 2 || crashes == 1 && attempt == limit;
+        let is_on_trial = is_suspect && !delivery.is_isolated && attempt < limit && *trials > 0;
+        *trials -= u32::from(is_on_trial);
+        judgement.count("trials", usize::from(is_on_trial));
         Some(if !(min + 1..=max + 1).contains(&attempt) {
             format!("was delivered as attempt {attempt}, but had used {min} to {max} attempts")
         } else if attempt > limit {
             format!("was delivered as attempt {attempt}, but its limit is {limit}")
         } else if delivery.is_isolated && delivery.jobs > 1 {
             "is a suspect, but was delivered with other jobs".to_owned()
-        } else if is_suspect && !delivery.is_isolated {
+        } else if is_suspect && !delivery.is_isolated && !is_on_trial {
             format!("was not isolated in attempt {attempt} of {limit}, after {crashes} crashes")
         } else {
             return None;
@@ -116,6 +135,9 @@ impl Job {
         calls: &Calls<'_>,
         judgement: &mut Judgement,
     ) -> Option<String> {
+        let is_moved = |change: &Change| matches!(change, Change::Delayed | Change::Dead);
+        let is_outcome = |it: &Change| is_moved(it) || matches!(it, Change::Acknowledged(_));
+        self.crashes_max += u32::from(!step.of(id).any(is_outcome));
         let Some((claim, delivery)) = calls.deliveries.get(&(id, self.token)) else {
             // An undelivered claim may count as an attempt, and never gives back an earlier one.
             (self.used_max, self.crashes) = (self.used_max + 1, 0);
@@ -128,7 +150,6 @@ impl Job {
             true => report(Report::Start),
             false => Some((*claim, true)),
         };
-        let is_moved = |change: &Change| matches!(change, Change::Delayed | Change::Dead);
         if !step.of(id).any(is_moved) && !step.discards(id) {
             let is_started = start.is_some_and(|(_, is_confirmed)| is_confirmed);
             judgement.count("suspects that never started", usize::from(start.is_none()));

@@ -32,6 +32,7 @@ impl Run {
             kv: Some(KeyValue {
                 key: match *key {
                     "result" => format!("{RESULTS}0/a").into(),
+                    "result/0/b" => format!("{RESULTS}0/b").into(),
                     key => format!("baton.recipes/queue/{QUEUE}/{key}").into(),
                 },
                 version: *version,
@@ -127,6 +128,33 @@ fn a_job_that_crashed_before_its_last_attempt_is_isolated() {
         run.violations()
     };
     assert_eq!([true, false].map(violations), [0, 1]);
+}
+
+#[test]
+fn a_suspect_skips_isolation_only_on_a_trial_that_another_suspect_earned() {
+    let violations = |(other_crashes, payload)| {
+        let mut run = Run::with_job(payload);
+        for attempt in [1, 2] {
+            run.deliver(attempt, false);
+            run.crash();
+        }
+        run.commit(&[("body/0/b", 1, "{}")]);
+        for _ in 0..other_crashes {
+            run.commit(&[("claim/0/b", 1, "")]);
+            run.commit(&[("claim/0/b", 0, "")]);
+        }
+        run.commit(&[("result/0/b", 1, r#"{"output":"x","follow_ups":[]}"#)]);
+        run.commit(&[("done/0/b", 1, "x")]);
+        run.deliver(3, false);
+        run.violations()
+    };
+    let (has_spare_attempt, is_last_attempt) = (r#"{"attempts":4}"#, r#"{"attempts":3}"#);
+    let cases = [
+        (2, has_spare_attempt),
+        (1, has_spare_attempt),
+        (2, is_last_attempt),
+    ];
+    assert_eq!(cases.map(violations), [0, 1, 1]);
 }
 
 #[test]
