@@ -83,7 +83,7 @@ spec:
       containers:
         - name: batond
           # Build this image from packaging/Containerfile and push it to your registry.
-          image: baton:0.1.4
+          image: baton:0.1.5
           env:
             - { name: NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }

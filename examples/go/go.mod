@@ -2,6 +2,6 @@ module example
 
 go 1.24
 
-require baton.example/baton v0.1.4
+require baton.example/baton v0.1.5
 
 replace baton.example/baton => ../../sdk/go

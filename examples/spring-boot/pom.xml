@@ -16,7 +16,7 @@
     <dependency>
       <groupId>baton</groupId>
       <artifactId>baton-spring-boot-starter</artifactId>
-      <version>0.1.4</version>
+      <version>0.1.5</version>
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>

@@ -16,7 +16,7 @@ GO_MODULE = """module examples
 
 go 1.24
 
-require baton.example/baton v0.1.4
+require baton.example/baton v0.1.5
 
 replace baton.example/baton => "{sdk}"
 """

@@ -3,8 +3,8 @@ module orders
 go 1.24.0
 
 require (
-	baton.example/baton v0.1.4
-	baton.example/baton/otel v0.1.4
+	baton.example/baton v0.1.5
+	baton.example/baton/otel v0.1.5
 	go.opentelemetry.io/otel v1.41.0
 	go.opentelemetry.io/otel/exporters/stdout/stdouttrace v1.41.0
 	go.opentelemetry.io/otel/sdk v1.41.0

@@ -6,7 +6,7 @@
   <parent>
     <groupId>baton</groupId>
     <artifactId>baton-parent</artifactId>
-    <version>0.1.4</version>
+    <version>0.1.5</version>
     <relativePath>../../java</relativePath>
   </parent>
   <artifactId>baton-bench</artifactId>

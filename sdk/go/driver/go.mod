@@ -3,6 +3,6 @@ module baton.example/baton/driver
 
 go 1.24
 
-require baton.example/baton v0.1.4
+require baton.example/baton v0.1.5
 
 replace baton.example/baton => ../

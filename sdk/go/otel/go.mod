@@ -3,7 +3,7 @@ module baton.example/baton/otel
 go 1.24.0
 
 require (
-	baton.example/baton v0.1.4
+	baton.example/baton v0.1.5
 	go.opentelemetry.io/otel v1.41.0
 	go.opentelemetry.io/otel/metric v1.41.0
 	go.opentelemetry.io/otel/sdk v1.41.0
