@@ -1,15 +1,35 @@
 //! The jobs that pass through a rolling upgrade.
 
+use std::sync::atomic::{AtomicU32, Ordering};
+
 use baton_test_cluster::process::Member;
 use serde_json::{Value, json};
 
-use crate::jobs_next::{HOUR_MS, call, claim, texts, try_call};
+use crate::idempotency::post_with_id;
+use crate::jobs_next::{HOUR_MS, claim, texts, try_call};
 
 pub struct Jobs {
     /// The claim on a job that runs throughout the upgrade, and has been replaced.
     running: Value,
     /// The IDs of the delayed jobs.
     delayed: [Value; 2],
+}
+
+/// Makes a call on the queue `q`, and retries an unknown outcome with the same request ID. A member
+/// that catches up from a snapshot cannot tell whether the snapshot contains its pending proposals.
+async fn call(member: &Member, name: &str, mut body: Value) -> Value {
+    static CALLS: AtomicU32 = AtomicU32::new(0);
+    let id = CALLS.fetch_add(1, Ordering::Relaxed).to_string();
+    let path = format!("/v1/queue/{name}");
+    body["queue"] = "q".into();
+    for _ in 0..5 {
+        let (status, response) = post_with_id(member, &path, &id, &body).await;
+        if response["reason"] != "OUTCOME_UNKNOWN" {
+            assert_eq!(status, 200, "{name}: {response}");
+            return response;
+        }
+    }
+    panic!("the outcome of {name} stays unknown");
 }
 
 async fn take(member: &Member) -> Value {
