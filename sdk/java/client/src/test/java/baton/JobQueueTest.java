@@ -4,6 +4,7 @@ import static baton.MockServer.clientOf;
 import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -27,9 +28,14 @@ class JobQueueTest {
     }
 
     @Test
-    void aSetIsNamedAfterTheFirstKeyOfTheWaitingJobsOrElseOfTheParts() {
+    void aSetIsNamedAfterTheFirstKeyOfTheWaitingJobs() {
         assertEquals("x", JobBatch.of(keyed("a"), keyed("", "x", "y")).set());
-        assertEquals("a", JobBatch.of(keyed("", "a", "b"), PLAIN).set());
+    }
+
+    @Test
+    void batchesWithTheSamePartsAndNoWaitingKeyGetDifferentSets() {
+        List<NewJob> parts = keyed("a", "b");
+        assertNotEquals(JobBatch.of(parts, PLAIN).set(), JobBatch.of(parts, PLAIN).set());
     }
 
     @Test
