@@ -11,7 +11,7 @@ use tracing::Instrument;
 use super::{Election, Leadership};
 use crate::hold::Hold;
 use crate::retry::is_caused_by_outage;
-use crate::session::{Enclosing, ok_if_closed};
+use crate::session::{Enclosing, Running, ok_if_closed};
 use crate::{Error, LossReason};
 
 /// A candidate pauses after a shorter term, so that a failing leader does not flood the Raft log.
@@ -60,8 +60,9 @@ impl Election {
     /// Tasks that `work` has [spawned](crate::Grant::spawn) are cancelled before it runs again.
     /// You can drop the future at any time: that drops `work`, and resigns in the background.
     ///
-    /// Inside `tokio::spawn`, write `async move`. The compiler cannot prove that an async closure
-    /// with borrowed state is `Send`, and reports "implementation of `Send` is not general enough".
+    /// Inside `tokio::spawn`, write `async move` and capture only owned values. The compiler cannot
+    /// prove that an async closure with borrowed state is `Send`, and reports "implementation of
+    /// `Send` is not general enough".
     ///
     /// # Errors
     /// The error of `work`, as in [`Acquire::with`](crate::Acquire::with); [`Error::Lost`] if an
@@ -80,7 +81,7 @@ impl Election {
             let Ok(running) = leadership.begin_work() else {
                 continue;
             };
-            let result = leadership.perform(work(leadership.clone())).await;
+            let result = leadership.perform(&running, work(leadership.clone())).await;
             let result = result.map(|it| it.map_err(Error::of_application));
             let next = leadership.conclude(result).await;
             drop(running);
@@ -120,8 +121,8 @@ impl Election {
         let mut terms = Terms::new(self, value.as_ref());
         loop {
             let leadership = terms.next().await?;
-            let _running = leadership.begin_work()?;
-            let done = leadership.perform(work(leadership.clone())).await;
+            let running = leadership.begin_work()?;
+            let done = leadership.perform(&running, work(leadership.clone())).await;
             if let Some(ControlFlow::Break(result)) = done {
                 let _ = leadership.hold.release().await;
                 return Enclosing::current().check().map(|()| result);
@@ -178,13 +179,13 @@ impl<'a> Terms<'a> {
 
 impl Leadership {
     /// Runs a callback's future. Returns `None` if it was dropped.
-    async fn perform<F: Future>(&self, work: F) -> Option<F::Output> {
+    async fn perform<F: Future>(&self, running: &Running, work: F) -> Option<F::Output> {
         // Boxed, because nested recipes would exceed the compiler's recursion limit.
         let work = Box::pin(work).instrument(self.hold.span.clone());
         tokio::select! {
             biased;
             () = self.session().shared().shutdown.closing_with(false) => None,
-            done = self.enclose(Vec::new(), work) => done.ok(),
+            done = running.cancellable(self.enclose(Vec::new(), work)) => done.ok(),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Graceful shutdown: tracks the running work that [`Session::close`](crate::Session::close) waits for.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -31,6 +33,8 @@ struct State {
     awaits_guards: bool,
     last_id: u64,
     running: BTreeMap<u64, Work>,
+    /// The IDs of the [cancellable](Running::cancellable) work that is between two polls.
+    parked: BTreeSet<u64>,
 }
 
 impl State {
@@ -54,10 +58,36 @@ pub(crate) struct Work {
 /// Delays the shutdown for as long as it exists.
 pub(crate) struct Running(watch::Sender<State>, u64);
 
+impl Running {
+    /// Awaits work that checks its hold at the start of each poll. A shutdown may end that hold
+    /// between two polls, so a caller that has stopped polling does not delay the handover.
+    pub(crate) async fn cancellable<F: Future>(&self, work: F) -> F::Output {
+        let mut work = pin!(work);
+        poll_fn(|context| {
+            self.set_parked(false);
+            let poll = work.as_mut().poll(context);
+            self.set_parked(poll.is_pending());
+            poll
+        })
+        .await
+    }
+
+    fn set_parked(&self, is_parked: bool) {
+        self.0.send_if_modified(|state| {
+            match is_parked {
+                true => state.parked.insert(self.1),
+                false => state.parked.remove(&self.1),
+            };
+            false
+        });
+    }
+}
+
 impl Drop for Running {
     fn drop(&mut self) {
         self.0.send_if_modified(|state| {
             state.running.remove(&self.1);
+            state.parked.remove(&self.1);
             state.is_closing || state.is_lost
         });
     }
@@ -104,12 +134,13 @@ impl Shutdown {
         .ok()
     }
 
-    /// Stops waiting for the guard of a hold, unless work is running under the hold. Returns
-    /// whether the hold may be released.
+    /// Stops waiting for the guard and the parked work of a hold, unless other work is running
+    /// under the hold. Returns whether the hold may be released.
     pub(crate) fn forget_guard(&self, token: Token) -> bool {
         self.state.send_if_modified(|state| {
             let is_own = |it: &Work| it.token == Some(token);
-            let is_idle = state.running.values().all(|it| it.is_guard || !is_own(it));
+            let mut own = state.running.iter().filter(|(_, it)| is_own(it));
+            let is_idle = own.all(|(id, it)| it.is_guard || state.parked.contains(id));
             if is_idle {
                 state.running.retain(|_, it| !is_own(it));
             }

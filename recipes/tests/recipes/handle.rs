@@ -164,6 +164,24 @@ on_both! {
         }
     }
 
+    async fn a_shutdown_ends_the_term_of_a_candidate_that_is_no_longer_polled(server: Server) {
+        let hour = Duration::from_secs(3600);
+        let builder = Session::builder(&server.client).ttl(TTL).close_timeout(hour);
+        let baton = Baton::new(builder.leader_stop_timeout(Duration::ZERO));
+        let (election, (leads, mut terms)) = (baton.election("e"), unbounded_channel());
+        let mut run = Box::pin(election.run("", async move |_| {
+            leads.send(())?;
+            pending().await
+        }));
+        tokio::select! {
+            result = &mut run => panic!("the candidate ended with {result:?}"),
+            _ = terms.recv() => {}
+        }
+        baton.shutdown().await.unwrap();
+        assert_eq!(server.count("e/").await, 0);
+        run.await.unwrap();
+    }
+
     async fn a_leaders_own_error_ends_the_campaign(server: Server) {
         let (task, _runs) = candidate(&handle(&server.client), vec![AppError::OutOfStock.into()]);
         let error = task.await.unwrap().unwrap_err();
