@@ -254,7 +254,8 @@ impl Error {
     }
 
     /// Returns whether the request took effect. A failed lock request or campaign cleans up after itself, so only writes can have
-    /// an unknown outcome.
+    /// an unknown outcome. The result says nothing about the earlier requests of a block: one that
+    /// fails with [`Error::Lost`] may have completed some of its writes.
     pub fn outcome(&self) -> Outcome {
         match self {
             Self::Client(error) => error.outcome(),
