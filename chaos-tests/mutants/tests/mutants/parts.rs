@@ -188,8 +188,9 @@ fn lease_expiry_is_proposed_soon_after_the_deadline() {
         with_paused_clock(async {
             let lessor = new_leader([(7, 2)]);
             let proposed = Cell::new(false);
-            let ends = lessor.run(|_| {
-                proposed.set(true);
+            let ends = lessor.run(|expire| {
+                // The lessor also proposes announcements, which end no lease.
+                proposed.set(proposed.get() || !expire.lease_ids.is_empty());
                 std::future::pending::<Result<(), ()>>()
             });
             let within_5_s = tokio::time::timeout(Duration::from_secs(5), ends);
