@@ -4,6 +4,10 @@ use batond_startup::Disk;
 
 use crate::world::{Data, End, Host, Log, Member, Process, Set, World, bit, hosts_in};
 
+/// Bounds the joins on one path. While partitions alternate, a host can move between two clusters
+/// forever, and gets a new ID each time.
+const MEMBER_ID_MAX: u8 = 12;
+
 /// A change by the operator. Each one counts towards the bound of the search.
 #[derive(Clone, Copy, Debug)]
 pub enum Incident {
@@ -42,7 +46,8 @@ pub enum Step {
 impl World {
     pub fn steps(&self) -> Vec<Step> {
         let mut steps = Vec::new();
-        if self.left.incidents == 0 && self.is_plain_raft() {
+        if self.left.incidents == 0 && self.is_plain_raft() || self.new_member_id() > MEMBER_ID_MAX
+        {
             return steps;
         }
         let up = hosts_in(self.all()).filter(|it| self.machines[*it].process != Process::Down);
