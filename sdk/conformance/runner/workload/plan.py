@@ -8,7 +8,7 @@ from .settings import Avoid, Settings
 
 QUEUES = ("queue.a", "queue.b", "queue.c")
 #: Producers push only to the first queue of the pipeline. The other queues have these capacities.
-PIPELINE = ("pipeline.a", "pipeline.b", "pipeline.c")
+PIPELINE = ("queue.stage-a", "queue.stage-b", "queue.stage-c")
 CAPACITIES = dict(zip(PIPELINE[1:], (3, 1), strict=True))
 _PIPELINE_BURSTS = 4
 #: The jobs that are pushed before any worker may claim one, and those that are pushed during the busy phase.
