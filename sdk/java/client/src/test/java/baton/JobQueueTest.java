@@ -35,7 +35,8 @@ class JobQueueTest {
     @Test
     void batchesWithTheSamePartsAndNoWaitingKeyGetDifferentSets() {
         List<NewJob> parts = keyed("a", "b");
-        assertNotEquals(JobBatch.of(parts, PLAIN).set(), JobBatch.of(parts, PLAIN).set());
+        assertNotEquals(
+                JobBatch.of(parts, PLAIN).set(), JobBatch.of(parts, PLAIN).set());
     }
 
     @Test
