@@ -2,10 +2,12 @@
 # compiled dependencies. Source it after common.sh.
 # shellcheck shell=bash disable=SC2154 # common.sh sets $tools.
 
+rust_tests='*/tests/*.rs'
+
 # inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
 inputs() {
     local libraries=(client proto recipes snapshot trust shims Cargo.lock Cargo.toml .cargo 'LICENSE-*')
-    local no_rust_tests=':(exclude,glob)**/tests/**/*.rs' no_app=':!chaos-tests/app'
+    local no_rust_tests=":!$rust_tests" no_app=':!chaos-tests/app' no_pgo=':!packaging/pgo'
     case $1 in
     simulation | campaign)
         set -- . ':!docs' ':!examples' ':!packaging' ':!sdk' ':!tools' ':!.github' ':!.ci' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests"
@@ -13,7 +15,7 @@ inputs() {
     sdks) set -- . "$no_rust_tests" ;;
     sdk_lints) set -- sdk examples packaging/helm packaging/helm-tests ;;
     helm_chart) set -- packaging/{helm,helm-tests,kubernetes.yaml} ;;
-    debian_package) set -- packaging ':!packaging/helm*' ':!packaging/pgo' docs/{install,from-etcd}.md server/base/src/config ;;
+    debian_package) set -- packaging ':!packaging/helm*' "$no_pgo" docs/{install,from-etcd}.md server/base/src/config ;;
     .ci/check-tools) set -- tools/fuzz tools/interop proto/generator sdk clippy.toml ;;
     workload) set -- . ':!docs' ':!examples' ':!packaging' ':(exclude,glob)*.md' "$no_app" "$no_rust_tests" ;;
     .ci/check-api) set -- "${libraries[@]}" ;;
@@ -22,14 +24,16 @@ inputs() {
     .ci/check-workflows) set -- .github ;;
     # The stages of the release check.
     advisories) set -- deny.toml Cargo.lock '*Cargo.toml' ;;
-    production | fresh_seeds | soak | disk_bound | overload | lock_latency | scaling | load_tests | \
-        mutant_tests | mutants | old_servers | fuzz)
-        set -- . ':!.ci' ':!.github' ':!docs' ':!*.md' ':!examples' ':!sdk'
-        ;;
-    lints | plain_cargo | level_16 | sdk_scenarios | sdk_workload | sdk_runtimes | orders | \
-        chaos_examples | chaos_libraries | third_party_clients)
-        set -- . ':!.ci' ':!.github' ':!docs' ':!*.md'
-        ;;
+    soak | mutants) product_and && return ;;
+    production) product_and packaging && return ;;
+    fresh_seeds | disk_bound | mutant_tests | old_servers) product_and "$rust_tests" && return ;;
+    overload | lock_latency | scaling | load_tests) product_and tools/bench && return ;;
+    fuzz) product_and tools/fuzz && return ;;
+    lints | plain_cargo) product_and packaging "$rust_tests" && echo "$no_pgo" && return ;;
+    level_16) product_and sdk "$rust_tests" && return ;;
+    sdk_scenarios | sdk_workload) product_and sdk && return ;;
+    sdk_runtimes | orders | chaos_examples | chaos_libraries) product_and sdk examples && return ;;
+    third_party_clients) product_and tools/interop && return ;;
     packages) code_and_pages docs/{install,from-etcd,kubernetes}.md 'sdk/*README.md' && return ;;
     tutorial) code_and_pages docs/{tutorial,database}.md && return ;;
     site | release_files) set -- . ':!.ci' ':!.github' ;;
@@ -38,11 +42,20 @@ inputs() {
     printf '%s\n' "$@"
 }
 
-# code_and_pages PATHSPEC...: prints the inputs of a check that runs the commands of these pages.
-code_and_pages() {
-    printf '%s\n' . ':!.ci' ':!.github'
-    git ls-files --cached --others --exclude-standard -- docs '*.md' "${@/#/:!}" | sed 's/^/:!/'
+# without PATHSPEC...: prints all files but these, the CI scripts and what only produces figures.
+without() {
+    printf '%s\n' . ':!.ci' ':!.github' ':!sdk/bench' ':!tools/figures' ':!tools/pgo'
+    git ls-files --cached --others --exclude-standard -- "$@" | sed 's/^/:!/'
 }
+
+# product_and PATHSPEC...: prints the inputs of a check that builds the product and uses these files.
+product_and() {
+    printf '%s\n' ':!docs' ':!*.md'
+    without examples packaging sdk tools "$rust_tests" "${@/#/:!}"
+}
+
+# code_and_pages PATHSPEC...: prints the inputs of a check that runs the commands of these pages.
+code_and_pages() { without docs '*.md' packaging/pgo "$rust_tests" "${@/#/:!}"; }
 
 # other_inputs CHECK: prints the inputs that are not files. The release check redefines it.
 other_inputs() { :; }
