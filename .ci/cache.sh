@@ -32,7 +32,10 @@ inputs() {
     lints | plain_cargo) product_and packaging "$rust_tests" && echo "$no_pgo" && return ;;
     level_16) product_and sdk "$rust_tests" && return ;;
     sdk_scenarios | sdk_workload) product_and sdk && return ;;
-    sdk_runtimes | orders | chaos_examples | chaos_libraries) product_and sdk examples && return ;;
+    sdk_runtimes) product_and sdk && return ;;
+    orders) product_and sdk examples && echo ':!examples/chaos' && return ;;
+    chaos_examples) product_and sdk/python examples/chaos && echo ':!examples/chaos/libraries' && return ;;
+    chaos_libraries) product_and sdk/python examples/chaos && return ;;
     third_party_clients) product_and tools/interop && return ;;
     packages) code_and_pages docs/{install,from-etcd,kubernetes}.md 'sdk/*README.md' && return ;;
     tutorial) code_and_pages docs/{tutorial,database}.md && return ;;
