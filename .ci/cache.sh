@@ -27,7 +27,7 @@ inputs() {
     soak | mutants) product_and && return ;;
     production) product_and packaging && return ;;
     fresh_seeds | disk_bound | mutant_tests | old_servers) product_and "$rust_tests" && return ;;
-    overload | lock_latency | scaling | load_tests) product_and tools/bench && return ;;
+    overload | lock_latency | scaling | load_tests) product_and packaging tools/bench && return ;;
     fuzz) product_and tools/fuzz && return ;;
     lints | plain_cargo) product_and packaging "$rust_tests" && echo "$no_pgo" && return ;;
     level_16) product_and sdk "$rust_tests" && return ;;
