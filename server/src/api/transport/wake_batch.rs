@@ -145,11 +145,13 @@ mod tests {
             let _ = free.recv();
         });
         has_begun.await.unwrap();
-        let scheduled = || runtime.metrics().remote_schedule_count();
-        let before = scheduled();
+        // tokio counts remote wakeups only under this flag, which a user's RUSTFLAGS may lack.
+        #[cfg(tokio_unstable)]
+        let before = runtime.metrics().remote_schedule_count();
         wake.into_iter().for_each(|sender| sender.send(()).unwrap());
         assert_eq!(batch.due.lock().len(), 100);
-        assert_eq!(scheduled() - before, 1);
+        #[cfg(tokio_unstable)]
+        assert_eq!(runtime.metrics().remote_schedule_count() - before, 1);
         drop(busy);
         blocker.await.unwrap();
         for woken in join_all(sleepers).await {
