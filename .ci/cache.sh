@@ -7,6 +7,7 @@ rust_tests='*/tests/*.rs'
 # inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
 inputs() {
     local libraries=(client proto recipes snapshot trust shims Cargo.lock Cargo.toml .cargo 'LICENSE-*')
+    local production_build=(packaging/{build,portable,pgo})
     local no_rust_tests=":!$rust_tests" no_app=':!chaos-tests/app' no_pgo=':!packaging/pgo'
     case $1 in
     simulation | campaign)
@@ -25,14 +26,13 @@ inputs() {
     # The stages of the release check.
     advisories) set -- deny.toml Cargo.lock '*Cargo.toml' ;;
     soak | mutants) product_and && return ;;
-    production) product_and packaging && return ;;
+    production) product_and "${production_build[@]}" && return ;;
     fresh_seeds | disk_bound | mutant_tests | old_servers) product_and "$rust_tests" && return ;;
-    overload | lock_latency | scaling | load_tests) product_and packaging tools/bench && return ;;
+    overload | lock_latency | scaling | load_tests) product_and "${production_build[@]}" tools/bench && return ;;
     fuzz) product_and tools/fuzz && return ;;
     lints | plain_cargo) product_and packaging "$rust_tests" && echo "$no_pgo" && return ;;
     level_16) product_and sdk "$rust_tests" && return ;;
-    sdk_scenarios | sdk_workload) product_and sdk && return ;;
-    sdk_runtimes) product_and sdk && return ;;
+    sdk_scenarios | sdk_workload | sdk_runtimes) product_and sdk && return ;;
     orders) product_and sdk examples && echo ':!examples/chaos' && return ;;
     chaos_examples) product_and sdk/python examples/chaos && echo ':!examples/chaos/libraries' && return ;;
     chaos_libraries) product_and sdk/python examples/chaos && return ;;
