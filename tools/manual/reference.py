@@ -124,7 +124,10 @@ def metrics_page() -> Iterator[str]:
     yield "## Other metrics"
     yield "These appear only with peers, TLS or [quota metrics](../monitoring.md#overload-and-quotas):"
     yield table(("Metric", "Meaning"), ((f"`{name}`", escape(meaning)) for name, meaning in sorted(others.items()) if meaning))
-    yield "These have no help text, or appear only with their first sample:"
+    yield (
+        "These have no help text, or appear only with their first sample. `baton_version` has the release in its label,\n"
+        "[Monitoring](../monitoring.md) explains Baton's other metrics, and the rest have the same meaning as in etcd:"
+    )
     yield "\n".join(f"- `{name}`" for name, meaning in sorted(others.items()) if not meaning)
 
 
