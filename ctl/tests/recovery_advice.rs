@@ -143,9 +143,10 @@ async fn a_member_that_lost_acknowledged_data_is_replaced() {
             _ => {
                 copy(&data, &old);
                 start(&mut cluster, 2, &[]).await;
-                // Once the last put returns, the leader knows that this member has persisted the first.
+                // The leader sends at most 64 unacknowledged appends. After more puts than that,
+                // it knows that this member has persisted the first.
                 let client = cluster.members[2].client();
-                for n in 0..30 {
+                for n in 0..100 {
                     client.put("n", n.to_string()).await.expect("a put");
                 }
                 cluster.members[2].kill();

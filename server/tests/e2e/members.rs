@@ -444,6 +444,10 @@ async fn a_single_member_stays_available_while_a_second_is_added() {
 #[tokio::test]
 async fn force_new_cluster_recovers_from_a_single_survivor() {
     let mut cluster = start(3).await;
+    // A member can acknowledge a write that only the other two have in their WALs. With one
+    // follower down, the quorum includes the survivor.
+    let leader = cluster.leader().await.expect("a leader");
+    cluster.members[if leader == 1 { 2 } else { 1 }].kill();
     cluster.members[0].client().put("k", "v").await.unwrap();
     for member in &mut cluster.members {
         member.kill();

@@ -222,13 +222,14 @@ async fn a_rolled_back_member_rejoins_under_a_new_id() {
     until_all_serve(&mut cluster).await;
     let client = cluster.members[2].client();
     let id = id_of(&client).await;
-    for _ in 0..30 {
+    // More than the leader sends without an acknowledgement, so that it can detect the rollback.
+    for _ in 0..100 {
         client.put("k", "v").await.unwrap();
     }
     wipe(&mut cluster, 2);
     std::fs::rename(old, &data).unwrap();
     start(&mut cluster, 2, 3, &timing);
-    assert_one_cluster(&mut cluster, 31).await;
+    assert_one_cluster(&mut cluster, 101).await;
     assert_ne!(id_of(&cluster.members[2].client()).await, id);
     assert!(data.join("removed-member/member/stale").exists());
 }
