@@ -31,6 +31,10 @@ const ATTACH_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for an affected system call.
 const EFFECT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long to wait for the call that fails. A member writes little while an overlapping fault
+/// cuts it off, and until it has installed a snapshot.
+const FAILURE_TIMEOUT: Duration = Duration::from_secs(20);
+
 pub(super) async fn slow(injection: &mut Injection, target: Target, ms: u64) -> FaultResult {
     need("strace")?;
     let nodes = injection.take(target).await?;
@@ -145,7 +149,7 @@ pub(super) async fn fail(
     injection.installing();
     let excuses: Vec<_> = nodes.iter().map(Node::excuse).collect();
     let tracers = trace(injection, &nodes, calls, &format!("error=EIO:when={when}")).await?;
-    let call_timeout = EFFECT_TIMEOUT.max(injection.hold);
+    let call_timeout = FAILURE_TIMEOUT.max(injection.hold);
     let seen = await_effect(&tracers, "INJECTED", call_timeout).await;
     injection.proved_if(seen > 0, format!("{seen} calls failed with an I/O error"));
     injection.hold().await;
