@@ -37,8 +37,8 @@ pub struct Options {
     /// The server executable. Default: batond next to this executable.
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Number of rounds. Each round measures both clusters.
-    #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..))]
+    /// Number of rounds. Each measures both clusters, and its ratio varies by tens of percent.
+    #[arg(long, default_value_t = 9, value_parser = value_parser!(u32).range(1..))]
     rounds: u32,
     /// Duration of a sample, in seconds.
     #[arg(long, default_value_t = 2, value_parser = value_parser!(u64).range(1..))]
