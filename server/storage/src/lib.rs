@@ -22,6 +22,7 @@ mod identity;
 pub mod inheritance;
 mod inspect;
 pub mod load;
+mod log_alignment;
 #[cfg(feature = "sim")]
 mod mem_store;
 mod meta;
@@ -44,6 +45,7 @@ pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
 pub use identity::Identity;
 pub use inspect::inspect;
+pub use log_alignment::align_log;
 #[cfg(feature = "sim")]
 pub use mem_store::MemStore;
 pub use meta::{APPLIED_KEY, MEMBERSHIP_KEY, STATE_HASH_KEY, read_position};

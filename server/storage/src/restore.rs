@@ -171,6 +171,7 @@ pub fn command(op: Op, time: u64) -> Payload {
 }
 
 /// Appends entries in the term of the last one, bypassing Raft, and waits until they are durable.
+/// The log must be [aligned](crate::align_log) with the state store.
 pub async fn append(log: &Log, payloads: Vec<Payload>) -> io::Result<()> {
     let last = log.state().last;
     let (term, first) = last.map_or((0, 0), |last| (last.term, last.index + 1));

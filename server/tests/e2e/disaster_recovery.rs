@@ -1,9 +1,16 @@
-//! The keys that the recovery safeguards change. `ctl/tests/disaster_recovery.rs` tests the full procedures.
+//! The data of a forced cluster. `ctl/tests/disaster_recovery.rs` tests the full procedures.
+
+use std::fs;
+use std::process::Command;
 
 use baton_proto::etcdserverpb::LeaseGrantRequest;
+use baton_state_machine::{RowChange, Table};
+use baton_test_cluster::process::Cluster;
+use batond_storage::{DataDir, StateStore};
 
 use crate::baton;
-use crate::support::{requests, start_cluster};
+use crate::support::http::http1;
+use crate::support::{requests, stable_leader, start_cluster, start_member, start_single, until};
 
 #[tokio::test]
 async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
@@ -58,4 +65,86 @@ async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
         let found = found.into_inner().kvs.pop().map(|pair| pair.value);
         assert_eq!(found.as_deref(), expected.map(str::as_bytes), "{key}");
     }
+}
+
+#[tokio::test]
+async fn a_survivor_whose_state_is_ahead_of_its_wal_is_forced_with_its_writes_and_safeguards() {
+    let mut cluster = start_cluster(&stable_leader(), 3).await;
+    let leader = cluster.leader().await.expect("a leader");
+    let survivor = (leader + 1) % 3;
+    let member = &cluster.members[survivor];
+    let hang_wal = "/debug/chaos/points?arm=log.before_write=stall:600000";
+    assert_eq!(http1(member, "PUT", hang_wal).await.status, 200);
+    let client = member.client();
+    let revision = client.put("k", "v").await.expect("a write");
+    let applied = client.status().await.expect("a status").raft_applied_index;
+    until("the state store has the write", async || {
+        let found = batond_storage::inspect(&member.data_directory(), false);
+        assert!(found["log"]["last"]["index"].as_u64() < Some(applied));
+        found["state"]["applied"]["index"].as_u64() >= Some(applied)
+    })
+    .await;
+    cluster.members.iter_mut().for_each(|member| member.kill());
+
+    let force = [
+        "--force-new-cluster",
+        "--force-new-cluster-bump-amount=1000",
+    ];
+    let started = cluster.members[survivor].start_with(&force.map(str::to_owned));
+    started.expect("the member starts");
+    cluster.ready().await.expect("the member serves");
+    let client = cluster.members[survivor].client();
+    let found = client.kv().range(requests::get("k")).await.expect("a read");
+    let found = found.into_inner();
+    assert_eq!(found.count, 1);
+    assert!(found.header.expect("a header").revision >= revision + 1000);
+}
+
+/// Forces the first member, and returns its revision.
+async fn forced_revision(cluster: &mut Cluster) -> i64 {
+    let started = cluster.members[0].start_with(&["--force-new-cluster".to_owned()]);
+    started.expect("the member starts");
+    cluster.ready().await.expect("the member serves");
+    let revision = cluster.members[0].client().revision().await;
+    revision.expect("a read")
+}
+
+#[tokio::test]
+async fn a_survivor_that_has_only_its_state_store_is_forced_with_its_writes() {
+    let mut cluster = start_cluster(&baton(), 2).await;
+    let revision = cluster.members[0].client().put("k", "v").await.unwrap();
+    cluster.members[0].terminate().await.expect("a clean stop");
+    cluster.members[1].kill();
+    let data = cluster.members[0].data_directory();
+    fs::remove_dir_all(data.join("member/log")).unwrap();
+    fs::remove_file(data.join("member/meta.json")).unwrap();
+    assert_eq!(forced_revision(&mut cluster).await, revision);
+}
+
+#[tokio::test]
+async fn a_survivor_whose_state_is_ahead_but_unreadable_is_forced_with_its_wal() {
+    let mut cluster = start_single().await;
+    let data = cluster.members[0].data_directory();
+    let (wal, old) = (data.join("member/log"), cluster.directory().join("old"));
+    let revision = cluster.members[0].client().put("k", "v").await.unwrap();
+    cluster.members[0].terminate().await.expect("a clean stop");
+    let copied = Command::new("cp").arg("-a").args([&wal, &old]).status();
+    assert!(copied.unwrap().success());
+    start_member(&mut cluster, 0).await;
+    cluster.members[0].client().put("k", "w").await.unwrap();
+    cluster.members[0].terminate().await.expect("a clean stop");
+    fs::remove_dir_all(&wal).unwrap();
+    fs::rename(old, wal).unwrap();
+    let garbage = RowChange {
+        table: Table::Rev,
+        key: "garbage".into(),
+        value: Some("garbage".into()),
+    };
+    {
+        let directory = DataDir::open(data).expect("its data");
+        let store = directory.open_state().expect("its state");
+        store.write(vec![garbage]).expect("a write");
+        store.sync().expect("a sync");
+    }
+    assert_eq!(forced_revision(&mut cluster).await, revision);
 }

@@ -1,5 +1,6 @@
 //! Tests of the storage layer across restarts, crashes and disk corruption.
 
+mod alignment;
 mod contract;
 mod crash;
 mod damage;

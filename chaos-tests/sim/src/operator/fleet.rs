@@ -222,6 +222,10 @@ impl Fleet {
             .change_members(Kind::Resize(size as u32));
     }
 
+    pub fn hang_wal(&self, host: Member) {
+        self.operate(host, "hang the WAL").hang_wal();
+    }
+
     pub async fn force(&self, host: Member) {
         self.force_with(host, &FORCE_FLAGS).await;
     }

@@ -161,6 +161,12 @@ impl Operator {
             .filter(|_| self.rng.random_bool(BIAS))
             .unwrap_or(victim);
         self.pause(0..500).await?;
+        let last_served = self.clients.served_at(host);
+        if self.rng.random() {
+            // The survivor applies what the others commit, so its state gets ahead of its WAL.
+            self.fleet.hang_wal(host);
+            self.pause(0..2000).await?;
+        }
         for member in self.members_except(&[]) {
             self.fleet.stop(member, PowerCut).await;
         }
@@ -179,7 +185,7 @@ impl Operator {
         }
         let copied = if self.rng.random() {
             self.fleet.force(host).await;
-            self.clients.served_at(host)
+            last_served
         } else {
             // etcd's runbook restores every member.
             let more = if self.rng.random_bool(0.25) && self.fleet.autopilot {

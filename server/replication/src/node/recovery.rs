@@ -9,9 +9,8 @@ use baton_proto::peer::{FetchSnapshot, Frame, Purpose, frame};
 use baton_state_machine::{Loading, State, Table, ValueCacheLimits};
 use batond_storage::load::invalid;
 use batond_storage::salvage::Salvage;
-use batond_storage::wal::{Log, LogId};
-use batond_storage::{LOST_STATE_HELP, StateStore};
-use tokio::sync::oneshot;
+use batond_storage::wal::Log;
+use batond_storage::{LOST_STATE_HELP, StateStore, align_log};
 
 use super::NodeOptions;
 use super::lineage::is_state_foreign;
@@ -98,17 +97,25 @@ async fn open(
         Some(loaded) => (loaded?, has_keys),
         None => (load(&**store, options.values).await?, true),
     };
-    if let Some(applied) = applied
-        && !is_state_foreign(&state, log)?
-    {
-        discard_conflicting_tail(log, applied).await?;
-    }
+    align_log_with(&state, &**store, log).await?;
     Ok(Recovered {
         state,
         has_keys,
         applied,
         membership,
     })
+}
+
+/// [Aligns](align_log) the log with `state`, which was loaded from `store`, unless the two belong
+/// to different incarnations.
+///
+/// # Errors
+/// If the WAL or the state store fails.
+pub async fn align_log_with(state: &State, store: &dyn StateStore, log: &Log) -> io::Result<()> {
+    match is_state_foreign(state, log)? {
+        true => Ok(()),
+        false => align_log(store, log).await,
+    }
 }
 
 /// Replaces a diverged state with that of another member. The diverged state may hold the only copy of an acknowledged write,
@@ -202,31 +209,6 @@ async fn fetch_recent(
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-}
-
-/// Discards the log if it conflicts with a state fetched from a peer. The log may have uncommitted entries at indexes where
-/// the state has different ones, which Raft would treat as corruption. The discarded entries include some that this member
-/// acknowledged, so the new state must already be durable.
-async fn discard_conflicting_tail(log: &Log, applied: log::LogId) -> io::Result<()> {
-    let applied = LogId {
-        term: applied.term,
-        index: applied.index,
-    };
-    let state = log.state();
-    let conflicts = |last: LogId| last < applied && last.index >= applied.index;
-    if !state.last.is_some_and(conflicts) {
-        return Ok(());
-    }
-    let (tx, voided) = oneshot::channel();
-    log.truncate_after(
-        state.purged,
-        Box::new(move |result| {
-            let _ = tx.send(result);
-        }),
-    );
-    voided
-        .await
-        .unwrap_or_else(|_| Err(io::Error::other("the Raft log was closed")))
 }
 
 async fn fetch(

@@ -15,7 +15,7 @@ use batond_storage::wal::{Log, Payload};
 use batond_storage::{DataDir, StateStore, inheritance, read_position};
 use prost::Message;
 
-use super::{disk, inquiry};
+use super::{disk, floor, inquiry};
 
 /// The member that is starting.
 #[derive(Clone, Copy)]
@@ -102,7 +102,7 @@ pub(super) async fn apply_once(
         let peer_urls = registered
             .cloned()
             .unwrap_or_else(|| config.advertised_peer_urls());
-        append(log, entries(id, peer_urls, safeguards)).await?;
+        make_sole_voter(log, id, peer_urls, safeguards).await?;
         removed.clear()?;
         Marker::stale(&config.data_dir).clear()?;
         report(safeguards);
@@ -125,9 +125,20 @@ pub(super) async fn detach_sole_copy(
     let is_outdated = member.members.get(&member.id).is_some_and(|it| *it != urls);
     if is_outdated && config.are_peer_urls_given && log.state().last.is_some() {
         inheritance::save_from_log(&config.data_dir, store, log)?;
-        append(log, entries(member.id, urls, Safeguards::default())).await?;
+        make_sole_voter(log, member.id, urls, Safeguards::default()).await?;
     }
     Ok(())
+}
+
+async fn make_sole_voter(
+    log: &Log,
+    member: u64,
+    peer_urls: Vec<String>,
+    safeguards: Safeguards,
+) -> io::Result<()> {
+    // The member campaigns in the term after its vote's, which an aligned log may have passed.
+    floor::adopt_term(log, member, inquiry::position(log.state().last)).await?;
+    append(log, entries(member, peer_urls, safeguards)).await
 }
 
 /// Returns entries that no quorum agreed to. As the only voter, the member commits them, along with its whole log.

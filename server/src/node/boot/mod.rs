@@ -382,11 +382,23 @@ pub(super) async fn start_on(
     }
     let can_rebuild = members.len() > 1 || log.state().purged.is_none();
     let state = state.unwrap_or_else(|| Ok((host.open_state(data_dir.path())?, None)));
-    let (store, loaded) = quarantine_if_damaged(state, &*host, &data_dir, can_rebuild)?;
+    let (store, mut loaded) = quarantine_if_damaged(state, &*host, &data_dir, can_rebuild)?;
     if found.is_none() && log.state().purged.is_some() {
         let (applied, _) = batond_storage::read_position(|key| store.get(Table::Meta, key))
             .map_err(BootError::Start)?;
         applied.ok_or(BootError::LogWithoutState)?;
+    }
+    let forces = force_new_cluster::is_pending(config, &data_dir).map_err(BootError::Start)?;
+    let is_sole_copy = members.len() <= 1 && disk::classify(config, &*host, &[]) == Disk::Relocated;
+    if forces || is_sole_copy {
+        // Both append to the log before Raft starts. An unreadable state is rebuilt from that log.
+        if loaded.is_none() {
+            loaded = Some(recovery::load(&*store, config.values).await);
+        }
+        if let Some(Ok(state)) = &loaded {
+            let aligned = recovery::align_log_with(state, &*store, &log).await;
+            aligned.map_err(BootError::Start)?;
+        }
     }
     let starting = force_new_cluster::StartingMember {
         id: identity.member_id,
@@ -405,7 +417,7 @@ pub(super) async fn start_on(
     } else if Marker::stale(&config.data_dir).exists() {
         // The log is empty, so there was nothing to force.
         return Err(inquiry::refusal(config, Reason::Stale));
-    } else if members.len() <= 1 && disk::classify(config, &*host, &[]) == Disk::Relocated {
+    } else if is_sole_copy {
         force_new_cluster::detach_sole_copy(config, &mut data_dir, &*store, &log, starting)
             .await
             .map_err(BootError::Start)?;

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_proto::peer::Hello;
@@ -42,6 +43,7 @@ pub struct SimHost {
     flags: Arc<Mutex<Vec<String>>>,
     /// The running member and its runtime.
     running: Arc<Mutex<Option<(Core, Handle)>>>,
+    wal_hangs: Arc<AtomicBool>,
 }
 
 impl SimHost {
@@ -54,6 +56,7 @@ impl SimHost {
             log: ServerLog::new(),
             flags: Arc::default(),
             running: Arc::default(),
+            wal_hangs: Arc::default(),
         }
     }
 
@@ -110,6 +113,12 @@ impl SimHost {
     /// Forgets the member, whose process has ended.
     pub fn reap(&self) {
         self.running.lock().take();
+        self.wal_hangs.store(false, Ordering::Relaxed);
+    }
+
+    /// Blocks the WAL's next sync until the process ends. The state store keeps working.
+    pub fn hang_wal(&self) {
+        self.wal_hangs.store(true, Ordering::Relaxed);
     }
 
     /// Runs `batond` until it exits, after which the caller must drop the runtime. Calls `serve` once the member is ready.
@@ -267,9 +276,11 @@ impl Host for SimHost {
 
     fn open_log(&self, dir: &DataDir, mut options: LogOptions) -> Result<Log, OpenError> {
         options.segment_bytes = SEGMENT_BYTES;
-        let net = self.net.clone();
-        let sync =
-            Box::new(move || tokio::time::sleep(Duration::from_micros(net.draw(SYNC_US))).boxed());
+        let (net, hangs) = (self.net.clone(), Arc::clone(&self.wal_hangs));
+        let sync = Box::new(move || match hangs.load(Ordering::Relaxed) {
+            true => std::future::pending().boxed(),
+            false => tokio::time::sleep(Duration::from_micros(net.draw(SYNC_US))).boxed(),
+        });
         Log::open(dir.log_disk(), options, Driver::Task { sync })
     }
 
