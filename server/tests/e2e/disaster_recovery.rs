@@ -77,11 +77,11 @@ async fn a_survivor_whose_state_is_ahead_of_its_wal_is_forced_with_its_writes_an
     assert_eq!(http1(member, "PUT", hang_wal).await.status, 200);
     let client = member.client();
     let revision = client.put("k", "v").await.expect("a write");
-    let applied = client.status().await.expect("a status").raft_applied_index;
-    until("the state store has the write", async || {
+    until("only the state store has the write", async || {
         let found = batond_storage::inspect(&member.data_directory(), false);
-        assert!(found["log"]["last"]["index"].as_u64() < Some(applied));
-        found["state"]["applied"]["index"].as_u64() >= Some(applied)
+        let (log, state) = (&found["log"], &found["state"]);
+        state["newest_revision_row"] == revision
+            && log["last"]["index"].as_u64() < state["applied"]["index"].as_u64()
     })
     .await;
     cluster.members.iter_mut().for_each(|member| member.kill());
