@@ -1,7 +1,6 @@
 //! The data of a forced cluster. `ctl/tests/disaster_recovery.rs` tests the full procedures.
 
 use std::fs;
-use std::process::Command;
 
 use baton_proto::etcdserverpb::LeaseGrantRequest;
 use baton_state_machine::{RowChange, Table};
@@ -10,7 +9,9 @@ use batond_storage::{DataDir, StateStore};
 
 use crate::baton;
 use crate::support::http::http1;
-use crate::support::{requests, stable_leader, start_cluster, start_member, start_single, until};
+use crate::support::{
+    copy, requests, stable_leader, start_cluster, start_member, start_single, until,
+};
 
 #[tokio::test]
 async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
@@ -128,8 +129,7 @@ async fn a_survivor_whose_state_is_ahead_but_unreadable_is_forced_with_its_wal()
     let (wal, old) = (data.join("member/log"), cluster.directory().join("old"));
     let revision = cluster.members[0].client().put("k", "v").await.unwrap();
     cluster.members[0].terminate().await.expect("a clean stop");
-    let copied = Command::new("cp").arg("-a").args([&wal, &old]).status();
-    assert!(copied.unwrap().success());
+    copy(&wal, &old);
     start_member(&mut cluster, 0).await;
     cluster.members[0].client().put("k", "w").await.unwrap();
     cluster.members[0].terminate().await.expect("a clean stop");

@@ -5,6 +5,7 @@ pub mod http;
 pub mod requests;
 
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -67,6 +68,12 @@ pub async fn start_cluster(program: &Program, members: usize) -> Cluster {
 pub async fn start_member(cluster: &mut Cluster, at: usize) {
     cluster.members[at].start().expect("start");
     cluster.ready().await.expect("wait until ready");
+}
+
+/// Copies a directory, as an operator would.
+pub fn copy(from: &Path, to: &Path) {
+    let copied = Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.unwrap().success());
 }
 
 /// Runs a server that must fail to start, and returns its output.

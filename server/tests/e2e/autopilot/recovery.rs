@@ -5,17 +5,9 @@ use std::path::{Path, PathBuf};
 use baton_snapshot::{Database, Restored};
 
 use super::*;
-use crate::support::start_member;
+use crate::support::{copy, start_member};
 
 const FORCE: &str = "--force-new-cluster";
-
-fn copy(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp")
-        .arg("-a")
-        .args([from, to])
-        .status();
-    assert!(copied.unwrap().success());
-}
 
 async fn save(cluster: &Cluster) -> PathBuf {
     let mut client = cluster.members[0].client().maintenance();
