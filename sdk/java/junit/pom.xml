@@ -8,7 +8,7 @@
     <version>0.1.5</version>
   </parent>
   <artifactId>baton-junit</artifactId>
-  <description>JUnit 5 extension that starts a Baton server</description>
+  <description>JUnit 6 extension that starts a Baton server</description>
 
   <properties>
     <module.name>baton.junit</module.name>

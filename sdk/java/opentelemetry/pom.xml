@@ -12,7 +12,7 @@
 
   <properties>
     <module.name>baton.opentelemetry</module.name>
-    <opentelemetry.version>1.51.0</opentelemetry.version>
+    <opentelemetry.version>1.69.1</opentelemetry.version>
   </properties>
 
   <dependencies>

@@ -12,8 +12,7 @@
 
   <properties>
     <module.name>baton.boot</module.name>
-    <spring-boot.version>3.5.6</spring-boot.version>
-    <spring-boot-health.version>4.0.10</spring-boot-health.version>
+    <spring-boot.version>4.2.1</spring-boot.version>
   </properties>
 
   <dependencies>
@@ -29,28 +28,22 @@
     </dependency>
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-actuator-autoconfigure</artifactId>
+      <artifactId>spring-boot-health</artifactId>
       <version>${spring-boot.version}</version>
       <optional>true</optional>
     </dependency>
-    <!-- Spring Boot 4 has its health indicators here. The module is only compiled against. -->
+    <!-- Only for the constant of the web server's shutdown phase, which the compiler inlines. -->
     <dependency>
       <groupId>org.springframework.boot</groupId>
-      <artifactId>spring-boot-health</artifactId>
-      <version>${spring-boot-health.version}</version>
+      <artifactId>spring-boot-web-server</artifactId>
+      <version>${spring-boot.version}</version>
       <scope>provided</scope>
-      <exclusions>
-        <exclusion>
-          <groupId>*</groupId>
-          <artifactId>*</artifactId>
-        </exclusion>
-      </exclusions>
     </dependency>
     <!-- The compiler reads the annotations of Actuator's classes. -->
     <dependency>
       <groupId>com.fasterxml.jackson.core</groupId>
       <artifactId>jackson-annotations</artifactId>
-      <version>2.19.2</version>
+      <version>2.23</version>
       <scope>provided</scope>
     </dependency>
     <dependency>
@@ -97,12 +90,6 @@
             <!-- The processor does not claim its annotations. -->
             <arg>-Xlint:-processing</arg>
           </compilerArgs>
-        </configuration>
-      </plugin>
-      <plugin>
-        <artifactId>maven-surefire-plugin</artifactId>
-        <configuration>
-          <classpathDependencyExcludes>org.springframework.boot:spring-boot-health</classpathDependencyExcludes>
         </configuration>
       </plugin>
     </plugins>

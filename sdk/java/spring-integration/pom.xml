@@ -23,7 +23,7 @@
     <dependency>
       <groupId>org.springframework.integration</groupId>
       <artifactId>spring-integration-core</artifactId>
-      <version>6.5.2</version>
+      <version>7.2.1</version>
     </dependency>
     <dependency>
       <groupId>baton</groupId>

@@ -185,7 +185,7 @@ final class Call {
         }
     }
 
-    /** Parks the calling thread, at most until {@link #isOver}. Unlike a monitor, this pins no virtual thread. */
+    /** Parks the calling thread, at most until {@link #isOver}. */
     void park() {
         parked = Thread.currentThread();
         if (!isPreempted()) {

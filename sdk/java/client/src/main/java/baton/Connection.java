@@ -25,8 +25,8 @@ import javax.net.ssl.SSLSocket;
 /**
  * An HTTP/1.1 connection.
  *
- * <p>Java 17's HttpClient cannot be closed, and its request timeout does not cover the response body. This class uses
- * a blocking channel instead, so {@link #close} or an interrupt ends any operation at once.
+ * <p>The JDK's HttpClient cannot choose among the addresses of a name, and its request timeout does not cover the
+ * response body. This class uses a blocking channel, so {@link #close} or an interrupt ends any operation at once.
  */
 final class Connection {
     private static final int MAX_HEADER_BYTES = 64 << 10;

@@ -2,7 +2,6 @@ package baton;
 
 import java.time.Duration;
 import java.util.List;
-import java.util.concurrent.locks.ReentrantLock;
 
 /**
  * A key with a lease of its own, which nothing renews. Its methods never affect a key that another client has created
@@ -12,8 +11,8 @@ public final class ExpiringKey {
     private final Context context;
     private final String key;
     private final byte[] value;
-    /** Serializes the changes. It is held during calls, where a monitor would pin a virtual thread. */
-    private final ReentrantLock lock = new ReentrantLock();
+    /** Serializes the changes. It is held during calls. */
+    private final Object lock = new Object();
 
     private long lease;
     private long createRevision;
@@ -26,15 +25,12 @@ public final class ExpiringKey {
 
     /** Makes the key expire {@code ttl} from now, which may be earlier than before. Returns false if it is gone. */
     public boolean expireIn(Duration ttl) {
-        lock.lock();
-        try {
+        synchronized (lock) {
             long revision = put(ttl, List.of(isOurs()));
             if (createRevision == 0) {
                 createRevision = revision;
             }
             return revision != 0;
-        } finally {
-            lock.unlock();
         }
     }
 
@@ -86,8 +82,7 @@ public final class ExpiringKey {
 
     /** Deletes the key. Returns false if it was already gone. */
     public boolean delete() {
-        lock.lock();
-        try {
+        synchronized (lock) {
             Call call = context.transport
                     .newCall("/v3/kv/txn", new Writes().delete(key).onlyIf(isOurs()))
                     .write();
@@ -96,8 +91,6 @@ public final class ExpiringKey {
             Json response = context.transport.run(call);
             revoke(lease);
             return response.flag("succeeded");
-        } finally {
-            lock.unlock();
         }
     }
 

@@ -374,7 +374,7 @@ public final class JobQueue {
         return Stream.iterate(
                         deadAfter(""),
                         page -> !page.isEmpty(),
-                        page -> deadAfter(page.get(page.size() - 1).id()))
+                        page -> deadAfter(page.getLast().id()))
                 .flatMap(List::stream);
     }
 

@@ -62,7 +62,7 @@ public final class Keys {
             } else if (!request.has("revision")) {
                 request.with("revision", page.object("header").number("revision"));
             }
-            byte[] last = entries.get(entries.size() - 1).bytes("key");
+            byte[] last = entries.getLast().bytes("key");
             request.with("key", Arrays.copyOf(last, last.length + 1));
         }
     }

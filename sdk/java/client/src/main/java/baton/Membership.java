@@ -2,7 +2,6 @@ package baton;
 
 import java.lang.System.Logger.Level;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.locks.ReentrantLock;
 
 /**
  * A presence in a group or a service. After a lost session, it is restored by itself. It ends if another client
@@ -10,8 +9,8 @@ import java.util.concurrent.locks.ReentrantLock;
  */
 public sealed class Membership implements AutoCloseable permits Registration {
     final Context context;
-    /** Serializes the changes. It is held during calls, where a monitor would pin a virtual thread. */
-    final ReentrantLock lock = new ReentrantLock();
+    /** Serializes the changes. It is held during calls. */
+    final Object lock = new Object();
 
     private final String description;
     private final CompletableFuture<LostException> lost = new CompletableFuture<>();
@@ -29,8 +28,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
 
     /** Acquires under a new ID and then releases the old one, so that other clients see no gap. */
     final Hold publish(Json updated) {
-        lock.lock();
-        try {
+        synchronized (lock) {
             Hold previous = hold;
             if (wasReplaced()) {
                 throw previous.knownLoss().about(previous);
@@ -52,8 +50,6 @@ public sealed class Membership implements AutoCloseable permits Registration {
                 previous.release(Transport.ALLOWANCE);
             }
             return next;
-        } finally {
-            lock.unlock();
         }
     }
 
@@ -76,8 +72,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
     }
 
     private void recover(Hold ended) {
-        lock.lock();
-        try {
+        synchronized (lock) {
             if (closed || hold != ended) {
                 return;
             }
@@ -94,8 +89,6 @@ public sealed class Membership implements AutoCloseable permits Registration {
                 }
             }
             closed = true;
-        } finally {
-            lock.unlock();
         }
         context.threads.complete(lost, ended.knownLoss().about(ended));
     }
@@ -108,12 +101,9 @@ public sealed class Membership implements AutoCloseable permits Registration {
     /** Leaves the group or the service. */
     @Override
     public final void close() {
-        lock.lock();
-        try {
+        synchronized (lock) {
             closed = true;
             hold.release(context.settings.timeout);
-        } finally {
-            lock.unlock();
         }
     }
 }

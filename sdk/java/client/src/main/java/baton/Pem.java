@@ -18,7 +18,7 @@ import java.util.HexFormat;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
-/** Reads certificates and private keys from PEM files. */
+/** Reads certificates and private keys from PEM files. The JDK's PEMDecoder is a preview API in Java 25. */
 final class Pem {
     private static final Pattern KEY = Pattern.compile("-----BEGIN (RSA |EC |)PRIVATE KEY-----([\\w+/=\\s]+)-----END");
     private static final byte[] VERSION = {2, 1, 0};
@@ -51,12 +51,11 @@ final class Pem {
         }
         try {
             byte[] key = Base64.getMimeDecoder().decode(block.group(2));
-            byte[] pkcs8 =
-                    switch (block.group(1)) {
-                        case "RSA " -> der(SEQUENCE, VERSION, der(SEQUENCE, RSA), der(OCTET_STRING, key));
-                        case "EC " -> der(SEQUENCE, VERSION, der(SEQUENCE, EC, curve(key)), der(OCTET_STRING, key));
-                        default -> key;
-                    };
+            byte[] pkcs8 = switch (block.group(1)) {
+                case "RSA " -> der(SEQUENCE, VERSION, der(SEQUENCE, RSA), der(OCTET_STRING, key));
+                case "EC " -> der(SEQUENCE, VERSION, der(SEQUENCE, EC, curve(key)), der(OCTET_STRING, key));
+                default -> key;
+            };
             return KeyFactory.getInstance(algorithm).generatePrivate(new PKCS8EncodedKeySpec(pkcs8));
         } catch (IllegalArgumentException | BufferUnderflowException e) {
             throw new InvalidKeySpecException("the key is damaged", e);

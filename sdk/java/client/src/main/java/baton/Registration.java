@@ -19,22 +19,16 @@ public final class Registration extends Membership {
      * @throws LostException if another client has replaced or removed the registration
      */
     public void update(Instance updated) {
-        lock.lock();
-        try {
+        synchronized (lock) {
             publishInstance(updated);
             instance = updated;
-        } finally {
-            lock.unlock();
         }
     }
 
     /** Sets the status to {@link Instance.Status#DRAINING}. */
     public void drain() {
-        lock.lock();
-        try {
+        synchronized (lock) {
             update(instance.withStatus(Instance.Status.DRAINING));
-        } finally {
-            lock.unlock();
         }
     }
 

@@ -9,12 +9,10 @@ import java.util.concurrent.ConcurrentHashMap;
 /** The warning for a misspelled variable. A port of {@code cli-common/src/variables.rs}. */
 final class Variables {
     private static final String PREFIX = "BATON_";
-    private static final List<String> NAMES = List.of(
-            """
+    private static final List<String> NAMES = List.of("""
             AUTH_JWT_TOKEN CACERT CERT CLOSE_TIMEOUT COMMAND_TIMEOUT DIAL_TIMEOUT ENDPOINTS ENDPOINT_ORDER
             INSECURE_SKIP_TLS_VERIFY INSECURE_TRANSPORT KEY LABEL PASSWORD SESSION_GRACE STOP_MARGIN TTL USER
-            """
-                    .split("\\s+"));
+            """.split("\\s+"));
     private static final Set<String> REPORTED = ConcurrentHashMap.newKeySet();
 
     private Variables() {}

@@ -6,8 +6,9 @@ import java.util.concurrent.locks.LockSupport;
 import java.util.function.BooleanSupplier;
 
 /**
- * The threads that wait for a change of some state. It replaces {@link Object#wait} wherever an application's thread
- * can wait: before JDK 24, that pins a virtual thread to its carrier, and 256 such threads stop all others.
+ * The threads that wait for a change of some state. Unlike {@link Object#wait}, it evaluates a condition without a
+ * monitor. Conditions take the monitors of holds and sessions, whose owners call {@link #wake}, so one more monitor
+ * could deadlock.
  */
 final class Waiters {
     private final Queue<Thread> parked = new ConcurrentLinkedQueue<>();

@@ -256,8 +256,9 @@ class AttemptTest {
     void aPushOptionFailsOnAnOlderCluster() throws Exception {
         try (MockServer server = new MockServer(request -> OK);
                 Client client = clientOf(server).build()) {
-            assertThrows(UnsupportedException.class, () -> client.queue("q")
-                    .push(NewJob.of("x").attempts(2)));
+            assertThrows(
+                    UnsupportedException.class,
+                    () -> client.queue("q").push(NewJob.of("x").attempts(2)));
         }
     }
 

@@ -96,9 +96,11 @@ class OutageTest {
     @Test
     void interruptedWorkDoesNotWaitForTheClientsTimeout() {
         cluster.respond("session/release", SILENCE);
-        assertThrows(InterruptedException.class, () -> client.lock("a").run(hold -> {
-            throw new InterruptedException();
-        }));
+        assertThrows(
+                InterruptedException.class,
+                () -> client.lock("a").run(hold -> {
+                    throw new InterruptedException();
+                }));
     }
 
     @Test

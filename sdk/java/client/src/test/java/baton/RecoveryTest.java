@@ -195,9 +195,11 @@ class RecoveryTest {
         client.lock("a").acquire();
         cluster.respond("session/renew", late(MockCluster.session(9000, "1")));
         cluster.awaitRequests("session/renew", 3);
-        cluster.respond("session/acquire", request -> new CompletableFuture<String>()
-                .completeOnTimeout(HELD, 1700, TimeUnit.MILLISECONDS)
-                .join());
+        cluster.respond(
+                "session/acquire",
+                request -> new CompletableFuture<String>()
+                        .completeOnTimeout(HELD, 1700, TimeUnit.MILLISECONDS)
+                        .join());
         client.lock("b").acquire();
         assertEquals(List.of(1L, 2L), cluster.ids("acquire"));
     }

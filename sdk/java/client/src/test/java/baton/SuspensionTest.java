@@ -123,10 +123,12 @@ class SuspensionTest {
 
     @Test
     void workThatDoesNotResumeEndsAsAfterALoss() throws Exception {
-        assertLost(Code.SUSPENDED, () -> client.lock("a").run(hold -> {
-            suspend();
-            new CountDownLatch(1).await();
-        }));
+        assertLost(
+                Code.SUSPENDED,
+                () -> client.lock("a").run(hold -> {
+                    suspend();
+                    new CountDownLatch(1).await();
+                }));
         cluster.awaitRequests("session/release", 1);
     }
 

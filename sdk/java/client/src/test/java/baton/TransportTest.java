@@ -91,8 +91,9 @@ class TransportTest {
         try (MockServer first = new MockServer(request -> error("UNAVAILABLE"));
                 MockServer second = new MockServer(request -> error("UNAVAILABLE"));
                 Client client = clientOf(first, second).timeout(SHORT).build()) {
-            String message = assertThrows(UnavailableException.class, () -> client.counter("c")
-                            .get())
+            String message = assertThrows(
+                            UnavailableException.class,
+                            () -> client.counter("c").get())
                     .getMessage();
             assertTrue(message.contains(first.address()) && message.contains(second.address()), message);
         }

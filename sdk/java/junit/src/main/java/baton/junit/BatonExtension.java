@@ -32,7 +32,8 @@ public final class BatonExtension implements ParameterResolver {
             return server;
         }
         Client client = server.clientBuilder().build();
-        context.getStore(NAMESPACE).put(client, new Resource(client, () -> close(client, server)));
+        AutoCloseable closer = () -> close(client, server);
+        context.getStore(NAMESPACE).put(client, closer);
         return client;
     }
 
@@ -50,12 +51,7 @@ public final class BatonExtension implements ParameterResolver {
     }
 
     private static BatonServer startOnce(ExtensionContext scope, Class<?> type, Supplier<BatonServer> start) {
-        Resource stored = scope.getStore(NAMESPACE).getOrComputeIfAbsent(type, key -> own(start.get()), Resource.class);
-        return (BatonServer) stored.value();
-    }
-
-    private static Resource own(BatonServer server) {
-        return new Resource(server, server::close);
+        return scope.getStore(NAMESPACE).computeIfAbsent(type, _ -> start.get(), BatonServer.class);
     }
 
     private static void close(Client client, BatonServer server) {
@@ -64,16 +60,6 @@ public final class BatonExtension implements ParameterResolver {
             if (server instanceof BatonCluster cluster) {
                 cluster.heal();
             }
-        }
-    }
-
-    /** JUnit closes an AutoCloseable in its store since 5.13, and only a CloseableResource before that. */
-    @SuppressWarnings("deprecation")
-    private record Resource(Object value, Runnable closer)
-            implements AutoCloseable, ExtensionContext.Store.CloseableResource {
-        @Override
-        public void close() {
-            closer.run();
         }
     }
 }

@@ -29,17 +29,7 @@ public final class JobTracing implements PushMiddleware, Worker.Middleware {
     private static final TextMapPropagator W3C =
             TextMapPropagator.composite(W3CTraceContextPropagator.getInstance(), W3CBaggagePropagator.getInstance());
 
-    private static final TextMapGetter<Map<String, String>> HEADERS = new TextMapGetter<>() {
-        @Override
-        public Iterable<String> keys(Map<String, String> headers) {
-            return headers.keySet();
-        }
-
-        @Override
-        public String get(Map<String, String> headers, String name) {
-            return headers.get(name);
-        }
-    };
+    private static final TextMapGetter<Map<String, String>> HEADERS = Map::get;
 
     private final Tracer tracer;
 

@@ -17,7 +17,7 @@ import org.springframework.util.StringUtils;
 /** Provides a {@link Client} from the {@code baton.*} properties, and orders its shutdown. */
 @AutoConfiguration
 @EnableConfigurationProperties(BatonProperties.class)
-@Import({Boot3Health.class, Boot4Health.class})
+@Import(HealthConfiguration.class)
 public class BatonAutoConfiguration {
     BatonAutoConfiguration() {}
 

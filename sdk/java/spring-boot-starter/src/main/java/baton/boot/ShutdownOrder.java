@@ -9,24 +9,20 @@ import java.util.concurrent.Executor;
 import java.util.stream.Stream;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.beans.factory.support.DefaultSingletonBeanRegistry;
-import org.springframework.boot.web.context.WebServerGracefulShutdownLifecycle;
-import org.springframework.context.ApplicationListener;
+import org.springframework.boot.web.server.context.WebServerApplicationContext;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.SmartLifecycle;
-import org.springframework.context.event.ContextClosedEvent;
 import org.springframework.scheduling.TaskScheduler;
 
 /**
  * Orders a context's shutdown: candidates and workers stop while the web server drains, then the executors finish, then
  * the client closes, and then the beans that do not depend on any of these are destroyed.
  */
-final class ShutdownOrder implements SmartLifecycle, ApplicationListener<ContextClosedEvent> {
+final class ShutdownOrder implements SmartLifecycle {
     private static final String FIRST_DESTROYED = ShutdownOrder.class.getName() + ".first";
 
     private final ConfigurableApplicationContext context;
     private final ConfigurableListableBeanFactory beans;
-    /** Replaces the context's {@code isClosed}, which Spring Boot 3.3 lacks. */
-    private volatile boolean closing;
 
     ShutdownOrder(ConfigurableApplicationContext context) {
         this.context = context;
@@ -34,21 +30,8 @@ final class ShutdownOrder implements SmartLifecycle, ApplicationListener<Context
     }
 
     @Override
-    public void onApplicationEvent(ContextClosedEvent event) {
-        // A parent also gets the events of its children.
-        if (event.getApplicationContext() == context) {
-            closing = true;
-        }
-    }
-
-    @Override
-    public boolean supportsAsyncExecution() {
-        return false;
-    }
-
-    @Override
     public int getPhase() {
-        return WebServerGracefulShutdownLifecycle.SMART_LIFECYCLE_PHASE;
+        return WebServerApplicationContext.GRACEFUL_SHUTDOWN_PHASE;
     }
 
     /** Always true, because Spring stops only what is running. */
@@ -68,7 +51,7 @@ final class ShutdownOrder implements SmartLifecycle, ApplicationListener<Context
     @Override
     public void stop(Runnable done) {
         // A context that is only stopped can be restarted, but a candidate or worker cannot.
-        if (!closing) {
+        if (!context.isClosed()) {
             done.run();
             return;
         }

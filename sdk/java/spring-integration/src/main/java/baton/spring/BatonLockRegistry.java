@@ -10,8 +10,9 @@ import org.springframework.integration.support.locks.LockRegistry;
 /**
  * Spring Integration's {@link LockRegistry} on Baton's locks. The locks are reentrant and renewed automatically, and
  * behave as {@link baton.DistributedLock#asLock} describes. The registry caches nothing, so it needs no expiry.
+ * A lock lasts as long as the client's session, so it is not one of Spring's {@code DistributedLock}s with a TTL each.
  */
-public final class BatonLockRegistry implements LockRegistry {
+public final class BatonLockRegistry implements LockRegistry<Lock> {
     private final Client client;
     private final String prefix;
 

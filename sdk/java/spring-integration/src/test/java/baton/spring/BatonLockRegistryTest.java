@@ -13,6 +13,7 @@ import java.util.UUID;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeoutException;
+import java.util.concurrent.locks.Lock;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.integration.leader.Context;
@@ -43,13 +44,20 @@ class BatonLockRegistryTest {
 
     @Test
     void executeLockedIsReentrantAndExcludesOtherClients(Client client, Client other) throws Exception {
-        LockRegistry registry = new BatonLockRegistry(client);
-        LockRegistry rival = new BatonLockRegistry(other);
+        LockRegistry<Lock> registry = new BatonLockRegistry(client);
+        LockRegistry<Lock> rival = new BatonLockRegistry(other);
         registry.executeLocked("k", () -> {
             assertEquals(1, registry.executeLocked("k", () -> 1));
             assertThrows(TimeoutException.class, () -> rival.executeLocked("k", Duration.ofMillis(100), () -> 1));
         });
         assertTrue(rival.obtain("k").tryLock());
+    }
+
+    @Test
+    void executeLockedHasTheTypeOfItsCallable(Client client) throws InterruptedException {
+        // On a raw type, the result would be an Object, and the call would throw Throwable.
+        String result = new BatonLockRegistry(client).executeLocked("typed", () -> "done");
+        assertEquals("done", result);
     }
 
     @Test

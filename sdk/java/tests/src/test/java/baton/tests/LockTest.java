@@ -143,9 +143,11 @@ class LockTest {
 
     @Test
     void anExceptionReleasesAndPropagates(Client client) {
-        assertThrows(IOException.class, () -> client.lock("thrown").run(hold -> {
-            throw new IOException();
-        }));
+        assertThrows(
+                IOException.class,
+                () -> client.lock("thrown").run(hold -> {
+                    throw new IOException();
+                }));
         assertTrue(client.lock("thrown").tryAcquire().isPresent());
     }
 
@@ -162,8 +164,9 @@ class LockTest {
 
     @Test
     void aLossInterruptsTheCallbackAndLeavesNoInterruptBehind(Client client) {
-        LostException lost =
-                assertThrows(LostException.class, () -> client.lock("lost").run(hold -> {
+        LostException lost = assertThrows(
+                LostException.class,
+                () -> client.lock("lost").run(hold -> {
                     hold.forceRelease();
                     sleepUntilInterrupted();
                 }));

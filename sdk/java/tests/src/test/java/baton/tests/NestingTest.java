@@ -45,25 +45,31 @@ class NestingTest {
             throws Exception {
         server.revoke(client.lock("bare").acquire());
         Hold independent = other.lock("bare").acquire();
-        assertThrows(LostException.class, () -> other.lock("callback").run(outer -> {
-            try (Client third = server.clientBuilder().build()) {
-                Hold inner = third.lock("dependent").acquire();
-                outer.forceRelease();
-                inner.whenLost().orTimeout(1, TimeUnit.MINUTES).join();
-            }
-        }));
+        assertThrows(
+                LostException.class,
+                () -> other.lock("callback").run(outer -> {
+                    try (Client third = server.clientBuilder().build()) {
+                        Hold inner = third.lock("dependent").acquire();
+                        outer.forceRelease();
+                        inner.whenLost().orTimeout(1, TimeUnit.MINUTES).join();
+                    }
+                }));
         assertTrue(independent.isHeld());
     }
 
     @Test
     void anInnerCallbackKeepsTheInterruptOfTheOuterOne(Client client) {
-        assertThrows(LostException.class, () -> client.lock("interrupted").run(outer -> {
-            assertThrows(LostException.class, () -> client.lock("swallowing").run(inner -> {
-                outer.forceRelease();
-                sleepUntilInterrupted();
-            }));
-            sleepUntilInterrupted();
-        }));
+        assertThrows(
+                LostException.class,
+                () -> client.lock("interrupted").run(outer -> {
+                    assertThrows(
+                            LostException.class,
+                            () -> client.lock("swallowing").run(inner -> {
+                                outer.forceRelease();
+                                sleepUntilInterrupted();
+                            }));
+                    sleepUntilInterrupted();
+                }));
     }
 
     @Test

@@ -9,25 +9,21 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
-import org.junit.jupiter.api.Tag;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
-/** More virtual threads wait than JDK 21 has carriers. {@code sdk/check-runtimes} runs these tests on that JDK. */
-@Tag("jdk21")
+/** More virtual threads wait than the JDK has carriers, so a wait that pinned its carrier would stop them all. */
 @ExtendWith(BatonExtension.class)
 class VirtualThreadTest {
     private static final int THREADS = 300;
 
-    private static List<Future<?>> start(int count, Callable<?> task) throws ReflectiveOperationException {
-        // The tests are compiled for Java 17.
-        ExecutorService executor = (ExecutorService)
-                Executors.class.getMethod("newVirtualThreadPerTaskExecutor").invoke(null);
-        List<Future<?>> tasks = new ArrayList<>();
-        while (tasks.size() < count) {
-            tasks.add(executor.submit(task));
-        }
-        return tasks;
+    private final ExecutorService executor = Executors.newVirtualThreadPerTaskExecutor();
+
+    private List<Future<?>> start(int count, Callable<?> task) {
+        return Stream.<Future<?>>generate(() -> executor.submit(task))
+                .limit(count)
+                .toList();
     }
 
     private static void join(List<Future<?>> tasks) throws Exception {

@@ -2,20 +2,20 @@ package baton.boot;
 
 import baton.Client;
 import java.util.Map;
-import org.springframework.boot.actuate.autoconfigure.health.ConditionalOnEnabledHealthIndicator;
-import org.springframework.boot.actuate.health.CompositeHealthContributor;
-import org.springframework.boot.actuate.health.Health;
-import org.springframework.boot.actuate.health.HealthContributor;
-import org.springframework.boot.actuate.health.HealthIndicator;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnClass;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
+import org.springframework.boot.health.autoconfigure.contributor.ConditionalOnEnabledHealthIndicator;
+import org.springframework.boot.health.contributor.CompositeHealthContributor;
+import org.springframework.boot.health.contributor.Health;
+import org.springframework.boot.health.contributor.HealthContributor;
+import org.springframework.boot.health.contributor.HealthIndicator;
 import org.springframework.context.annotation.Bean;
 import org.springframework.context.annotation.Configuration;
 
-/** Reports {@link Client#health} to Spring Boot 3. */
+/** Reports {@link Client#health} to Actuator. */
 @Configuration(proxyBeanMethods = false)
 @ConditionalOnClass(ConditionalOnEnabledHealthIndicator.class)
-class Boot3Health {
+class HealthConfiguration {
     @Bean
     @ConditionalOnEnabledHealthIndicator("baton")
     @ConditionalOnMissingBean(name = "batonHealthIndicator")
@@ -29,8 +29,10 @@ class Boot3Health {
         @Override
         public Health health() {
             baton.Health session = client.health();
-            return (session.healthy() ? Health.up() : Health.down())
-                    .withDetails(HealthDetails.of(session))
+            Health.Builder health = session.healthy() ? Health.up() : Health.down();
+            session.error().ifPresent(error -> health.withDetail("error", error.getMessage()));
+            return health.withDetail("state", session.state())
+                    .withDetail("timeLeft", session.timeLeft().toString())
                     .build();
         }
     }
