@@ -1,8 +1,6 @@
 #!/usr/bin/env python3
 """Builds a platform wheel that installs Baton's programs beside the SDK."""
 
-from __future__ import annotations
-
 import argparse
 import base64
 import hashlib

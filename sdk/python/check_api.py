@@ -16,6 +16,16 @@ class IgnoreInitializers(griffe.Extension):
             attr.value = None
 
 
+def drops_only_generic(breakage: griffe.Breakage) -> bool:
+    """Returns whether a class has replaced its base `Generic` with type parameters, which imply that base."""
+    return (
+        isinstance(breakage, griffe.ClassRemovedBaseBreakage)
+        and isinstance(breakage.obj, griffe.Class)
+        and bool(breakage.obj.type_parameters)
+        and all(base in breakage.new_value or str(base).startswith("Generic[") for base in breakage.old_value)
+    )
+
+
 def widens_a_literal(breakage: griffe.Breakage) -> bool:
     """Returns whether a `Literal` alias has only gained values, which is like a new member of an enum."""
     old, new = str(breakage.old_value), str(breakage.new_value)
@@ -30,7 +40,11 @@ def main() -> int:
         griffe.load("baton", search_paths=[path], extensions=extensions, allow_inspection=False, resolve_aliases=True)
         for path in sys.argv[1:]
     )
-    breakages = [each for each in griffe.find_breaking_changes(old, new) if not widens_a_literal(each)]
+    breakages = [
+        each
+        for each in griffe.find_breaking_changes(old, new)
+        if not (widens_a_literal(each) or drops_only_generic(each))
+    ]
     for breakage in breakages:
         print(breakage.explain(), file=sys.stderr)
     return 1 if breakages else 0

@@ -1,7 +1,5 @@
 """The conformance driver of the asyncio API."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

@@ -1,7 +1,5 @@
 """The parts of the driver protocol that the two drivers share. See sdk/conformance/README.md."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
@@ -141,9 +139,7 @@ def conclude(finish: Command, held: Any) -> None:
     if outcome == "rethrow":
         raise _last_errors[held]
     if outcome == "wrap":
-        if sys.version_info >= (3, 11):
-            raise ExceptionGroup("a child task has failed", [_last_errors[held]])  # noqa: F821
-        raise _last_errors[held]
+        raise ExceptionGroup("a child task has failed", [_last_errors[held]])
     if outcome == "stop":
         held.check()
 

@@ -1,7 +1,5 @@
 """The conformance driver of the threaded API."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Waiting, raw API calls, and a scriptable HTTP server and proxy."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import http.server

@@ -1,7 +1,5 @@
 """Acknowledgements that are sent with the next claim."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from support import Proxy, Seen, eventually, refusal

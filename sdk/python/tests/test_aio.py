@@ -3,7 +3,6 @@
 import asyncio
 import contextlib
 import inspect
-import sys
 import threading
 import time
 
@@ -56,7 +55,7 @@ def test_loss_cancels_the_block_and_surfaces_as_lost(baton_server, run, name):
             async with client.lock(name) as held:
                 await asyncio.gather(asyncio.to_thread(baton_server.revoke, held), forever())
         await asyncio.sleep(0.01)
-        assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
+        assert asyncio.current_task().cancelling() == 0
 
     run(test)
 

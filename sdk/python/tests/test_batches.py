@@ -1,7 +1,5 @@
 """Concurrent calls that share a request. The first call of each burst is sent alone."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 import time

@@ -4,7 +4,7 @@ import asyncio
 import dataclasses
 import json
 import uuid
-from datetime import date, datetime, timedelta, timezone
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 
 import handlers
@@ -120,7 +120,7 @@ def test_payload_may_hold_dataclasses_uuids_dates_and_decimals(jobs):
 
 def test_replace_updates_a_waiting_job(jobs):
     first = jobs.push("old", key="k", delay=HOUR, on_duplicate="REPLACE")
-    start = datetime(2100, 1, 1, tzinfo=timezone.utc)
+    start = datetime(2100, 1, 1, tzinfo=UTC)
     assert jobs.push("new", key="k", start_at=start, on_duplicate="REPLACE") == baton.Pushed(first.id, existed=True)
     assert (jobs.job(first.id).data, jobs.job(first.id).due_at) == (b"new", start)
 

@@ -1,7 +1,5 @@
 """Names from arbitrary strings, and what a name leaves on the server."""
 
-from __future__ import annotations
-
 import pytest
 
 import baton

@@ -1,7 +1,5 @@
 """The rules for acquisitions and releases in an outage."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import signal

@@ -31,7 +31,7 @@ def sockets():
 
 
 def start(endpoint, name, program, first=""):
-    # Python 3.12 warns about any fork of a process that has threads.
+    # Python warns about any fork of a process that has threads.
     flags = ["-W", "error", "-W", "ignore:This process:DeprecationWarning"]
     command = [sys.executable, *flags, "-c", first + PRELUDE + textwrap.dedent(program), endpoint, name]
     return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
@@ -161,7 +161,10 @@ def test_ctrl_c_leaves_the_wait_queue_before_the_process_exits(baton_server, cli
 
 
 def test_interrupt_at_any_call_leaves_the_lock_free(baton_server, client, name):
-    """The interpreter delivers signals on entry to a Python function and after a call to a C function."""
+    """The interpreter delivers signals on entry to a Python function and after a call to a C function.
+
+    It delivers none between the `__enter__` of a C type and its `with` block, although a profiler gets an event there.
+    """
     lock = client.lock(name)
 
     def use():
@@ -174,8 +177,9 @@ def test_interrupt_at_any_call_leaves_the_lock_free(baton_server, client, name):
         def profile(frame, event, argument):
             # No context manager that is written in Python can guard the entry to its own __exit__.
             unguardable = event == "call" and frame.f_code is baton.Lock.__exit__.__code__
+            is_atomic = event == "c_return" and argument.__name__ == "__enter__"
             is_ours = frame.f_code is not interrupt_at.__code__
-            if event in ("call", "c_return") and is_ours and not unguardable and next(steps) == step:
+            if event in ("call", "c_return") and is_ours and not (unguardable or is_atomic) and next(steps) == step:
                 raise KeyboardInterrupt
 
         gc.disable()

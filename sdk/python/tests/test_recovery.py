@@ -1,11 +1,8 @@
 """How leaders, renewals and releases get through an outage and a slow recovery."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -20,7 +17,6 @@ from baton.testing import Server
 
 ACQUIRE, RELEASE, RENEW = (f"/v1/session/{call}" for call in ("acquire", "release", "renew"))
 BAD_GATEWAY = reply(b"", 502)
-needs_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs TaskGroup")
 
 
 @pytest.fixture
@@ -136,7 +132,6 @@ def test_any_error_after_a_loss_is_logged_and_the_campaign_continues(
     assert "KeyError: 'aborted'" in caplog.text
 
 
-@needs_groups
 @pytest.mark.parametrize(("grace", "terms"), [(0, 2), (3600, 1)])
 def test_leader_outlives_an_outage_error_in_a_task_group(
     baton_server: Server, name: str, grace: int, terms: int
@@ -160,7 +155,6 @@ def test_leader_outlives_an_outage_error_in_a_task_group(
     assert (len(tokens), len(set(tokens))) == (2, terms)
 
 
-@needs_groups
 def test_cancelled_leader_stops_although_it_raises_a_wrapped_outage_error(baton_server: Server, name: str) -> None:
     calls = itertools.count()
 

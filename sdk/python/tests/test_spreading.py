@@ -1,7 +1,5 @@
 """The order of endpoints and addresses, and failback."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 

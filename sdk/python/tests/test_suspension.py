@@ -1,11 +1,8 @@
 """The grace period, in which a session that has missed its deadline is suspended."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import queue
-import sys
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
@@ -252,7 +249,7 @@ def test_block_resumes_from_each_cancellation(link: Link, name: str, depth: int)
                 except asyncio.CancelledError:
                     await held.resume()
                 await asyncio.wrap_future(interruption)
-        assert sys.version_info < (3, 11) or asyncio.current_task().cancelling() == 0
+        assert asyncio.current_task().cancelling() == 0
 
     link.run(test)
 

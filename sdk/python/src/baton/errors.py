@@ -1,19 +1,16 @@
 """The exceptions of the SDK."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from .records import Duration, Pushed
+# The two modules import each other, so that tools such as `mock.create_autospec` can evaluate the annotations.
+from . import records
 
 
 class BatonError(Exception):
     """Base class of all errors. `reason` is the server's `Error.Reason`, or empty if the client raised the error."""
 
-    pushed: Sequence[Pushed] = ()
+    pushed: Sequence[records.Pushed] = ()
     """For `push_many` and `push_batch`, the results of the leading jobs known to be enqueued."""
 
     def __init__(self, message: str, reason: str = "") -> None:
@@ -99,7 +96,7 @@ class Closed(BatonError):
 class JobFailed(Exception):
     """Raised by a job handler to choose the retry delay, or to dead-letter the job at once."""
 
-    def __init__(self, reason: str, *, retry_in: Duration | None = None, permanent: bool = False) -> None:
+    def __init__(self, reason: str, *, retry_in: records.Duration | None = None, permanent: bool = False) -> None:
         super().__init__(reason)
         self.retry_in = None if retry_in is None else _delay("retry_in", retry_in)
         self.permanent = permanent
@@ -108,12 +105,12 @@ class JobFailed(Exception):
 class Postpone(Exception):
     """Raised by a job handler to run the job again after `delay`, without using an attempt."""
 
-    def __init__(self, delay: Duration) -> None:
+    def __init__(self, delay: records.Duration) -> None:
         super().__init__(delay)
         self.delay = _delay("delay", delay)
 
 
-def _delay(name: str, value: Duration) -> float:
+def _delay(name: str, value: records.Duration) -> float:
     seconds = value.total_seconds() if isinstance(value, timedelta) else value
     if not 0 <= seconds < float("inf"):
         raise Invalid(f"invalid {name} {value!r}: expected a non-negative number of seconds")

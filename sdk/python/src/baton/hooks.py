@@ -1,16 +1,14 @@
 """The interface for metrics and tracing."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Literal, Optional
+from typing import Literal
 
 from .records import SessionState
 
 Outcome = Literal["ok", "busy", "lost", "cancelled", "error", "postponed"]
 
-Completion = Callable[[Outcome, Optional[BaseException]], object]
+Completion = Callable[[Outcome, BaseException | None], object]
 """Receives the outcome of an operation, and its error if there was one."""
 
 

@@ -1,7 +1,5 @@
 """Spans, metrics and trace propagation for OpenTelemetry. Requires the extra `baton-sdk[opentelemetry]`."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Awaitable, Callable, Iterator

@@ -1,7 +1,5 @@
 """pytest fixtures. Installing the package registers them."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import pytest

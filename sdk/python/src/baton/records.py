@@ -1,18 +1,16 @@
 """Plain values that the threaded API and the asyncio API share. Durations are in seconds."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import Field, dataclass, field
 from datetime import date, datetime, timedelta
 from decimal import Decimal
-from typing import Any, ClassVar, Literal, Protocol, Union
+from typing import Any, ClassVar, Literal, Protocol
 from uuid import UUID
 
-from .errors import BatonError
+from . import errors
 
-Data = Union[str, bytes]
+Data = str | bytes
 """A key or a value. Text is encoded as UTF-8."""
 
 
@@ -20,13 +18,13 @@ class _Dataclass(Protocol):
     __dataclass_fields__: ClassVar[dict[str, Field[Any]]]
 
 
-Payload = Union[str, bytes, dict[str, Any], list[Any]]
+Payload = str | bytes | dict[str, Any] | list[Any]
 """Text, bytes, or a JSON object or array."""
 
-Content = Union[Payload, int, float, _Dataclass, UUID, date, Decimal]
+Content = Payload | int | float | _Dataclass | UUID | date | Decimal
 """The payload or the output of a job. Anything but text and bytes is encoded as JSON."""
 
-Duration = Union[float, timedelta]
+Duration = float | timedelta
 """A duration of the queue API. A number is in seconds."""
 
 PushMiddleware = Callable[[str, dict[str, str]], object]
@@ -76,7 +74,7 @@ class Health:
     healthy: bool
     state: SessionState
     time_left: float
-    error: BatonError | None
+    error: errors.BatonError | None
 
 
 @dataclass(frozen=True)

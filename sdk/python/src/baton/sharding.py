@@ -1,7 +1,5 @@
 """Plain values of shard groups, and the hash that maps a key to a shard. Durations are in seconds."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Literal

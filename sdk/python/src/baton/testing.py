@@ -1,7 +1,5 @@
 """A real server or cluster for tests."""
 
-from __future__ import annotations
-
 import contextlib
 import http.client
 import importlib.metadata
@@ -13,7 +11,7 @@ import subprocess
 import tempfile
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import Unpack
 from urllib.parse import urlsplit
 
 from . import aio
@@ -22,9 +20,6 @@ from ._core.wire import Json
 from ._threaded.client import Client
 from ._threaded.locks import Hold
 from .errors import BatonError, Invalid
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 __all__ = ["Cluster", "Server", "find_batond"]
 

@@ -1,7 +1,5 @@
 """Combines concurrent calls to one path. A batch is one attempt of each of its calls, which retry on their own."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable

@@ -1,25 +1,21 @@
 """Orders the overlapping calls of one client that share a name."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass
 from itertools import islice, takewhile
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ..errors import OutcomeUnknown, Unavailable
 from .batch import CALLS_MAX
 from .timing import Signal, now, wait_any
 from .wire import Json
 
-T = TypeVar("T")
-
 
 @dataclass
-class Batchable(Generic[T]):
+class Batchable[T]:
     """A call that can share a request with its neighbours in the wait queue of `name`."""
 
     name: str
@@ -66,7 +62,7 @@ class CallOrder:
         self._timeout = timeout
         self._queues: dict[str, OrderedDict[_Turn, None]] = {}
 
-    async def run(
+    async def run[T](
         self, names: Collection[str], call: Callable[[], Awaitable[T]], batchable: Batchable[T] | None = None
     ) -> T:
         """Makes a call after the earlier ones that have one of its distinct `names`."""
@@ -105,7 +101,7 @@ class CallOrder:
     def _is_first(self, name: str, turn: _Turn) -> bool:
         return next(iter(self._queues[name])) is turn
 
-    def _start_batch(self, first: Batchable[T]) -> None:
+    def _start_batch[T](self, first: Batchable[T]) -> None:
         """Sends the first calls of a queue that wait for nothing else, if there are several."""
 
         def can_join(turn: _Turn) -> bool:

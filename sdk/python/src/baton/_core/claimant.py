@@ -1,7 +1,5 @@
 """The bookkeeping of a lock object: which thread or task has which hold."""
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Iterator
@@ -166,7 +164,7 @@ class Claimant:
         assert entry is not None
         last = not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items()))
         # A bare hold is typically released in a `finally` clause.
-        cause = sys.exc_info()[1] if raised is None else raised
+        cause = sys.exception() if raised is None else raised
         try:
             if last:
                 await entry.release(None if cause is None or isinstance(cause, Exception) else ALLOWANCE)

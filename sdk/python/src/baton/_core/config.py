@@ -1,7 +1,5 @@
 """Client options, from arguments and environment variables."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import re

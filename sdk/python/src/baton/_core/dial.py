@@ -1,7 +1,5 @@
 """Name resolution, TCP and TLS."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

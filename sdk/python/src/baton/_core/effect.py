@@ -1,7 +1,5 @@
 """Reports an application's external writes to `baton-chaos app`."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import os

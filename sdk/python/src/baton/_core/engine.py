@@ -1,13 +1,11 @@
 """The state of one client in one process: its transport, its current session and its background tasks."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
 import os
 from collections.abc import Callable, Coroutine, Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from ..records import Health, SessionState
@@ -23,8 +21,6 @@ from .timing import ALLOWANCE, Interrupted, Signal, backoff, now, wait_any, wait
 from .transport import Request, Transport, request_id
 from .wire import Json
 from .work import Work, open_blocks
-
-T = TypeVar("T")
 
 # The resources that exclude other clients. Any other is a registration.
 _QUEUED = ("lock", "election", "semaphore")
@@ -70,7 +66,7 @@ class Engine:
         task.add_done_callback(_log_failure)
         return task
 
-    def _detach(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def _detach[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a call that outlives an impatient caller, so that the next one finds its login or failover done."""
         task = asyncio.ensure_future(work)
         self._tasks.add(task)

@@ -1,7 +1,5 @@
 """The state machine of a hold, and the tenure that holds share with job claims and shards."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

@@ -1,7 +1,5 @@
 """A minimal HTTP/1.1 client connection for JSON requests and newline-delimited JSON streams."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import json
@@ -187,7 +185,7 @@ class Connection(asyncio.BufferedProtocol):
     def _parse(self, body: bytes | bytearray) -> Json:
         try:
             message = json.loads(body.decode())
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             message = None
         if isinstance(message, dict):
             return message

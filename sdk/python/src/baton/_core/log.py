@@ -1,14 +1,12 @@
 """The SDK's logger."""
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import traceback
 from typing import Any
 
 
-class _Contained(logging.LoggerAdapter):  # type: ignore[type-arg]  # Not generic before Python 3.11.
+class _Contained(logging.LoggerAdapter[logging.Logger]):
     """Keeps an exception of the application's log handler or filter from aborting a failover or a release."""
 
     def log(self, level: int, msg: object, *args: object, **kwargs: Any) -> None:

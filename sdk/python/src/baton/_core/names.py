@@ -1,7 +1,5 @@
 """Names from arbitrary strings."""
 
-from __future__ import annotations
-
 import re
 
 from ..errors import Invalid

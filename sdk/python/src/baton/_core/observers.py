@@ -1,7 +1,5 @@
 """Delivery of events to a client's state listeners and hooks."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 from collections.abc import Callable, Sequence
@@ -18,7 +16,7 @@ Dispatch = Callable[[Callable[[], object]], object]
 def _shielded(context: Context, function: Callable[..., object], *arguments: Any) -> None:
     try:
         context.run(function, *arguments)
-    except (Exception, asyncio.CancelledError):
+    except Exception, asyncio.CancelledError:
         log.exception("a state listener or a hook failed")
 
 

@@ -1,17 +1,13 @@
 """Pauses between job handlers that block the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import types
 from collections.abc import Awaitable, Callable, Coroutine, Generator
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from .timing import Signal, now, wait_any
 from .transport import Transport
-
-T = TypeVar("T")
 
 # The loop counts as blocked once handlers have used this much of one turn. A call takes up to 20 turns.
 _TURN_BUDGET = 0.05
@@ -47,11 +43,11 @@ class Pacer:
             return most
         return max(int(_BATCH_TIME / self._longest), 1)
 
-    async def run(self, handler: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def run[T](self, handler: Callable[[], Coroutine[Any, Any, T]]) -> T:
         return await cast(Awaitable[T], self._step_through(handler()))
 
     @types.coroutine
-    def _step_through(self, handler: Coroutine[Any, Any, T]) -> Generator[Any, None, T]:
+    def _step_through[T](self, handler: Coroutine[Any, Any, T]) -> Generator[Any, None, T]:
         """Acts like `await handler`, but times each step and holds the next one back during a pause."""
         thrown: BaseException | None = None
         while True:

@@ -1,7 +1,5 @@
 """The state machine of a client-renewed session."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -279,7 +277,7 @@ class Session:
             try:
                 await self._transport.send(request)
                 return
-            except (Interrupted, Closed):
+            except Interrupted, Closed:
                 return
             except BatonError as error:
                 self.note(error)

@@ -1,7 +1,5 @@
 """The ownerships of one shard worker in one session: their deadlines, and the calls that extend and end them."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

@@ -1,7 +1,5 @@
 """SIGTERM and SIGINT, for the workers that ask for them."""
 
-from __future__ import annotations
-
 import os
 import signal
 import threading

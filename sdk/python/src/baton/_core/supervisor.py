@@ -1,7 +1,5 @@
 """Restarts of background work."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Awaitable, Callable
 

@@ -1,7 +1,5 @@
 """The clock, signals and bounded waits."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import functools
@@ -12,11 +10,9 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from .log import log
-
-T = TypeVar("T")
 
 # The time beyond its timeout that an acquisition has for the cluster's responses.
 ALLOWANCE = 1.0
@@ -170,7 +166,7 @@ async def wait_for_io(deadline: float, *events: Signal | asyncio.Future[Any]) ->
     return await wait_any(deadline, *events) or (now() - deadline > _STALL and await wait_any(now() + _STALL, *events))
 
 
-async def race(work: Coroutine[Any, Any, T], deadline: float, *signals: Signal) -> T:
+async def race[T](work: Coroutine[Any, Any, T], deadline: float, *signals: Signal) -> T:
     """Runs `work`, or cancels it and raises `Expired` at the deadline or `Interrupted` at a signal."""
     task = asyncio.ensure_future(work)
     # The caller may be cancelled just as the task fails.
@@ -185,7 +181,7 @@ async def race(work: Coroutine[Any, Any, T], deadline: float, *signals: Signal) 
     return task.result()
 
 
-async def uncancellable(work: Awaitable[T]) -> T:
+async def uncancellable[T](work: Awaitable[T]) -> T:
     """Waits for `work` to finish, ignoring any cancellation of the caller."""
     future = asyncio.ensure_future(work)
     while not future.done():

@@ -1,7 +1,5 @@
 """Failover, retries, login and connection pooling."""
 
-from __future__ import annotations
-
 import asyncio
 import functools
 import itertools

@@ -1,7 +1,5 @@
 """The warning for a misspelled `BATON_*` variable. A port of `cli-common/src/variables.rs`."""
 
-from __future__ import annotations
-
 import os
 
 from .log import log

@@ -1,20 +1,16 @@
 """Conversions between Python values and the JSON of the protocol."""
 
-from __future__ import annotations
-
 import base64
 import copy
 import math
 from collections.abc import Iterable, Sequence
-from datetime import datetime, timedelta, timezone
-from typing import Any, TypeVar
+from datetime import UTC, datetime, timedelta
+from typing import Any
 
 from .. import errors
 from ..records import Data, Duration
 
 Json = dict[str, Any]
-T = TypeVar("T")
-_Error = TypeVar("_Error", bound=errors.BatonError)
 
 JOB_OPTIONS = "job-options"
 JOB_RELATIONS = "job-relations"
@@ -46,7 +42,7 @@ def error_for(reason: str, message: str) -> errors.BatonError | None:
     return _ERRORS[reason](message, reason) if reason in _ERRORS else None
 
 
-def about(resource: str, error: _Error) -> _Error:
+def about[Error: errors.BatonError](resource: str, error: Error) -> Error:
     """Returns a copy of an error whose message names the resource, such as `lock 'deploy'`."""
     # The server puts a name in double quotes.
     if resource in str(error) or resource.replace("'", '"') in str(error):
@@ -95,7 +91,7 @@ def display_text(value: str, limit: int = 1000) -> str:
     return value[:limit].encode(errors="replace").decode()
 
 
-def choice(name: str, value: T, choices: Sequence[str]) -> T:
+def choice[T](name: str, value: T, choices: Sequence[str]) -> T:
     """Validates the name of an enum value."""
     if value not in choices:
         raise errors.Invalid(f"invalid {name} {value!r}: expected one of {', '.join(choices)}")
@@ -137,7 +133,7 @@ def duration_millis(name: str, value: Duration) -> int:
 def timestamp(message: Json, field: str) -> datetime | None:
     """Decodes a Unix time in milliseconds, in which 0 means none."""
     value = int(message.get(field, 0))
-    return datetime.fromtimestamp(value / 1000, timezone.utc) if value else None
+    return datetime.fromtimestamp(value / 1000, UTC) if value else None
 
 
 def count(name: str, value: int) -> int:
@@ -147,7 +143,7 @@ def count(name: str, value: int) -> int:
     return value
 
 
-def many(name: str, items: Iterable[T]) -> list[T]:
+def many[T](name: str, items: Iterable[T]) -> list[T]:
     """Validates a collection, so that a single string is not taken for its characters."""
     if isinstance(items, (str, bytes, bytearray, dict)):
         raise errors.Invalid(f"invalid {name} {items!r:.60}: expected a list")

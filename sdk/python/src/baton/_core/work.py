@@ -1,7 +1,5 @@
 """The application's work under a hold, job claim or shard ownership, and how such work nests."""
 
-from __future__ import annotations
-
 import asyncio
 import sys
 import threading
@@ -15,7 +13,7 @@ from .timing import now
 # that thread for other requests while the block is still open.
 _blocks: ContextVar[tuple[Work, ...]] = ContextVar("baton_blocks", default=())
 # Whether a new thread starts with a copy of its creator's context, as on free-threaded Python.
-_THREADS_INHERIT = bool(getattr(sys.flags, "thread_inherit_context", False))
+_THREADS_INHERIT = bool(sys.flags.thread_inherit_context)
 _probe: ContextVar[object] = ContextVar("baton_probe")
 
 

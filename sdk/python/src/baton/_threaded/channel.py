@@ -12,8 +12,6 @@
 Both sides read at all times, so either may send while a job runs.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 import struct
@@ -34,7 +32,7 @@ async def receive(reader: asyncio.StreamReader) -> Json | None:
     try:
         (length,) = _LENGTH.unpack(await reader.readexactly(_LENGTH.size))
         return dict(json.loads(await reader.readexactly(length)))
-    except (EOFError, OSError, ValueError):
+    except EOFError, OSError, ValueError:
         return None
 
 
@@ -43,5 +41,5 @@ def receive_blocking(reader: BinaryIO) -> Json | None:
     try:
         (length,) = _LENGTH.unpack(reader.read(_LENGTH.size))
         return dict(json.loads(reader.read(length)))
-    except (struct.error, OSError, ValueError):
+    except struct.error, OSError, ValueError:
         return None

@@ -1,7 +1,5 @@
 """The program of a worker's child process. Handlers run on its main thread."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import io
@@ -138,13 +136,13 @@ class _Child:
     def _load(self, setup: Json) -> Callable[[Job], object] | None:
         global is_loading
         sys.argv, is_loading = setup["imports"]["sys_argv"], True
-        handler: Callable[[Job], object]
         try:
-            handler, self._push_middleware = _Unpickler(setup).load()
+            loaded: tuple[Callable[[Job], object], tuple[PushMiddleware, ...]] = _Unpickler(setup).load()
         except Exception as error:
             self._send({"type": "ready", "error": _outcome.reason(error)})
             return None
         is_loading = False
+        handler, self._push_middleware = loaded
         return handler
 
     def _send(self, message: Json) -> None:

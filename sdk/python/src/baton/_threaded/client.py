@@ -1,13 +1,11 @@
 """The threaded client."""
 
-from __future__ import annotations
-
 import atexit
 import threading
 import time
 import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from .. import aio
 from .._core.config import Options
@@ -23,9 +21,6 @@ from .locks import Election, Lock, Once, ReadWriteLock, Semaphore
 from .recipes import Barrier, Counter, Group, Keys, Latch, RateLimiter, Service, View
 from .runner import Runner
 from .shards import ShardGroup
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 _EXIT_POLL = 0.01
 _clients: weakref.WeakSet[Client] = weakref.WeakSet()

@@ -4,8 +4,6 @@ An event loop releases the GIL for each system call, and then waits about 5 ms f
 therefore must take few system calls, and must not wait for those of other calls.
 """
 
-from __future__ import annotations
-
 import asyncio
 import math
 import selectors

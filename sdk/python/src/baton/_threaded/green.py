@@ -1,7 +1,5 @@
 """Support for gevent and eventlet, which turn the client's thread into a greenlet of the application's thread."""
 
-from __future__ import annotations
-
 import _thread
 import asyncio
 import inspect

@@ -1,7 +1,5 @@
 """Blocking job handlers, and the threads that run them."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars

@@ -1,11 +1,9 @@
 """Job queues, and workers whose handlers run in threads or child processes."""
 
-from __future__ import annotations
-
 import functools
 import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from .. import aio
 from .._core import stop_signals, wire
@@ -31,9 +29,6 @@ from ..records import (
 from .handler import Handler, HandlerThreads, Middleware, check_handler, compose
 from .processes import Processes
 from .runner import Runner, Signal
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Worker:

@@ -1,13 +1,10 @@
 """Locks, semaphores, elections and their holds."""
 
-from __future__ import annotations
-
 import functools
 import inspect
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from types import TracebackType
-from typing import TypeVar
 
 from .. import aio
 from .._core import wire
@@ -19,8 +16,6 @@ from ..errors import Busy, Invalid, Lost
 from ..records import Content, Data, Leader, LockStatus, Participant
 from .recipes import View
 from .runner import Runner, Signal
-
-T = TypeVar("T")
 
 
 class Hold:
@@ -251,7 +246,7 @@ class Election:
         """
         return Lock(self._run, self._inner.campaign(value, timeout=timeout, priority=priority, max_hold=max_hold))
 
-    def run(
+    def run[T](
         self, lead: Callable[[Hold], T], value: str = "", *, priority: int | None = None, max_hold: float | None = None
     ) -> T | None:
         """Calls `lead` as the leader, in this thread. After a loss, the next campaign starts once `lead` has ended.
@@ -280,7 +275,7 @@ class Election:
                 lock._undo(ticket, raised)
                 raise
 
-    def _lead_through_outages(self, lead: Callable[[Hold], T], term: aio.Hold) -> T:
+    def _lead_through_outages[T](self, lead: Callable[[Hold], T], term: aio.Hold) -> T:
         while True:
             try:
                 result = lead(Hold(self._run, term))

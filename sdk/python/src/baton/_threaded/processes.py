@@ -1,7 +1,5 @@
 """The child processes of a worker, as the parent sees them."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib

@@ -1,28 +1,23 @@
 """Views, keys, services and the small coordination primitives."""
 
-from __future__ import annotations
-
 import builtins
 import functools
 import os
 from collections.abc import Iterator, Mapping
-from typing import Generic, TypeVar
+from typing import Self
 
 from .. import aio
 from ..records import Data, Instance, KeyEvent, KeyValue, Status
 from .runner import Runner, Signal
 
-T = TypeVar("T")
-M = TypeVar("M", bound="Membership")
 
-
-class _Wrapper(Generic[T]):
+class _Wrapper[T]:
     def __init__(self, run: Runner, inner: T) -> None:
         self._run = run
         self._inner = inner
 
 
-class View(Generic[T]):
+class View[T]:
     """A value that follows the cluster until the view or the client is closed.
 
     Iterating yields the current value and then each change, skipping those that the consumer was too slow for. During
@@ -195,7 +190,7 @@ class Membership:
         """Fires when another client has replaced or removed this one, which then stays away."""
         run.start(inner, inner.close)
 
-    def __enter__(self: M) -> M:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *raised: object) -> None:

@@ -4,8 +4,6 @@ A `KeyboardInterrupt` can arrive between any two steps of the calling thread. Th
 state and uses only primitive locks: the pure-Python `threading.Condition` can be left locked by an interrupt.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import os
@@ -16,7 +14,7 @@ import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextvars import Context, copy_context
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .._core import timing, wire
 from .._core.log import log
@@ -24,7 +22,6 @@ from .._core.work import drop_inherited_blocks, start_thread
 from ..errors import Closed
 from . import gil, green
 
-T = TypeVar("T")
 Callback = Callable[[], object]
 
 
@@ -104,7 +101,7 @@ class Threads:
             self._idle.append(None)
 
 
-class _Call(Generic[T]):
+class _Call[T]:
     """One coroutine that a thread waits for.
 
     The call steps the coroutine itself, because a task costs two more turns of the loop. In the
@@ -140,7 +137,7 @@ class _Call(Generic[T]):
         must_cancel, self._must_cancel, self._awaited = self._must_cancel, False, None
         try:
             awaited = self._coroutine.throw(asyncio.CancelledError()) if must_cancel else self._coroutine.send(None)
-        except (StopIteration, asyncio.CancelledError):
+        except StopIteration, asyncio.CancelledError:
             self._finish()
         except BaseException:
             self._finish()
@@ -290,7 +287,7 @@ class _Loop:
         while not main.done():
             try:
                 loop.run_until_complete(main)
-            except (SystemExit, KeyboardInterrupt):
+            except SystemExit, KeyboardInterrupt:
                 # Only a greenlet gets these from a signal handler. In a thread, they come from a callback or a logger.
                 if green.is_patched():
                     raise
@@ -315,7 +312,7 @@ class Runner:
         pid = os.getpid()
         return self._loops.get(pid) or self._loops.setdefault(pid, _Loop())
 
-    def __call__(self, start: Callable[[], Awaitable[T]]) -> T:
+    def __call__[T](self, start: Callable[[], Awaitable[T]]) -> T:
         """Returns the result of `start()`. An interrupt cancels the coroutine and waits for its cleanup."""
         loop = self.loop
         if sys.is_finalizing():
@@ -336,7 +333,7 @@ class Runner:
             raise
         return call.result()
 
-    def clean_up(self, start: Callable[[], Awaitable[T]]) -> T | None:
+    def clean_up[T](self, start: Callable[[], Awaitable[T]]) -> T | None:
         """Like a call, but returns None where waiting would hang, because finalizers release and close too.
 
         The garbage collector can run a finalizer on the loop's own thread, or at exit after that thread has stopped.

@@ -1,7 +1,5 @@
 """Shard groups, and workers whose handlers run in threads."""
 
-from __future__ import annotations
-
 import asyncio
 import contextvars
 import functools
@@ -9,7 +7,7 @@ import inspect
 import sys
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from .. import aio
 from .._core import wire
@@ -21,9 +19,6 @@ from ..records import Data
 from ..sharding import ShardGroupInfo, ShardOwner, ShardOwners
 from .recipes import View
 from .runner import Runner, Signal, Threads
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Shard:

@@ -1,7 +1,5 @@
 """One attempt at a job: from its claim to the delivery of its outcome."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from dataclasses import dataclass

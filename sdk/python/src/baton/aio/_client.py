@@ -1,16 +1,14 @@
 """The asyncio client."""
 
-from __future__ import annotations
-
+import asyncio
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TYPE_CHECKING
+from typing import Unpack
 
 from .._core import wire
 from .._core.claimant import Claimant
 from .._core.config import Options, load
 from .._core.engine import EngineRef
 from ..records import Capabilities, Health, SessionState
-from ._caller import calling_task
 from ._election import Election, check_listener
 from ._keys import Keys
 from ._locks import Lock, ReadWriteLock, Semaphore
@@ -22,9 +20,6 @@ from ._services import Group, Service
 from ._shards import ShardConfig, ShardGroup
 from ._view import View
 from ._worker import Handler, Middleware, Worker, WorkerOptions
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class Client:
@@ -53,7 +48,7 @@ class Client:
         Work that outlasts `close_timeout` gets the loss signal, and its holds expire with the session. From inside a
         block, callback or handler, only begins the shutdown, which finishes when that work ends.
         """
-        await self._engine().close(calling_task())
+        await self._engine().close(asyncio.current_task())
 
     @property
     def state(self) -> SessionState:

@@ -1,7 +1,5 @@
 """Leader election."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import contextvars
@@ -9,7 +7,7 @@ import functools
 import inspect
 import math
 from collections.abc import Awaitable, Callable, Generator
-from typing import Any, TypeVar
+from typing import Any
 
 from .._core import wire
 from .._core.claimant import Claimant, Ticket
@@ -25,8 +23,6 @@ from ..records import Leader, LockStatus
 from ._block import Block
 from ._locks import Hold, Lock
 from ._view import View
-
-T = TypeVar("T")
 
 # Gives 200 to 400 ms. A callback may fail again at once, such as on a call to another cluster.
 _RERUN_BACKOFF = 3
@@ -59,7 +55,7 @@ class Election:
             body["priority"] = priority
         return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold))
 
-    async def run(
+    async def run[T](
         self,
         lead: Callable[[Hold], Awaitable[T]],
         value: str = "",
@@ -78,7 +74,7 @@ class Election:
             block = Block(claimant, hold._ticket)
             try:
                 try:
-                    result = await _lead_through_outages(lead, hold, block)
+                    result = await _lead_through_outages(lead, hold)
                 except BaseException as raised:
                     await block.leave(raised)
                     raise
@@ -86,7 +82,7 @@ class Election:
                 return result
             except Exception as error:
                 # The callback may have turned another task's cancellation into its own exception.
-                is_cancelled = not isinstance(error, BatonError) and block.has_other_cancellation(error)
+                is_cancelled = not isinstance(error, BatonError) and block.has_other_cancellation()
                 if is_cancelled or not await recover(claimant, hold._ticket, error):
                     raise
         await self._engine().finish_close(asyncio.current_task())
@@ -289,7 +285,7 @@ def _call_inline(call: Callable[[], None], done: Signal) -> None:
     call()
 
 
-def check_listener(name: str, listener: T) -> T:
+def check_listener[T](name: str, listener: T) -> T:
     if listener is not None and (not callable(listener) or inspect.iscoroutinefunction(listener)):
         raise Invalid(f"invalid {name} {listener!r}: expected a plain function")
     return listener
@@ -330,12 +326,11 @@ async def next_term(term: Hold, raised: BaseException | None = None) -> Hold | N
     return resumed
 
 
-async def _lead_through_outages(lead: Callable[[Hold], Awaitable[T]], term: Hold, block: Block) -> T:
+async def _lead_through_outages[T](lead: Callable[[Hold], Awaitable[T]], term: Hold) -> T:
     while True:
         try:
             result = await lead(term)
         except (asyncio.CancelledError, Exception) as raised:
-            block.discount_task_group(_unwrap(raised))
             if not (resumed := await next_term(term, raised)):
                 raise
         else:

@@ -1,13 +1,11 @@
 """A claimed job, as its handler sees it."""
 
-from __future__ import annotations
-
 import json
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol, Unpack
 
 from .._core import wire
 from .._core.effect import Effect
@@ -20,9 +18,6 @@ from ..records import Content, Data, NewJob, PushMiddleware
 from . import _push
 from ._progress import ProgressWriter
 from ._push import PushOptions
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 _OUTPUT_BYTES = 64 << 10
 _FOLLOW_UPS = 1000

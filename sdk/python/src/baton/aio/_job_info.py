@@ -1,7 +1,5 @@
 """The decoding of a job's status."""
 
-from __future__ import annotations
-
 from .._core import wire
 from .._core.wire import Json
 from ..records import JobFailure, JobInfo, JobOutput, JobProgress, JobRef

@@ -1,12 +1,9 @@
 """Basic key operations."""
 
-from __future__ import annotations
-
 import base64
 import builtins
 import contextlib
 from collections.abc import Awaitable, Callable
-from typing import TypeVar
 
 from .._core import wire
 from .._core.config import default_label
@@ -18,8 +15,6 @@ from .._core.wire import Json
 from ..errors import BatonError, Lost, OutcomeUnknown, Unavailable
 from ..records import Data, KeyValue
 from ._watch import Watch
-
-T = TypeVar("T")
 
 _PAGE_SIZE = 500
 
@@ -83,7 +78,7 @@ class Keys:
         keys = wire.prefix_range(key) if prefix else {"key": wire.encode("key", key)}
         return Watch(self._engine, keys, None if from_revision is None else wire.count("from_revision", from_revision))
 
-    async def _in_order(self, key: Data, write: Callable[[], Awaitable[T]]) -> T:
+    async def _in_order[T](self, key: Data, write: Callable[[], Awaitable[T]]) -> T:
         # The names of pushes do not start with a slash.
         return await self._engine().call_order.run([f"/{wire.encode('key', key)}"], write)
 

@@ -1,7 +1,5 @@
 """Locks, semaphores and their holds."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 from collections.abc import Iterable, Mapping
@@ -18,7 +16,6 @@ from .._core.wire import Json
 from ..errors import Busy, Invalid, Lost
 from ..records import Blocker, Data, LockStatus, Participant
 from ._block import Block, withdraw_cancellation
-from ._caller import calling_task
 
 
 class Hold:
@@ -58,7 +55,7 @@ class Hold:
         In a block, call it in the `except` clause for `CancelledError`. It withdraws the block's own cancellation, and
         raises `CancelledError` again if anything else has cancelled the task.
         """
-        await self._resume_in(calling_task())
+        await self._resume_in(asyncio.current_task())
 
     async def _resume_in(self, task: object, delay: float = 0) -> None:
         blocks = [block for block in self._entry.blocks if block.task is task]
@@ -185,7 +182,7 @@ class Lock:
 
     async def acquire(self, blocking: bool = True, timeout: float | None = None) -> bool:
         """Acquires the lock, or returns False if it stays busy. A loss does not cancel the task: see `held`."""
-        task = calling_task()
+        task = asyncio.current_task()
         ticket = Ticket(task, block=False, alive=lambda: task is not None and not task.done())
         try:
             await self._claimant.take(ticket, self._claimant.timeout_for(blocking, timeout))
@@ -195,7 +192,7 @@ class Lock:
 
     async def release(self) -> None:
         """Undoes an `acquire`, and then raises `Lost` if the hold had been lost."""
-        if error := await self._claimant.give_back(self._claimant.pick(calling_task(), block=False)):
+        if error := await self._claimant.give_back(self._claimant.pick(asyncio.current_task(), block=False)):
             raise error
 
     def locked(self) -> bool:

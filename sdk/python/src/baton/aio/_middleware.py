@@ -1,20 +1,14 @@
 """The composition of a worker's handler from routes and middleware. Each result is picklable if its parts are."""
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Callable, Iterable, Mapping
-from typing import TypeVar
 
 from .._core import wire
 from ..errors import Invalid
 from ._job import BaseJob
 
-J = TypeVar("J", bound=BaseJob)
-R = TypeVar("R")
 
-
-def wrap(
+def wrap[J: BaseJob, R](
     handler: Callable[[J], R],
     middleware: Iterable[Callable[[J, Callable[[J], R]], R]],
     guard: Callable[[Callable[[J], R]], Callable[[J], R]] = lambda inner: inner,
@@ -29,11 +23,11 @@ def wrap(
     return handler
 
 
-def _apply(outer: Callable[[J, Callable[[J], R]], R], inner: Callable[[J], R], job: J) -> R:
+def _apply[J: BaseJob, R](outer: Callable[[J, Callable[[J], R]], R], inner: Callable[[J], R], job: J) -> R:
     return outer(job, inner)
 
 
-def route(
+def route[J: BaseJob, R](
     handlers: Mapping[str, Callable[[J], R]], weights: Mapping[str, int] | None
 ) -> tuple[Callable[[J], R], dict[str, int]]:
     """Returns a handler that passes each job to the handler of its queue, and the weight of every queue."""
@@ -51,5 +45,5 @@ def route(
     return functools.partial(_dispatch, dict(handlers)), every
 
 
-def _dispatch(handlers: Mapping[str, Callable[[J], R]], job: J) -> R:
+def _dispatch[J: BaseJob, R](handlers: Mapping[str, Callable[[J], R]], job: J) -> R:
     return handlers[job._origin.queue](job)

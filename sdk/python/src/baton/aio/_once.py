@@ -1,7 +1,5 @@
 """Run-once tasks."""
 
-from __future__ import annotations
-
 import base64
 import contextlib
 import math

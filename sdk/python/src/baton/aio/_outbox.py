@@ -1,7 +1,5 @@
 """The acknowledgements that wait for a worker's next claim, so that one commit does both."""
 
-from __future__ import annotations
-
 import asyncio
 
 from .._core.wire import Json

@@ -1,7 +1,5 @@
 """The outcome of an attempt, and its encoding."""
 
-from __future__ import annotations
-
 import contextlib
 import traceback
 from dataclasses import dataclass

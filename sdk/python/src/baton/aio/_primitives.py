@@ -1,7 +1,5 @@
 """Barriers, latches, counters and rate limiters."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 

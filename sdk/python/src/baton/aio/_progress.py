@@ -1,7 +1,5 @@
 """The coalescing of a job's progress reports."""
 
-from __future__ import annotations
-
 import contextlib
 
 from .._core import wire

@@ -1,13 +1,11 @@
 """The encoding of payloads, new jobs and follow-ups."""
 
-from __future__ import annotations
-
 import base64
 import dataclasses
 import json
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from typing import TypedDict, get_args
@@ -28,7 +26,7 @@ GATED_OPTIONS = {
 }
 # The fields of a job that need the capability `job-relations`.
 RELATIONS = ("tenant", "part_of", "after")
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # Covers the numeric fields and the framing of one follow-up.
 _FOLLOW_UP_OVERHEAD = 128
 
@@ -164,7 +162,7 @@ def order_name(queue: str, field: str, value: str) -> str:
 
 def _start_millis(start: datetime) -> int:
     if not isinstance(start, datetime) or start.utcoffset() is None:
-        raise Invalid(f"invalid start_at {start!r}: expected a datetime with a time zone, such as timezone.utc")
+        raise Invalid(f"invalid start_at {start!r}: expected a datetime with a time zone, such as datetime.UTC")
     # Rounding up keeps the job from starting early.
     return max(-((_EPOCH - start) // timedelta(milliseconds=1)), 1)
 

@@ -1,12 +1,10 @@
 """Job queues."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import math
 from collections.abc import AsyncIterator, Collection, Iterable, Sequence
-from typing import TYPE_CHECKING, get_args
+from typing import Unpack, get_args
 
 from .._core import wire
 from .._core.batch import CALL_BYTES_MAX
@@ -53,9 +51,6 @@ from ._job_info import job_info
 from ._middleware import wrap
 from ._push import PushOptions
 from ._worker import Handler, Middleware, Worker, WorkerOptions
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 _POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention", "completed_retention", "rate_period")
 _GATED_SETTINGS = {
@@ -123,7 +118,7 @@ class Queue:
         try:
             await self._require_options({field for job in jobs for field in job})
             response = await self._engine().write("/v1/queue/push-all", {"queue": self._name, "jobs": jobs})
-        except (Denied, Invalid, QueueFull, QuotaExceeded, Unsupported):
+        except Denied, Invalid, QueueFull, QuotaExceeded, Unsupported:
             # These refusals have no effect, and may not apply to each job alone.
             return None
         if len(response.get("jobs", ())) != len(jobs):

@@ -1,11 +1,9 @@
 """Service registration and discovery, and group membership."""
 
-from __future__ import annotations
-
 import dataclasses
 import math
 from collections.abc import Generator, Mapping
-from typing import Any, TypeVar
+from typing import Any, Self
 
 from .._core.engine import EngineRef
 from .._core.hold import Entry
@@ -16,8 +14,6 @@ from .._core.wire import Json
 from ..errors import BatonError, Closed, Denied, Invalid, Lost, QuotaExceeded
 from ..records import Instance, Status
 from ._view import View
-
-M = TypeVar("M", bound="Membership")
 
 
 class Membership:
@@ -35,10 +31,10 @@ class Membership:
         self.replaced: Signal = Signal()
         """Fires when another client has replaced or removed this one, which then stays away."""
 
-    def __await__(self: M) -> Generator[Any, None, M]:
+    def __await__(self) -> Generator[Any, None, Self]:
         return self.__aenter__().__await__()
 
-    async def __aenter__(self: M) -> M:
+    async def __aenter__(self) -> Self:
         if self._entry is None:
             await self._publish(None)
             self._engine().spawn(supervise(f"the registration {self._body}", self._maintain))
@@ -76,7 +72,7 @@ class Membership:
             was_in_doubt, self._in_doubt = self._in_doubt, True
             try:
                 self._adopt(await self._engine().acquire(self._request(changes), None, self._closed), changes)
-            except (Invalid, Denied, QuotaExceeded):
+            except Invalid, Denied, QuotaExceeded:
                 self._in_doubt = was_in_doubt
                 raise
             self._swapped._pulse()

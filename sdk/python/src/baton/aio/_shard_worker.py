@@ -1,7 +1,5 @@
 """Shard workers."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 import os

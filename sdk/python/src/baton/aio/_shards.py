@@ -1,10 +1,8 @@
 """Shard groups: configuration, workers and routing."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable
-from typing import TYPE_CHECKING, TypedDict
+from typing import TypedDict, Unpack
 
 from .._core import wire
 from .._core.engine import EngineRef
@@ -13,9 +11,6 @@ from ..errors import Invalid
 from ..sharding import ShardFailure, ShardGroupInfo, ShardOwner, ShardOwners, ShardWorkerInfo
 from ._shard_worker import Shard, ShardWorker
 from ._view import View
-
-if TYPE_CHECKING:
-    from typing_extensions import Unpack
 
 
 class ShardConfig(TypedDict, total=False):

@@ -1,11 +1,9 @@
 """Live views of server-side state."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import AsyncIterator, Callable, Generator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .._core.engine import Engine, EngineRef
 from .._core.log import log
@@ -15,10 +13,8 @@ from .._core.transport import Request, max_silence
 from .._core.wire import Json
 from ..errors import BatonError, Closed
 
-T = TypeVar("T")
 
-
-class View(Generic[T]):
+class View[T]:
     """A value that follows the cluster. Start it with `await` or `async with`, which wait for the first value.
 
     `async for` yields the current value and then each change, skipping those that the consumer was too slow for. During
@@ -125,7 +121,7 @@ class View(Generic[T]):
             )
             try:
                 await self._engine().send(request)
-            except (Interrupted, Closed):
+            except Interrupted, Closed:
                 return
             except BaseException as error:
                 self._on_break(str(error) or type(error).__name__)

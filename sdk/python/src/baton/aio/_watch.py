@@ -1,7 +1,5 @@
 """Key watches."""
 
-from __future__ import annotations
-
 import asyncio
 import base64
 import contextlib
@@ -120,7 +118,7 @@ class Watch:
             began = now()
             try:
                 await self._stream()
-            except (Closed, Conflict, Denied, Invalid):
+            except Closed, Conflict, Denied, Invalid:
                 raise
             except BatonError as error:
                 log.info("%s is reconnecting: %s", self._name, error)

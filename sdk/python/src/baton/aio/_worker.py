@@ -1,7 +1,5 @@
 """Job workers."""
 
-from __future__ import annotations
-
 import asyncio
 import math
 from collections.abc import Awaitable, Callable, Generator, Mapping
@@ -378,7 +376,7 @@ class Worker:
         try:
             try:
                 response = await self._engine().send(first)
-            except (BatonError, Interrupted):
+            except BatonError, Interrupted:
                 if not first.in_doubt:
                     raise
                 self._outbox.close()
