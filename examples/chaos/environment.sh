@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # Shared by the check scripts: a directory for logs, a Python environment and a disposable PostgreSQL server.
-# BATON_BATOND names the server, with baton-chaos beside it.
+# BATON_BATOND names the server, with baton-chaos beside it. PYTHON names the interpreter.
 root=$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")
 target=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}")
 batond=$(realpath "${BATON_BATOND:-$target/debug/batond}")
@@ -16,8 +16,7 @@ if [ "$(id -u)" -eq 0 ]; then
     unprivileged+=(setpriv --reuid=nobody --regid=nogroup --clear-groups)
 fi
 trap '"${unprivileged[@]}" pg_ctl stop -s -m immediate -D data; rm -rf "$scratch"' EXIT
-# The system's interpreter is one that the unprivileged user can run.
-/usr/bin/python3 -m venv --without-pip "$scratch/venv"
+"${PYTHON:-python3}" -m venv --without-pip "$scratch/venv"
 pip=("$(command -v python3)" -m pip --python "$scratch/venv" --quiet --disable-pip-version-check)
 "${pip[@]}" install -r requirements.txt
 PATH=$scratch/venv/bin:$PATH$(printf ':%s' /usr/lib/postgresql/*/bin)

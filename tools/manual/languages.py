@@ -14,7 +14,7 @@ Commands = dict[Block, list[str | Path]]
 GO_PACKAGES = ["context", "errors", "fmt", "log", "time", "baton.example/baton"]
 GO_MODULE = """module examples
 
-go 1.24
+go 1.27
 
 require baton.example/baton v0.1.5
 

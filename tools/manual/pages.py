@@ -34,7 +34,7 @@ class Block:
             return False
         if self.language == "sh":
             return all(any(re.fullmatch(pattern, line) for line in lines) for pattern in patterns)
-        return all(map(re.fullmatch, patterns, lines))
+        return all(map(re.fullmatch, patterns, lines, strict=True))
 
 
 def blocks(page: Path) -> Iterator[Block]:

@@ -77,7 +77,7 @@ class Api:
             raise Refused(path, response)
         return response
 
-    async def stream(self, path: str, request: Json) -> AsyncGenerator[Json, None]:
+    async def stream(self, path: str, request: Json) -> AsyncGenerator[Json]:
         """Yields the messages of one stream, and ends when the stream ends or fails."""
         with contextlib.suppress(*BROKEN):
             connection = await self._connect(self._member)
@@ -114,7 +114,7 @@ async def post(url: str, request: Json) -> Json:
     return response
 
 
-async def _exchange(connection: _Connection, path: str, request: Json, headers: dict[str, str]) -> AsyncGenerator[bytes, None]:
+async def _exchange(connection: _Connection, path: str, request: Json, headers: dict[str, str]) -> AsyncGenerator[bytes]:
     """Sends a request and yields the parts of the response body."""
     reader, writer = connection
     body = json.dumps(request)

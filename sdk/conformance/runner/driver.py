@@ -77,7 +77,7 @@ class Driver:
         assert self._ready
         return self._ready
 
-    def send(self, op: str, **fields: object) -> "Command":
+    def send(self, op: str, **fields: object) -> Command:
         command = Command(self, len(self.commands) + 1, {"op": op, **fields})
         self.commands.append(command)
         line = json.dumps({"id": command.id, **command.fields})
@@ -86,7 +86,7 @@ class Driver:
         self._stdin.write(f"{line}\n".encode())
         return command
 
-    async def hold(self, name: str, **fields: object) -> "Work":
+    async def hold(self, name: str, **fields: object) -> Work:
         """Enters a lock block."""
         return await self.send("lock", name=name, **fields).started()
 
@@ -137,7 +137,7 @@ class Command:
         await self.driver.wait(f"{what} of {self}", lambda: condition() or self.result)
         expect(condition(), f"{self} ended with {self.result} while the runner waited for {what}")
 
-    async def started(self, count: int = 1) -> "Work":
+    async def started(self, count: int = 1) -> Work:
         """Returns the command's `count`th work."""
         await self.wait(f"the start of work no. {count}", lambda: len(self.works) >= count)
         return self.works[count - 1]
@@ -154,7 +154,7 @@ class Command:
         expect(result.error in errors, f"{self} ended with {result}, expected {expected}")
         return result
 
-    def cancel(self) -> "Command":
+    def cancel(self) -> Command:
         return self.driver.send("cancel", target=self.id)
 
 
@@ -188,7 +188,7 @@ class Work:
         elif not command.fields.get("shared"):
             self.driver.spans.append(self.span)
 
-    def _resumes(self, term: "Work") -> bool:
+    def _resumes(self, term: Work) -> bool:
         """Whether this work may continue the hold of its candidate's previous term."""
         may_resume = self.command.fields["op"] == "lead" and self.driver.has_grace
         return may_resume and term.token == self.token and term.ended and not term.span.evicted

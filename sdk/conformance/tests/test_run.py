@@ -29,7 +29,7 @@ class Run(unittest.TestCase):
     def setUp(self) -> None:
         self.directory = self.enterContext(tempfile.TemporaryDirectory())
 
-    def start(self, *arguments: str) -> "subprocess.Popen[str]":
+    def start(self, *arguments: str) -> subprocess.Popen[str]:
         env = {**os.environ, "CONFORMANCE_TEST": self.directory}
         command = [str(RUN), "--drivers=unsafe", f"--logs={self.directory}", *arguments]
         run = self.enterContext(subprocess.Popen(command, env=env, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT))

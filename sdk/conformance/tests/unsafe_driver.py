@@ -16,7 +16,7 @@ from collections.abc import Iterator
 
 output = threading.Lock()
 numbers = itertools.count(1)
-holds: dict[int, "Hold"] = {}
+holds: dict[int, Hold] = {}
 
 
 def emit(**event: object) -> None:

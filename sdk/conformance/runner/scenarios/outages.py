@@ -29,7 +29,7 @@ class Positions:
     queues: dict[str, list[int]]
 
     @staticmethod
-    async def take(t: Trial, driver: Driver) -> "Positions":
+    async def take(t: Trial, driver: Driver) -> Positions:
         held, awaited = t.name("lock", "held"), t.name("lock", "awaited")
         holder = await driver.hold(held)
         blocker = await t.rival(awaited)

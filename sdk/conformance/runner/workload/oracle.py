@@ -37,10 +37,10 @@ class Start:
 class Job:
     plan: JobPlan
     #: For a follow-up, the job that pushes it.
-    parent: "Job | None" = None
+    parent: Job | None = None
     link: Link = Link.NOTHING
     #: For a job that waits for a set, the planned parts.
-    parts: "list[Job]" = field(default_factory=list)
+    parts: list[Job] = field(default_factory=list)
     #: The `done` event of the push, once there is one. A push whose client was killed has the error `OutcomeUnknown`.
     pushed: Json | None = None
     starts: list[Start] = field(default_factory=list)
@@ -55,7 +55,7 @@ class Job:
     def note(self, time: float, text: str) -> None:
         self.events.append((time, f"{self}: {text}"))
 
-    def require(self, condition: object, claim: Claim, problem: str, *others: "Job") -> None:
+    def require(self, condition: object, claim: Claim, problem: str, *others: Job) -> None:
         if not condition:
             require(False, claim, f"{self} {problem}", [event for job in (self, *others) for event in job.events])
 
@@ -64,7 +64,7 @@ class Job:
         return self.starts[0].job_id if self.starts else str((self.pushed or {}).get("job", ""))
 
     @property
-    def root(self) -> "Job":
+    def root(self) -> Job:
         """The job that a producer has pushed: this one, or the first of its ancestors."""
         return self.parent.root if self.parent else self
 

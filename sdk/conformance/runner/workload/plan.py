@@ -51,7 +51,7 @@ class JobPlan:
     #: The text of the handler's error, and the value of its result key.
     text: str = ""
     has_result: bool = False
-    follow_up: "JobPlan | None" = None
+    follow_up: JobPlan | None = None
     #: Seconds after its push at which the job is cancelled. Its handler runs until it is signalled.
     cancel_after: float | None = None
     #: Whether the handler runs until all slots of all workers are busy.
