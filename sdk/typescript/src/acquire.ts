@@ -1,6 +1,6 @@
 // An acquisition: joining the wait queue and waiting, with as many hold IDs and sessions as it takes.
 
-import { Deferred, foreground, isAborted, race, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
+import { foreground, isAborted, race, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { ALLOWANCE, Deadline } from "./deadline.js";
@@ -46,7 +46,7 @@ function outcomeOf(error: unknown, signals: Signals): Outcome {
 class Acquisition {
   readonly #deadline: Deadline;
   /** Resolves when the request no longer holds up the client's later requests. */
-  #joined: Deferred | undefined;
+  #joined: PromiseWithResolvers<void> | undefined;
   /** Whether the request does not join the wait queue, and so needs no withdrawal. */
   #isTry: boolean;
 
@@ -88,7 +88,7 @@ class Acquisition {
   /** Lets earlier conflicting requests join first, until the timeout. The request then tries once. */
   async #awaitTurn(): Promise<void> {
     const { kind, fields } = this.resource;
-    this.#joined = new Deferred();
+    this.#joined = Promise.withResolvers();
     let earlier = this.core.joinOrder.add(describe(this.resource), kind === "lock" && !fields.read, this.#joined.promise);
     for (;;) {
       this.#deadline.postpone();

@@ -43,14 +43,13 @@ export function foreground<T>(promise: Promise<T>): Promise<T> {
 
 const subscribers = new WeakMap<AbortSignal, Set<(reason: unknown) => void>>();
 
-/** Shares one event listener per signal, because Node.js warns about more than ten. */
+/** Shares one event listener per signal, because adding a listener scans all existing ones. */
 function subscribersOf(signal: AbortSignal): Set<(reason: unknown) => void> {
-  const existing = subscribers.get(signal);
-  if (existing) return existing;
-  const created = new Set<(reason: unknown) => void>();
-  subscribers.set(signal, created);
-  signal.addEventListener("abort", () => created.forEach((notify) => notify(signal.reason)), { once: true });
-  return created;
+  return subscribers.getOrInsertComputed(signal, () => {
+    const created = new Set<(reason: unknown) => void>();
+    signal.addEventListener("abort", () => created.forEach((notify) => notify(signal.reason)), { once: true });
+    return created;
+  });
 }
 
 /** Calls `callback` when one of the signals aborts, or immediately if one has. */
@@ -102,16 +101,10 @@ export async function sleep(ms: number, signals: Signals): Promise<void> {
   await race(new Promise(() => undefined), signals, ms).catch(() => undefined);
 }
 
-/** A promise with the function that resolves it. */
-export class Deferred<T = void> {
-  resolve!: (value: T) => void;
-  readonly promise = new Promise<T>((resolve) => (this.resolve = resolve));
-}
-
 /** A FIFO semaphore. */
 export class Slots {
   #free: number;
-  readonly #waiters = new Set<Deferred>();
+  readonly #waiters = new Set<PromiseWithResolvers<void>>();
 
   constructor(count: number) {
     this.#free = count;
@@ -123,7 +116,7 @@ export class Slots {
       this.#free--;
       return true;
     }
-    const waiter = new Deferred();
+    const waiter: PromiseWithResolvers<void> = Promise.withResolvers();
     this.#waiters.add(waiter);
     let isTaken = false;
     try {

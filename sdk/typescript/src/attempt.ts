@@ -1,6 +1,6 @@
 // One attempt at a job: from its claim to the delivery of its outcome.
 
-import { Deferred, isAborted, onAbort, race, TIMED_OUT } from "./async.js";
+import { isAborted, onAbort, race, TIMED_OUT } from "./async.js";
 import { unsupported } from "./capability.js";
 import { Claim, type Terms } from "./claim.js";
 import { now } from "./clock.js";
@@ -60,7 +60,7 @@ export class Attempt {
   /** Whether the job is suspected of crashing its workers. */
   readonly isIsolated: boolean;
   /** Resolves when the outcome has been reported. A handler that is past its time limit may still run. */
-  readonly settled = new Deferred();
+  readonly settled: PromiseWithResolvers<void> = Promise.withResolvers();
   /** Whether the outcome is being reported. */
   isSettling = false;
   readonly #host: Host;

@@ -2,7 +2,6 @@
 
 import { setImmediate } from "node:timers";
 
-import { Deferred } from "./async.js";
 import { Failure, refusalIn, type Refusal } from "./endpoint.js";
 import { isObject } from "./validate.js";
 
@@ -25,13 +24,11 @@ export const CALLS_MAX = 64;
 /** Maximum number of requests in flight for one path. */
 const REQUESTS_MAX = 4;
 
-/** A call's position in a `Batcher`. Resolves with the outcome of its attempt. */
-export class Entry<Call, Outcome> extends Deferred<Outcome> {
-  state: "queued" | "alone" | "batched" = "queued";
-
-  constructor(readonly call: Call) {
-    super();
-  }
+/** A call's position in a `Batcher`. */
+export interface Entry<Call, Outcome> {
+  readonly call: Call;
+  readonly outcome: PromiseWithResolvers<Outcome>;
+  state: "queued" | "alone" | "batched";
 }
 
 /** Sends a call at once if no other is in flight. Otherwise combines the calls of one turn of the event loop, and any backlog. */
@@ -47,7 +44,7 @@ export class Batcher<Call, Outcome> {
   }
 
   add(call: Call): Entry<Call, Outcome> {
-    const entry = new Entry<Call, Outcome>(call);
+    const entry: Entry<Call, Outcome> = { call, outcome: Promise.withResolvers(), state: "queued" };
     this.#queue.add(entry);
     if (this.#requests === 0 && this.#queue.size === 1) this.#flush();
     else this.#schedule();
@@ -80,7 +77,7 @@ export class Batcher<Call, Outcome> {
       this.#requests++;
       void this.#send(entries.map(({ call }) => call)).then((outcomes) => {
         this.#requests--;
-        outcomes.forEach((outcome, index) => entries[index]?.resolve(outcome));
+        outcomes.forEach((outcome, index) => entries[index]?.outcome.resolve(outcome));
         this.#schedule();
       });
     }

@@ -1,6 +1,5 @@
 // Orders the overlapping calls of one client that share a name.
 
-import { Deferred } from "./async.js";
 import { CALLS_MAX } from "./batch.js";
 import { now } from "./clock.js";
 import { OutcomeUnknown, Unavailable } from "./errors.js";
@@ -52,7 +51,7 @@ export class CallOrder {
   }
 
   async #runInTurn<Item, T>(names: string[], call: () => Promise<T>, batchable?: Batchable<Item, T>): Promise<T> {
-    const [began, ended] = [now(), new Deferred<Error | undefined>()];
+    const [began, ended] = [now(), Promise.withResolvers<Error | undefined>()];
     const predecessors = new Set(names.flatMap((name) => this.#latest.get(name)?.ending ?? []));
     const batch = batchable && this.#joinBatch(names, batchable);
     const turn = { ending: ended.promise, batch };

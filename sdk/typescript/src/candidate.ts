@@ -2,7 +2,7 @@
 
 import { AsyncLocalStorage } from "node:async_hooks";
 
-import { Deferred, foreground, race, sleep, TIMED_OUT } from "./async.js";
+import { foreground, race, sleep, TIMED_OUT } from "./async.js";
 import { now } from "./clock.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { ALLOWANCE } from "./deadline.js";
@@ -42,7 +42,7 @@ export class Candidate implements AsyncDisposable {
   #term: { leadership: Leadership; grant: Grant } | undefined;
   /** The current or last term, which may be suspended. */
   #latest: { grant: Grant; resign: () => Promise<void> } | undefined;
-  #elected = new Deferred();
+  #elected: PromiseWithResolvers<void> = Promise.withResolvers();
 
   /** @internal */
   constructor(core: Core, election: string, campaign: Campaign, onChange: CandidateOptions["onChange"]) {
@@ -133,7 +133,7 @@ export class Candidate implements AsyncDisposable {
       const { signal } = leadership;
       this.#term = { leadership, grant };
       this.#elected.resolve();
-      this.#elected = new Deferred();
+      this.#elected = Promise.withResolvers();
       void this.#notify(true, grant);
       await sleep(Infinity, [signal, ended.signal, resigning.signal]);
       this.#term = undefined;

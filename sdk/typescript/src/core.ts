@@ -1,6 +1,6 @@
 // The state that all features of one client share.
 
-import { Deferred, foreground, keepAlive, race, type Cleanup } from "./async.js";
+import { foreground, keepAlive, race, type Cleanup } from "./async.js";
 import { CallOrder } from "./call-order.js";
 import { now } from "./clock.js";
 import { Closed, type BatonError } from "./errors.js";
@@ -45,12 +45,12 @@ export class Core {
   /** Each returns an error while a worker is unhealthy. */
   readonly healthChecks = new Set<() => BatonError | undefined>();
   readonly #closing = new AbortController();
-  readonly #closed = new Deferred();
+  readonly #closed: PromiseWithResolvers<void> = Promise.withResolvers();
   readonly #tasks = new Set<Task>();
   /** The tenures whose callbacks or handlers are in progress. */
   readonly #running = new Set<Tenure>();
   /** Wakes a shutdown when a task or running work ends. */
-  #progress: Deferred | undefined;
+  #progress: PromiseWithResolvers<void> | undefined;
 
   constructor(readonly settings: Settings) {
     this.transport = new Transport(settings);
@@ -108,7 +108,7 @@ export class Core {
     while (this.#tasks.size + this.#running.size > 0) {
       const timeout = Math.max(this.settings.closeTimeout, ...[...this.#tasks].map((task) => task.stopTimeout()));
       if (now() >= began + timeout) break;
-      await race((this.#progress = new Deferred()).promise, [], began + timeout - now());
+      await race((this.#progress = Promise.withResolvers()).promise, [], began + timeout - now());
     }
     if (this.#running.size > 0) {
       const names = new Set([...this.#running].map((tenure) => tenure.description));

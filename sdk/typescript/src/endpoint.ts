@@ -83,7 +83,7 @@ export class Endpoint {
   /** Description of the latest failure, until a call succeeds. */
   lastFailure: string | undefined;
   readonly #tls: TlsSettings | undefined;
-  /** Given a URL as well as options, `https.request` of Node.js 20.5 ignores `path`. */
+  /** Converted once, because `http.request` would convert a URL on every call. */
   readonly #target: http.RequestOptions;
   readonly #agents: Record<Lane, http.Agent>;
   readonly #addresses: Addresses;

@@ -172,9 +172,9 @@ export function isOutage(thrown: unknown): boolean {
     for (const each of found) {
       if (each instanceof Unavailable || each instanceof OutcomeUnknown) return true;
       if (each instanceof Lost && (each.code === "SUSPENDED" || each.code === "RENEWAL_FAILED")) return true;
-      // `SuppressedError` has `error` and `suppressed`, and is a plain error before Node.js 24.
-      const { name, cause, errors, error, suppressed } = Object(each) as Record<string, unknown>;
-      const members: unknown[] = name === "SuppressedError" ? [error, suppressed] : Array.isArray(errors) ? errors : [];
+      const { cause, errors } = Object(each) as Record<string, unknown>;
+      const members: unknown[] =
+        each instanceof SuppressedError ? [each.error, each.suppressed] : Array.isArray(errors) ? errors : [];
       if (found.size < WRAPPED_MAX) for (const inner of [cause, ...members]) found.add(inner);
     }
   } catch {

@@ -1,6 +1,6 @@
 // The state machine of a hold: its state on the server, its suspension, and its release.
 
-import { after, Deferred, foreground, keepAlive, type Cleanup } from "./async.js";
+import { after, foreground, keepAlive, type Cleanup } from "./async.js";
 import type { Core } from "./core.js";
 import { Conflict, Lost, mayHaveApplied, messageOf } from "./errors.js";
 import { observe, type Completion, type Operation } from "./hooks.js";
@@ -37,7 +37,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   /** The signal with which the application could cancel the request. */
   cancellation: AbortSignal | undefined;
   /** Resolves when the wait is over, with the error that ended it if any. */
-  readonly decided = new Deferred<Error | undefined>();
+  readonly decided = Promise.withResolvers<Error | undefined>();
   /** Called when an operator drains the registered instance. */
   onDrain: (() => void) | undefined;
   /** Called when the release begins. */

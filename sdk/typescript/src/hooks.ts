@@ -38,7 +38,7 @@ type Warn = (message: string) => void;
 
 /** @internal Calls the application's code at once, and logs its exception or rejection. */
 export function shielded(warn: Warn, what: string, callback: () => unknown): void {
-  new Promise((resolve) => resolve(callback())).catch((error: unknown) => warn(`${what} failed: ${messageOf(error)}`));
+  Promise.try(callback).catch((error: unknown) => warn(`${what} failed: ${messageOf(error)}`));
 }
 
 /** @internal Tells the hooks of an operation. Only the first call of the result counts. */

@@ -1,10 +1,8 @@
 // The acknowledgements that wait for a worker's next claim, so that one commit does both.
 
-import { Deferred } from "./async.js";
-
 /** @internal */
 export class Outbox<T> {
-  #held: { item: T; isAcknowledged: Deferred<boolean> }[] = [];
+  #held: { item: T; isAcknowledged: PromiseWithResolvers<boolean> }[] = [];
   #bypasses = 0;
 
   get size(): number {
@@ -13,14 +11,14 @@ export class Outbox<T> {
 
   /** Resolves with true once a claim has acknowledged the job, and with false if the caller must acknowledge it separately. */
   hold(item: T): Promise<boolean> {
-    const isAcknowledged = new Deferred<boolean>();
+    const isAcknowledged = Promise.withResolvers<boolean>();
     if (this.#bypasses > 0) isAcknowledged.resolve(false);
     else this.#held.push({ item, isAcknowledged });
     return isAcknowledged.promise;
   }
 
   /** Removes all acknowledgements. The caller must resolve them. */
-  take(): { item: T; isAcknowledged: Deferred<boolean> }[] {
+  take(): { item: T; isAcknowledged: PromiseWithResolvers<boolean> }[] {
     return this.#held.splice(0);
   }
 

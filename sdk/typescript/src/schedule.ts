@@ -50,6 +50,7 @@ export interface ScheduleMessage {
 }
 
 /** A schedule and its status. */
+// eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- `Queue<T>` sets it.
 export class Schedule<T> {
   readonly name: string;
   readonly cron: string;

@@ -2,7 +2,7 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-import { Deferred, foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import { shielded, type SessionState } from "./hooks.js";
@@ -82,14 +82,14 @@ export class Session {
   readonly #claims = new Map<string, TrackedClaim>();
   readonly #polls = new Set<Promise<unknown>>();
   /** The holds that are releasing, by ID. Each resolves when its hold is released. */
-  readonly #releasing = new Map<bigint, Deferred>();
+  readonly #releasing = new Map<bigint, PromiseWithResolvers<void>>();
   #lastHoldId = 0n;
   #lastLocalId = 0n;
   #period = new AbortController();
-  #verdict = new Deferred();
+  #verdict: PromiseWithResolvers<void> = Promise.withResolvers();
   /** The deadline is `safeMs` after `sent` was started. */
   #lease: { sent: Stopwatch; safeMs: number };
-  #renewed = new Deferred();
+  #renewed: PromiseWithResolvers<void> = Promise.withResolvers();
   /** Number of job handlers in progress. */
   #handlers = 0;
   #standby: Standby | undefined;
@@ -243,7 +243,7 @@ export class Session {
    * retried in the background. Does not wait while the session is suspended or lost.
    */
   async releaseHold(id: bigint, names: readonly string[], timeout: number, latest: number): Promise<Lost | undefined> {
-    const released = new Deferred();
+    const released: PromiseWithResolvers<void> = Promise.withResolvers();
     this.#releasing.set(id, released);
     for (const name of names) void this.#owner.releases.add(name, true, released.promise);
     this.removeHold(id);
@@ -345,7 +345,7 @@ export class Session {
   }
 
   #suspend(error: Lost): void {
-    this.#verdict = new Deferred();
+    this.#verdict = Promise.withResolvers();
     this.#endPeriod(error);
     this.#owner.onChange();
     for (const hold of [...this.#holds.values()]) hold.suspend(error);
@@ -438,7 +438,7 @@ export class Session {
       }
       this.#informStandby();
       this.#renewed.resolve();
-      this.#renewed = new Deferred();
+      this.#renewed = Promise.withResolvers();
       this.#owner.onChange();
     });
     this.#transport.slowdown = 1;

@@ -126,7 +126,7 @@ export function resolveSettings(given: ClientOptions): Settings {
   const logger: Logger = given.logger ?? { warn: (message) => console.warn(message) };
   const log = (level: keyof Logger) => (message: string) => {
     // A logger that throws or rejects must not end the renewals, or the process.
-    new Promise((resolve) => resolve(logger[level]?.(`baton: ${message}`))).catch(() => undefined);
+    Promise.try(() => logger[level]?.(`baton: ${message}`)).catch(() => undefined);
   };
   warnOfTypos(log("warn"));
   const ttl = given.ttl ?? variable("TTL", parseDuration, ["BATON_"]) ?? 10_000;

@@ -74,9 +74,7 @@ export class ShardSync {
     const earlier = this.#releases.get(ownership);
     if (earlier) return earlier;
     const reported = displayText(error);
-    const shards = this.#unreleased.get(reported) ?? [];
-    shards.push({ shard: ownership.shard, fencing_token: ownership.token });
-    this.#unreleased.set(reported, shards);
+    this.#unreleased.getOrInsert(reported, []).push({ shard: ownership.shard, fencing_token: ownership.token });
     this.#lastRelease = this.#lastRelease.then(() => this.#releaseBatch(reported));
     this.#releases.set(ownership, this.#lastRelease);
     return this.#lastRelease;

@@ -75,10 +75,10 @@ export class ShardWorker {
   async run(prepare: () => Promise<unknown>): Promise<void> {
     const core = this.#core;
     core.closing.throwIfAborted();
-    const [workers, identity] = [running.get(core) ?? new Set<string>(), `${this.#group}/${this.#registration.id}`];
+    const [workers, identity] = [running.getOrInsert(core, new Set()), `${this.#group}/${this.#registration.id}`];
     // Two such workers would share the session, and therefore every ownership.
     if (workers.has(identity)) throw new Conflict(`the client already runs the shard worker ${validate.show(identity)}`);
-    running.set(core, workers.add(identity));
+    workers.add(identity);
     const unsubscribe = onAbort([this.#signal, core.closing], () => this.#stopping.abort());
     const unwatch = onAbort(Tenure.lossSignals(this.#enclosing), (loss) => this.#fail(loss));
     await core.track(() => detached(() => this.#serve(prepare)));

@@ -7,7 +7,6 @@ import { debuglog } from "node:util";
 import { inOrder } from "./addresses.js";
 import {
   after,
-  Deferred,
   foreground,
   isAborted,
   race,
@@ -307,7 +306,7 @@ export class Transport {
 
   /** Like `unary`, but a late success or final refusal of an earlier attempt also ends the call. */
   #overlapping(call: Call): Promise<object> {
-    const [ended, late] = [new AbortController(), new Deferred<object>()];
+    const [ended, late] = [new AbortController(), Promise.withResolvers<object>()];
     call.signals = [...call.signals, ended.signal];
     call.onLate = ({ attempt, response, error }) => {
       try {
@@ -391,10 +390,10 @@ export class Transport {
       while (entry.state !== "alone") {
         const remaining = entry.state === "queued" ? this.#postpone(call) : call.remaining();
         if (remaining <= 0) break;
-        const outcome = await race(entry.promise, call.signals, remaining);
+        const outcome = await race(entry.outcome.promise, call.signals, remaining);
         if (outcome !== TIMED_OUT) return outcome;
       }
-      if (entry.state === "alone") return await entry.promise;
+      if (entry.state === "alone") return await entry.outcome.promise;
     } catch {
       // One of the call's signals has aborted.
     } finally {

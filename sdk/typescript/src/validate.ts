@@ -24,7 +24,7 @@ export function isObject(value: unknown): value is Record<string, unknown> {
 
 /** A lone surrogate has no UTF-8 encoding. Replacing it would make different names equal. */
 function isText(value: unknown): value is string {
-  return typeof value === "string" && !/\p{Surrogate}/u.test(value);
+  return typeof value === "string" && value.isWellFormed();
 }
 
 export const UINT32_MAX = 2 ** 32 - 1;

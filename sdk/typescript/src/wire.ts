@@ -101,7 +101,7 @@ const DISPLAY_TEXT_MAX = 1000;
 
 /** Shortens a text to at least `max` characters, and replaces its lone surrogates, which the server would reject. */
 export function displayText(text: string, max = DISPLAY_TEXT_MAX): string {
-  return Buffer.from(text.slice(0, 2 * max)).toString();
+  return text.slice(0, 2 * max).toWellFormed();
 }
 
 export function int64(value: string | undefined): bigint {

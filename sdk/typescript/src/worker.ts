@@ -2,7 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 
-import { after, Deferred, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
+import { after, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
 import { Attempt, START_WITHIN, type Host, type Source } from "./attempt.js";
 import { requireCapability } from "./capability.js";
 import type { Terms } from "./claim.js";
@@ -114,7 +114,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   readonly #enclosing = enclosing();
   readonly #done: Promise<void>;
   #grace: number;
-  #slotFreed = new Deferred();
+  #slotFreed: PromiseWithResolvers<void> = Promise.withResolvers();
   /** The claim settings from the latest response. A worker of several queues refreshes them with each selection. */
   #terms: Terms | undefined;
   /** Number of consecutive selections whose jobs other workers have claimed first. */
@@ -271,7 +271,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const [only, session, terms] = [this.#only, this.#session, this.#terms];
     const mayExchange = terms && session?.isLive();
     if (!mayExchange) this.#outbox.release();
-    if (this.#free <= 0) await race((this.#slotFreed = new Deferred()).promise, [this.#stopping.signal]);
+    if (this.#free <= 0) await race((this.#slotFreed = Promise.withResolvers()).promise, [this.#stopping.signal]);
     else if (!only) await this.#selectAndClaim();
     else if (session && mayExchange && (this.#hasBacklog || this.#outbox.size > 0)) {
       await this.#dispatch(await session.trackPoll(this.#exchange(session, only, terms, this.#free)));
@@ -493,9 +493,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const scope = queue === undefined ? `worker of ${this.#sources.size} queues` : `queue ${validate.show(queue)}`;
     const subject = `${scope}${job ? `, job ${job.id}, attempt ${job.attempt}` : ""}`;
     const { onError = () => log(`${subject}: ${messageOf(error)}`) } = this.#options;
-    new Promise((resolve) => resolve(onError(error, job))).catch((problem: unknown) =>
-      this.#core.settings.warn(`${subject}: ${messageOf(problem)}`),
-    );
+    Promise.try(onError, error, job).catch((problem: unknown) => this.#core.settings.warn(`${subject}: ${messageOf(problem)}`));
   }
 }
 

@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { Busy, Invalid, JobDead, Lost, Postpone, Unsupported, type Job, type Middleware } from "baton-client";
 
-import { aborted, collect, connect, drained, Gate, mock, newQueue, post, reaches, unique, until } from "./support.js";
+import { aborted, connect, drained, Gate, mock, newQueue, post, reaches, unique, until } from "./support.js";
 
 test("wait returns the output, and the completed job lists its follow-ups", async (t) => {
   const client = await connect(t);
@@ -15,12 +15,12 @@ test("wait returns the output, and the completed job lists its follow-ups", asyn
     const buffer = Buffer.of(0xff);
     job.thenPush(next, buffer);
     // @ts-expect-error The payload must have the queue's type.
-    assert.throws(() => job.thenPush(next, {}), Invalid);
+    assert.throws(() => job.thenPush(next, 1), Invalid);
     buffer.fill(0);
     job.setOutput({ doubled: 2 * job.payload });
   });
   assert.deepEqual(await output, { doubled: 42 });
-  const [followUp] = await collect(next.jobs());
+  const [followUp] = await Array.fromAsync(next.jobs());
   assert.deepEqual(followUp?.payload, Buffer.of(0xff));
   assert.deepEqual((await queue.job(id)).followUps, [{ queue: next.name, id: followUp.id }]);
 });
@@ -40,7 +40,7 @@ test("jobs filters by state and error", async (t) => {
   await queue.pushMany([{ payload: "Timeout" }, { payload: "refused" }]);
   queue.work((job) => Promise.reject(new Error(job.payload)), { attempts: 1 });
   await reaches(queue, { dead: 2 });
-  const found = await collect(queue.jobs({ state: "DEAD", error: "timeout" }));
+  const found = await Array.fromAsync(queue.jobs({ state: "DEAD", error: "timeout" }));
   assert.equal(found.map(({ payload }) => payload).join(), "Timeout");
 });
 
@@ -96,7 +96,7 @@ test("a follow-up gets push middleware, and inherits the trace headers that it l
   });
   await drained(queue);
   assert.deepEqual(
-    (await collect(next.jobs())).map(({ headers }) => headers),
+    (await Array.fromAsync(next.jobs())).map(({ headers }) => headers),
     [
       { queue: next.name, traceparent: "p", tracestate: "s", baggage: "b" },
       { queue: next.name, traceparent: "own", baggage: "b" },

@@ -4,7 +4,7 @@ import { test } from "node:test";
 
 import { Busy, Closed, Compacted, Conflict, Lost, OutcomeUnknown, Unavailable, Unsupported, type KeyEvent } from "baton-client";
 
-import { aborted, collect, connect, expireSession, Gate, interceptOnce, mock, post, unique, until, waiters } from "./support.js";
+import { aborted, connect, expireSession, Gate, interceptOnce, mock, post, unique, until, waiters } from "./support.js";
 
 async function nextEvent(events: AsyncGenerator<KeyEvent, void>): Promise<string> {
   const { value } = await events.next();
@@ -28,7 +28,7 @@ test("a schedule can be set, paused, listed and deleted", async (t) => {
   const created = await queue.setSchedule("nightly", "@daily", { n: 1 }, { priority: 0, overlap: "FORBID" });
   assert.ok(created.nextRun instanceof Date);
   await queue.pauseSchedule("nightly");
-  const listed = (await collect(queue.schedules())).map((each) => [each.payload, each.priority, each.overlap, each.paused]);
+  const listed = (await Array.fromAsync(queue.schedules())).map((each) => [each.payload, each.priority, each.overlap, each.paused]);
   assert.deepEqual(listed, [[{ n: 1 }, 0, "FORBID", true]]);
   assert.equal((await queue.resumeSchedule("nightly")).paused, false);
   assert.deepEqual([await queue.deleteSchedule("nightly"), await queue.deleteSchedule("nightly")], [true, false]);

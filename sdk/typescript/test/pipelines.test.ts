@@ -5,7 +5,7 @@ import { test, type TestContext } from "node:test";
 
 import { Invalid, QueueFull, Unsupported, type ClientOptions, type Job, type Queue } from "baton-client";
 
-import { collect, drained, faulty, newQueue, post, reaches, until, type Faulty } from "./support.js";
+import { drained, faulty, newQueue, post, reaches, until, type Faulty } from "./support.js";
 
 const PARTS = [{ payload: "a" }, { payload: "b" }];
 const THEN = [{ payload: "whole" }];
@@ -174,7 +174,7 @@ test("jobs selects a tenant or a set", async (t) => {
   const { queue, set } = await twoBatches(t);
   for (const filter of [{ tenant: "t" }, { set }]) {
     assert.deepEqual(
-      (await collect(queue.jobs(filter))).map((job) => job.payload),
+      (await Array.fromAsync(queue.jobs(filter))).map((job) => job.payload),
       [2],
     );
   }
@@ -190,13 +190,13 @@ test("an empty or missing name is invalid", async (t) => {
   for (const filter of [{ tenant: "" }, { tenant: "t", set: "" }, { set: undefined }]) {
     await assert.rejects(queue.purge(filter), Invalid);
   }
-  await assert.rejects(collect(queue.jobs({ set: "" })), Invalid);
+  await assert.rejects(Array.fromAsync(queue.jobs({ set: "" })), Invalid);
 });
 
 test("filters need the capability", async (t) => {
   const queue = await newQueue(t, { endpoints: (await older(t)).endpoint });
   await assert.rejects(queue.purge({ set: "s" }), Unsupported);
-  await assert.rejects(collect(queue.jobs({ tenant: "t" })), Unsupported);
+  await assert.rejects(Array.fromAsync(queue.jobs({ tenant: "t" })), Unsupported);
 });
 
 test("revive outlasts the timeout of an ordinary call", async (t) => {

@@ -6,7 +6,6 @@ import { detached, Invalid, JobFailed, Lost, PartlyPushed, QueueFull, type Queue
 import {
   aborted,
   block,
-  collect,
   connect,
   drained,
   expireSession,
@@ -197,7 +196,7 @@ test("a job whose results are too large for a proxy is failed without a retry", 
   await queue.push(1);
   queue.work((job) => job.setResult(unique(), ""), { attempts: 1 });
   await reaches(queue, { dead: 1 });
-  assert.match((await collect(queue.dead()))[0]?.lastError ?? "", /^Invalid: a proxy refused/);
+  assert.match((await Array.fromAsync(queue.dead()))[0]?.lastError ?? "", /^Invalid: a proxy refused/);
 });
 
 test("a failing job is dead-lettered after the policy's attempts, and can be revived", async (t) => {
@@ -207,7 +206,7 @@ test("a failing job is dead-lettered after the policy's attempts, and can be rev
   const worker = queue.work(() => Promise.reject(new RangeError("boom \ud800")));
   await reaches(queue, { dead: 1 });
   await worker.stop();
-  const dead = (await collect(queue.dead())).map((job) => [job.id, job.payload, job.attempt, job.lastError]);
+  const dead = (await Array.fromAsync(queue.dead())).map((job) => [job.id, job.payload, job.attempt, job.lastError]);
   assert.deepEqual(dead, [[id, "poison", 2, "RangeError: boom \ufffd"]]);
   assert.equal(await queue.revive("all"), 1);
 });
@@ -231,7 +230,7 @@ test("JobFailed dead-letters a job at once or chooses its delay", async (t) => {
   await queue.push(true);
   queue.work((job) => Promise.reject(new JobFailed("no", job.attempt === 1 ? { retryIn: 0 } : { permanent: true })));
   await reaches(queue, { dead: 1 });
-  assert.equal((await collect(queue.dead()))[0]?.attempt, 2);
+  assert.equal((await Array.fromAsync(queue.dead()))[0]?.attempt, 2);
 });
 
 test("a payload that is not JSON fails its job", async (t) => {
@@ -240,7 +239,7 @@ test("a payload that is not JSON fails its job", async (t) => {
   await client.queue(queue.name, { encoding: "text" }).push("{");
   queue.work((job) => job.payload, { attempts: 1 });
   await reaches(queue, { dead: 1 });
-  assert.match((await collect(queue.dead()))[0]?.lastError ?? "", /encoding "json"/);
+  assert.match((await Array.fromAsync(queue.dead()))[0]?.lastError ?? "", /encoding "json"/);
 });
 
 test("the policy's time limit aborts the signal and fails the job", async (t) => {
@@ -249,7 +248,7 @@ test("the policy's time limit aborts the signal and fails the job", async (t) =>
   await queue.push(1);
   queue.work((job) => aborted(job.signal));
   await reaches(queue, { dead: 1 });
-  assert.match((await collect(queue.dead()))[0]?.lastError ?? "", /time limit of 400 ms/);
+  assert.match((await Array.fromAsync(queue.dead()))[0]?.lastError ?? "", /time limit of 400 ms/);
 });
 
 test("cancelling a running job aborts its signal and reports Lost", async (t) => {

@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { Busy, Invalid, Lost, type Instance, OutcomeUnknown, Unavailable } from "baton-client";
 
-import { aborted, collect, connect, expireSession, Gate, mock, post, server, unique, until } from "./support.js";
+import { aborted, connect, expireSession, Gate, mock, post, server, unique, until } from "./support.js";
 
 test("an observer sees a campaign, a proclamation and the resignation", async (t) => {
   const election = (await connect(t)).election(unique());
@@ -271,7 +271,7 @@ test("list reads all pages of a prefix at one revision", async (t) => {
   const first = (await listing.next()).value;
   await kv.put(`${prefix}9`, "too late");
   assert.deepEqual(
-    [first, ...(await collect(listing))].map((entry) => entry?.key),
+    [first, ...(await Array.fromAsync(listing))].map((entry) => entry?.key),
     keys,
   );
 });

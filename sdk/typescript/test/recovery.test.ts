@@ -78,7 +78,7 @@ const OUTAGE_ERRORS = {
   "the loss of another session's hold": new Lost("RENEWAL_FAILED", "down"),
   "an outage error as a cause": new Error("failed", { cause: down }),
   "an outage error in an AggregateError": new AggregateError([new Error("other"), new Error("failed", { cause: down })]),
-  "a suppressed outage error": Object.assign(new Error(), { name: "SuppressedError", error: new Error("other"), suppressed: down }),
+  "a suppressed outage error": new SuppressedError(new Error("other"), down),
 };
 
 for (const [name, error] of Object.entries(OUTAGE_ERRORS)) {

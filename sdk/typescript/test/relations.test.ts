@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { Unsupported, type JobInfo } from "baton-client";
 
-import { collect, drained, faulty, newQueue, reaches, until } from "./support.js";
+import { drained, faulty, newQueue, reaches, until } from "./support.js";
 
 test("a queue shows its tenants and sets", async (t) => {
   const queue = await newQueue(t);
@@ -38,7 +38,7 @@ test("a push supersedes the dead job with its key", async (t) => {
   queue.work(() => assert.fail());
   await reaches(queue, { dead: 1 });
   await queue.push(2, { key: "k" });
-  assert.deepEqual([(await queue.job(id)).superseded, (await collect(queue.dead()))[0]?.superseded], [true, true]);
+  assert.deepEqual([(await queue.job(id)).superseded, (await Array.fromAsync(queue.dead()))[0]?.superseded], [true, true]);
 });
 
 test("only force revives a superseded job", async (t) => {
