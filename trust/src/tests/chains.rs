@@ -274,7 +274,7 @@ fn name_constraints_apply_to_every_alternative_name() {
         ("permitted;IP:10.0.0.0/255.0.0.0", ",IP:11.0.0.1", false),
         ("permitted;IP:10.0.0.0/255.0.0.0", ",IP:::1", false),
         ("excluded;IP:10.0.0.0/255.0.0.0", ",IP:10.1.2.3", false),
-        ("excluded;IP:10.0.0.0/255.0.0.0", ",IP:::ffff:a00:1", false),
+        ("excluded;IP:10.9.9.9/255.0.0.0", ",IP:10.1.2.3", false),
         (
             "permitted;URI:example.com",
             ",URI:spiffe://u@a.example.com:1/x",
@@ -324,6 +324,76 @@ fn name_constraints_apply_to_every_alternative_name() {
             ACCEPTED,
         ),
     ]);
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn an_ipv4_mapped_address_is_rejected_as_a_name() {
+    const MAPPED: &str =
+        "IPv4-mapped address ::ffff:10.0.0.1: reissue the certificate with 10.0.0.1";
+    check(&[
+        (&["CA", "LEAF,IP:::ffff:a00:1"], MAPPED),
+        (&["CA", "CA subjectAltName=IP:::ffff:a00:1", "LEAF"], MAPPED),
+        (&["LEAF,IP:::ffff:a00:1"], MAPPED),
+        (&["CA", "LEAF,IP:::a00:1,IP:64:ff9b::a00:1"], ACCEPTED),
+    ]);
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn an_ipv4_mapped_address_is_rejected_as_a_name_constraint() {
+    for list in ["permitted", "excluded"] {
+        let ca = format!("CA nameConstraints={list};IP:::ffff:a00:0/ffff::");
+        check(&[(&["CA", &ca, "LEAF"], "IPv4-mapped address ::ffff:10.0.0.0")]);
+    }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn an_email_address_with_two_at_signs_is_invalid_for_name_constraints() {
+    let leaf = "LEAF,email:a@b@c.example.com";
+    check(&[
+        (
+            &["CA", "CA nameConstraints=excluded;email:a@b@c", "LEAF"],
+            r#"invalid email address "a@b@c""#,
+        ),
+        (
+            &["CA nameConstraints=permitted;email:example.com", leaf],
+            r#"do not allow "a@b@c.example.com""#,
+        ),
+        (&["CA", leaf], ACCEPTED),
+    ]);
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn the_zone_of_an_ipv6_host_is_ignored() {
+    let der = Chain::new(&["subjectAltName=IP:fe80::1,IP:10.0.0.1"]).certificate(0);
+    let certificate = Certificate::parse(&der).unwrap();
+    for host in ["fe80::1%eth0", "[fe80::1%2]"] {
+        assert!(certificate.is_valid_for(host), "{host}");
+    }
+    for host in ["fe80::2%eth0", "fe80::1%", "10.0.0.1%eth0"] {
+        assert!(!certificate.is_valid_for(host), "{host}");
+    }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_compromised_key_is_rejected_even_if_its_certificate_is_trusted() {
+    // The public key of the CA "EM DV TLS CA - G3B".
+    const KEY: &str = "-----BEGIN PUBLIC KEY-----
+MHYwEAYHKoZIzj0CAQYFK4EEACIDYgAE557ZwEqXc8RzXlERHahawr1eZKs3S4Dh
+LLwgOOweTw47gS/JhZ4eZ6+wTi+LyX90hbplqpEe6KTkW2LVzAPVa+Z4s8OMtNyT
+fKJGDiOEU8iSk10p1E+R4VYGtjzO2rRo
+-----END PUBLIC KEY-----";
+    let chain = Chain::new(&[CA, LEAF]);
+    std::fs::write(chain.directory.path().join("public"), KEY).unwrap();
+    chain.openssl("x509 -new -subj /CN=c1 -force_pubkey public -CA 0.crt -CAkey 0.key -out 1.crt");
+    let mut peer = chain.peer();
+    peer.expect("CN=c1 is known to be compromised", "under a trusted root");
+    peer.trusted = vec![chain.certificate(1)];
+    peer.expect("CN=c1 is known to be compromised", "trusted directly");
 }
 
 #[test]
@@ -381,5 +451,56 @@ fn the_last_common_name_is_decoded_from_any_string_type() {
             "zoë",
             "{mask}"
         );
+    }
+}
+
+/// Parses a certificate with two common names: "first", and a value with this tag and contents.
+fn common_name_with(tag: u8, contents: &[u8]) -> Result<String, String> {
+    let placeholder = "x".repeat(contents.len());
+    let chain = Chain::new(&[CA, &format!("-subj /CN=first/CN={placeholder}")]);
+    let mut der = chain.certificate(1).to_vec();
+    let from = [&[0x0c, contents.len() as u8], placeholder.as_bytes()].concat();
+    let at = der.windows(from.len()).position(|it| it == from).unwrap();
+    der[at] = tag;
+    der[at + 2..at + from.len()].copy_from_slice(contents);
+    let der = der.into();
+    let parsed = Certificate::parse(&der).map_err(|error| error.to_string());
+    Ok(parsed?.common_name())
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn an_attribute_that_is_not_a_string_is_accepted_but_is_never_the_common_name() {
+    for (tag, contents) in [
+        (0x01, &b"\xff"[..]),
+        (0x02, b"rootroot"),
+        (0x03, b"\x01\x02"),
+        (0x04, b"root"),
+        (0x06, b"\x2a\x03"),
+        (0x17, b"300228000000Z"),
+        (0x18, b"20300228000000Z"),
+        // A VisibleString, which Go does not decode, and a context-specific tag.
+        (0x1a, b"root"),
+        (0x93, b"root"),
+    ] {
+        let found = common_name_with(tag, contents);
+        assert_eq!(found.as_deref(), Ok("first"), "{tag:#x}");
+    }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_malformed_attribute_that_is_not_a_string_is_rejected() {
+    for (tag, contents) in [
+        (0x01, &b"\x01"[..]),
+        (0x02, b"\x00\x01"),
+        (0x02, b"123456789"),
+        (0x03, b"\x01\x01"),
+        (0x06, b"\x80\x03"),
+        (0x17, b"300230000000Z"),
+        (0x18, b"300228000000Z"),
+    ] {
+        let why = common_name_with(tag, contents).unwrap_err();
+        assert!(why.contains("invalid subject"), "{tag:#x}: {why}");
     }
 }

@@ -10,8 +10,6 @@ const CHAINS: usize = 4000;
 
 /// Returns whether `reason` is an intended rejection of a chain that Go accepts.
 fn is_intended(peer: &Peer, reason: &str, is_mutated: bool) -> bool {
-    // Go lets an IPv4-mapped address bypass the constraints on its IPv4 address.
-    let is_mapped = reason.contains("do not allow \"::ffff:");
     // Go tolerates some invalid encodings, such as trailing data in an extension. A bundle's malformed roots are skipped, so
     // `reason` does not mention them.
     let mut skipped = peer
@@ -20,7 +18,7 @@ fn is_intended(peer: &Peer, reason: &str, is_mutated: bool) -> bool {
         .filter_map(|root| Authorities::of(vec![root.clone()]).err());
     let is_malformed =
         reason.contains("malformed") || skipped.any(|error| describe(&error).contains("malformed"));
-    is_mapped || is_mutated && is_malformed
+    is_mutated && is_malformed
 }
 
 /// Returns whether the certificate names `host` only with a trailing dot. This is the only intended

@@ -82,7 +82,7 @@ impl<'a> Certificate<'a> {
         for extension in parsed.extensions().iter().filter(|_| is_v3) {
             let added = match seen.insert(extension.oid.as_bytes()) {
                 true => extensions.add(extension),
-                false => Err("appears twice"),
+                false => Err("appears twice".to_owned()),
             };
             added.map_err(|why| format!("the extension {} {why}", extension.oid))?;
         }
@@ -148,10 +148,10 @@ impl<'a> Certificate<'a> {
 }
 
 impl<'a> Extensions<'a> {
-    fn add(&mut self, extension: &X509Extension<'a>) -> Result<(), &'static str> {
+    fn add(&mut self, extension: &X509Extension<'a>) -> Result<(), String> {
         let rule = grammar::extension(extension.oid.as_bytes());
         if rule.is_some_and(|rule| !rule.matches(extension.value)) {
-            return Err("cannot be decoded");
+            return Err("cannot be decoded".to_owned());
         }
         let mut is_handled = true;
         match extension.parsed_extension() {
@@ -169,7 +169,7 @@ impl<'a> Extensions<'a> {
             ParsedExtension::SubjectAlternativeName(names) => {
                 let encoded = der::fields(extension.value).ok_or("cannot be decoded")?;
                 if encoded.iter().any(|(tag, _)| is_constructed_name(tag)) {
-                    return Err("has an invalid name");
+                    return Err("has an invalid name".to_owned());
                 }
                 self.names = Names::parse(&names.general_names)?;
                 self.encoded_names = Some(extension.value);
@@ -182,14 +182,14 @@ impl<'a> Extensions<'a> {
                 if constraints.excluded_subtrees.is_none()
                     && excluded.is_some_and(|(_, list)| !list.is_empty())
                 {
-                    return Err("cannot be decoded");
+                    return Err("cannot be decoded".to_owned());
                 }
                 let mut subtrees = encoded
                     .iter()
                     .filter_map(|(_, list)| der::elements(list))
                     .flatten();
                 if subtrees.any(|(_, name)| name.first().is_some_and(is_constructed_name)) {
-                    return Err("has an invalid constraint");
+                    return Err("has an invalid constraint".to_owned());
                 }
                 let constraints = NameConstraints::parse(constraints)?;
                 is_handled = !constraints.has_unknown_type;
@@ -208,12 +208,12 @@ impl<'a> Extensions<'a> {
             | ParsedExtension::SubjectKeyIdentifier(_)
             | ParsedExtension::AuthorityInfoAccess(_) => {
                 if extension.critical {
-                    return Err("must not be critical");
+                    return Err("must not be critical".to_owned());
                 }
             }
             ParsedExtension::ExtendedKeyUsage(_) | ParsedExtension::CRLDistributionPoints(_) => {}
             ParsedExtension::ParseError { .. } if rule.is_some() => {
-                return Err("cannot be decoded");
+                return Err("cannot be decoded".to_owned());
             }
             _ => is_handled = false,
         }

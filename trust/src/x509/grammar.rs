@@ -3,7 +3,12 @@
 //! Go ignores data after the last field that it needs. So do these rules, unless x509-parser could mistake that data for an
 //! optional field.
 
-use super::der::{self, BIT_STRING, BOOLEAN, INTEGER, OCTET_STRING, OID, SEQUENCE, SET};
+use x509_parser::prelude::{ASN1Time, FromDer};
+
+use super::der::{
+    self, BIT_STRING, BOOLEAN, GENERALIZED_TIME, INTEGER, OCTET_STRING, OID, SEQUENCE, SET,
+    UTC_TIME,
+};
 use Rule::{Any, Either, End, Fields, List, Optional, Value};
 
 /// Describes one DER element, which starts with the given byte.
@@ -22,14 +27,14 @@ pub(super) enum Rule {
     End,
 }
 
-const FLAG: Rule = Value(BOOLEAN, |it| matches!(it, [0 | 0xff]));
+const FLAG: Rule = Value(BOOLEAN, is_boolean);
 const NUMBER: Rule = Value(INTEGER, is_minimal_integer);
 const BITS: Rule = Value(BIT_STRING, has_zero_padding);
 const BYTES: Rule = Value(OCTET_STRING, |_| true);
 const ID: Rule = Value(OID, |it| is_oid(it, 31));
 const TIME: Rule = Either(
-    &Value(0x17, |it| is_time(it, 12) || is_time(it, 10)),
-    &Value(0x18, |it| is_time(it, 14)),
+    &Value(UTC_TIME, |it| is_time(it, 12) || is_time(it, 10)),
+    &Value(GENERALIZED_TIME, |it| is_time(it, 14)),
 );
 const ALGORITHM: Rule = Fields(SEQUENCE, &[ID, Optional(&Any)]);
 const NAME: Rule = List(SEQUENCE, &List(SET, &Fields(SEQUENCE, &[ID, Any])));
@@ -115,6 +120,23 @@ pub(super) fn extension(oid: &[u8]) -> Option<&'static Rule> {
     })
 }
 
+/// Returns whether Go accepts an element that is not a string as the value of an attribute in a
+/// distinguished name. It validates only the types that it decodes.
+pub(super) fn is_attribute_value((tag, contents): der::Element<'_>) -> bool {
+    match tag {
+        INTEGER => is_minimal_integer(contents) && contents.len() <= 8,
+        BOOLEAN => is_boolean(contents),
+        BIT_STRING => has_zero_padding(contents),
+        OID => is_oid(contents, 31),
+        // `TIME` rejects a value whose length does not fit, and x509-parser checks the ranges.
+        UTC_TIME | GENERALIZED_TIME => {
+            let time = [&[tag, contents.len() as u8], contents].concat();
+            TIME.matches(&time) && ASN1Time::from_der(&time).is_ok()
+        }
+        _ => true,
+    }
+}
+
 impl Rule {
     /// Returns whether `der` consists of one element, which follows this rule.
     pub(super) fn matches(&self, mut der: &[u8]) -> bool {
@@ -152,6 +174,10 @@ impl Rule {
             _ => !der.is_empty(),
         }
     }
+}
+
+fn is_boolean(bytes: &[u8]) -> bool {
+    matches!(bytes, [0 | 0xff])
 }
 
 fn is_minimal_integer(bytes: &[u8]) -> bool {

@@ -7,6 +7,7 @@
 
 mod certificate;
 pub(crate) mod der;
+mod distrusted;
 mod grammar;
 mod key;
 mod name_constraints;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use x509_parser::extensions::{self, GeneralName, GeneralSubtree};
 
-use super::names::{Names, host_and_port, is_domain, is_undecodable};
+use super::names::{Names, address, check_unmapped, host_and_port, is_domain, is_undecodable};
 
 /// The names that a CA's descendants may have.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ struct Subtrees<'a> {
 }
 
 impl<'a> Subtrees<'a> {
-    fn parse(listed: &[GeneralSubtree<'a>]) -> Result<Self, &'static str> {
+    fn parse(listed: &[GeneralSubtree<'a>]) -> Result<Self, String> {
         let is_suffix =
             |name: &str| name != "." && is_domain(name.strip_prefix('.').unwrap_or(name));
         let mut subtrees = Self::default();
@@ -40,11 +40,16 @@ impl<'a> Subtrees<'a> {
                 }
                 GeneralName::IPAddress(network) => {
                     subtrees.networks.push(network);
-                    matches!(network.len(), 8 | 32) && is_prefix_mask(&network[network.len() / 2..])
+                    let (base, mask) = network.split_at(network.len() / 2);
+                    address(base).map_or(Ok(()), check_unmapped)?;
+                    matches!(network.len(), 8 | 32) && is_prefix_mask(mask)
                 }
                 GeneralName::RFC822Name(name) => {
                     subtrees.emails.push(name);
-                    mailbox(name).is_some() || !name.contains('@') && is_suffix(name)
+                    if name.contains('@') && mailbox(name).is_none() {
+                        return Err(format!("has the invalid email address {name:?}"));
+                    }
+                    name.contains('@') || is_suffix(name)
                 }
                 GeneralName::URI(name) => {
                     subtrees.uris.push(name);
@@ -56,7 +61,7 @@ impl<'a> Subtrees<'a> {
                 }
             };
             if !is_valid {
-                return Err("has an invalid constraint");
+                return Err("has an invalid constraint".to_owned());
             }
         }
         Ok(subtrees)
@@ -64,11 +69,11 @@ impl<'a> Subtrees<'a> {
 }
 
 impl<'a> NameConstraints<'a> {
-    pub(super) fn parse(listed: &extensions::NameConstraints<'a>) -> Result<Self, &'static str> {
+    pub(super) fn parse(listed: &extensions::NameConstraints<'a>) -> Result<Self, String> {
         let permitted = listed.permitted_subtrees.as_deref().unwrap_or_default();
         let excluded = listed.excluded_subtrees.as_deref().unwrap_or_default();
         if permitted.is_empty() && excluded.is_empty() {
-            return Err("is empty");
+            return Err("is empty".to_owned());
         }
         let (permitted, excluded) = (Subtrees::parse(permitted)?, Subtrees::parse(excluded)?);
         Ok(Self {
@@ -83,10 +88,7 @@ impl<'a> NameConstraints<'a> {
         let (permitted, excluded) = (&self.permitted, &self.excluded);
         let address = names.addresses.iter().find(|address| {
             let contains = |network: &[u8]| is_in_network(**address, network);
-            // An IPv4-mapped address is valid for the IPv4 host, but would be checked against the IPv6 ranges.
-            let is_mapped = address.to_canonical() != **address;
-            let has_ranges = !permitted.networks.is_empty() || !excluded.networks.is_empty();
-            is_mapped && has_ranges || !allows(&permitted.networks, &excluded.networks, contains)
+            !allows(&permitted.networks, &excluded.networks, contains)
         });
         let dns = names
             .dns
@@ -158,7 +160,7 @@ fn mailbox(email: &str) -> Option<(&str, &str)> {
     let (local, domain) = email.split_once('@')?;
     let is_special = |it: char| "\"(),:;<>[\\]".contains(it);
     let is_valid = !local.is_empty() && is_domain(local) && !local.contains(is_special);
-    (is_valid && is_domain(domain)).then_some((local, domain))
+    (is_valid && is_domain(domain) && !domain.contains('@')).then_some((local, domain))
 }
 
 /// Returns a URI's host, unless that is missing or an IP address.

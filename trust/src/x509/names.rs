@@ -15,7 +15,7 @@ pub(super) struct Names<'a> {
 }
 
 impl<'a> Names<'a> {
-    pub(super) fn parse(listed: &[GeneralName<'a>]) -> Result<Self, &'static str> {
+    pub(super) fn parse(listed: &[GeneralName<'a>]) -> Result<Self, String> {
         const INVALID: &str = "has an invalid name";
         let ascii = |name: &'a str| name.is_ascii().then_some(name).ok_or(INVALID);
         let mut names = Self::default();
@@ -23,12 +23,14 @@ impl<'a> Names<'a> {
             match name {
                 GeneralName::DNSName(name) => names.dns.push(ascii(name)?),
                 GeneralName::RFC822Name(name) => names.emails.push(ascii(name)?),
-                GeneralName::URI(uri) if !is_uri(uri) => return Err(INVALID),
+                GeneralName::URI(uri) if !is_uri(uri) => return Err(INVALID.to_owned()),
                 GeneralName::URI(uri) => names.uris.push(ascii(uri)?),
                 GeneralName::IPAddress(bytes) => {
-                    names.addresses.push(address(bytes).ok_or(INVALID)?);
+                    let address = address(bytes).ok_or(INVALID)?;
+                    check_unmapped(address)?;
+                    names.addresses.push(address);
                 }
-                name if is_undecodable(name) => return Err(INVALID),
+                name if is_undecodable(name) => return Err(INVALID.to_owned()),
                 _ => {}
             }
         }
@@ -37,13 +39,9 @@ impl<'a> Names<'a> {
 
     /// Returns whether a name matches `host`, a host name or IP address.
     pub(super) fn matches(&self, host: &str) -> bool {
-        let unbracketed = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
-        match unbracketed.unwrap_or(host).parse::<IpAddr>() {
-            Ok(host) => {
-                let mut addresses = self.addresses.iter();
-                addresses.any(|address| address.to_canonical() == host.to_canonical())
-            }
-            Err(_) => self.dns.iter().any(|name| name_matches(name, host)),
+        match host_address(host) {
+            Some(address) => self.addresses.contains(&address.to_canonical()),
+            None => self.dns.iter().any(|name| name_matches(name, host)),
         }
     }
 
@@ -60,7 +58,28 @@ pub(super) fn is_undecodable(name: &GeneralName<'_>) -> bool {
     matches!(name, GeneralName::Invalid(Tag(1 | 2 | 6 | 7), _))
 }
 
-fn address(bytes: &[u8]) -> Option<IpAddr> {
+/// Rejects an IPv4-mapped address, which identifies an IPv4 host but evades IPv4 name constraints.
+pub(super) fn check_unmapped(address: IpAddr) -> Result<(), String> {
+    match address.to_canonical() {
+        plain if plain == address => Ok(()),
+        plain => Err(format!(
+            "has the IPv4-mapped address {address}: reissue the certificate with {plain}"
+        )),
+    }
+}
+
+/// Parses a host that is an IP address, ignoring brackets and an IPv6 zone such as `%eth0`.
+fn host_address(host: &str) -> Option<IpAddr> {
+    let unbracketed = host.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let host = unbracketed.unwrap_or(host);
+    match host.split_once('%') {
+        None => host.parse().ok(),
+        Some((_, "")) => None,
+        Some((address, _zone)) => address.parse().ok().map(IpAddr::V6),
+    }
+}
+
+pub(super) fn address(bytes: &[u8]) -> Option<IpAddr> {
     let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
     let v6 = <[u8; 16]>::try_from(bytes).map(IpAddr::from);
     v4.or(v6).ok()

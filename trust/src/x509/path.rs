@@ -6,7 +6,7 @@ use tokio_rustls::rustls::CertificateError;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::signature::{self, Algorithm};
-use super::{Certificate, key, policies};
+use super::{Certificate, distrusted, key, policies};
 use crate::error::rejected;
 
 /// Maximum number of candidate issuers per verification, which bounds the work that a peer can cause. Same as in Go.
@@ -185,6 +185,11 @@ fn check_issuer(
 fn check_chain(chain: &[&Certificate<'_>], purpose: Purpose<'_>) -> Result<(), CertificateError> {
     for (index, certificate) in chain.iter().enumerate() {
         let (subject, extensions) = (certificate.parsed.subject(), &certificate.extensions);
+        if distrusted::contains(certificate.spki()) {
+            return Err(rejected(format!(
+                "the key of {subject} is known to be compromised: get a certificate from another CA"
+            )));
+        }
         let (is_forbidden, usage) = match purpose {
             Purpose::Server(_) => (extensions.forbids_servers, "serverAuth"),
             Purpose::Client => (extensions.forbids_clients, "clientAuth"),

@@ -3,6 +3,7 @@
 use x509_parser::x509::X509Name;
 
 use super::der::{OID, SEQUENCE, SET, elements};
+use super::grammar;
 
 // The tags of string types.
 const UTF8_STRING: u8 = 0x0c;
@@ -11,11 +12,20 @@ const PRINTABLE_STRING: u8 = 0x13;
 const T61_STRING: u8 = 0x14;
 const IA5_STRING: u8 = 0x16;
 const BMP_STRING: u8 = 0x1e;
+const STRINGS: [u8; 6] = [
+    UTF8_STRING,
+    NUMERIC_STRING,
+    PRINTABLE_STRING,
+    T61_STRING,
+    IA5_STRING,
+    BMP_STRING,
+];
 
 /// The encoding of 2.5.4.3.
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 
 /// Returns the last common name, or an empty string if there is none. Returns `None` if any attribute is malformed.
+/// As in Go, a value of another type than [`STRINGS`] is allowed, but is never the common name.
 pub(super) fn common_name(name: &X509Name<'_>) -> Option<String> {
     let [(SEQUENCE, sets)] = elements(name.as_raw())?[..] else {
         return None;
@@ -30,9 +40,13 @@ pub(super) fn common_name(name: &X509Name<'_>) -> Option<String> {
             let [(OID, kind), (tag, value)] = elements(fields)?[..] else {
                 return None;
             };
-            let value = text(tag, value)?;
-            if kind == COMMON_NAME {
-                common_name = value;
+            if STRINGS.contains(&tag) {
+                let value = text(tag, value)?;
+                if kind == COMMON_NAME {
+                    common_name = value;
+                }
+            } else if !grammar::is_attribute_value((tag, value)) {
+                return None;
             }
         }
     }

@@ -34,12 +34,19 @@ var (
 	hosts     = []string{"db.example.com", "DB.Example.com.", "a.db.example.com", "example.com", "db_1.example.org", "db"}
 	patterns  = []string{"*.example.com", "*.EXAMPLE.org", "*.com", "*", "d*.example.com", "db.*.com", "a..com", "10.0.0.1"}
 	addresses = []string{"10.0.0.1", "10.128.0.1", "192.0.2.1", "::ffff:10.0.0.1", "2001:db8::1"}
-	emails    = []string{"a@example.com", "A@example.com", "a@DB.example.com", "a@example.org"}
+	emails    = []string{"a@example.com", "A@example.com", "a@DB.example.com", "a@example.org", "a@b@c.example.com"}
 	uris      = []string{"spiffe://example.com/a", "spiffe://u@db.example.com:1/a?b#c", "https://example.org", "https://[::1]", "urn:a"}
 	oddURIs   = []string{"s://[a]", "s://a[::1]", "s://a::1]", "s://[::1]a", "s://[::1%25a]:1", "s://^@a", "s:/%a", "s:%", "s:/%41?%", "s:a#%"}
 	domains   = []string{"example.com", ".example.com", "DB.example.com", "web.example.com", "ample.com", "com", "org", ""}
-	networks  = []string{"10.0.0.0/8", "10.0.0.0/9", "10.0.0.1/32", "0.0.0.0/0", "2001:db8::/32", "::/0"}
+	networks  = []string{"10.0.0.0/8", "10.0.0.0/9", "10.0.0.1/32", "0.0.0.0/0", "2001:db8::/32", "::/0", "10.99.0.0/8", "::ffff:10.0.0.0/104"}
 	policies  = []asn1.ObjectIdentifier{{1, 2, 1}, {1, 2, 2}, {2, 5, 29, 32, 0}}
+
+	// Attribute values that are not strings: a valid and an invalid encoding of each type.
+	attributes = []string{
+		"\x01\x01\xff", "\x01\x01\x01", "\x02\x0812345678", "\x02\x09123456789", "\x03\x02\x01\x02", "\x03\x02\x01\x01",
+		"\x06\x01\x2a", "\x06\x01\x80", "\x17\x0d300228000000Z", "\x17\x0d300230000000Z",
+		"\x04\x00", "\x05\x00", "\x1a\x01a", "\x30\x01a", "\x93\x01a", // These are never invalid.
+	}
 
 	// Keys other than Ed25519, which are expensive to generate or verify.
 	slowKeys []crypto.Signer
@@ -240,14 +247,27 @@ func nameConstraints(c *x509.Certificate) {
 	case 1:
 		*pick(&c.PermittedURIDomains, &c.ExcludedURIDomains) = some(domains...)
 	case 2:
-		for _, text := range some(networks...) {
-			_, network, _ := net.ParseCIDR(text)
-			ranges := pick(&c.PermittedIPRanges, &c.ExcludedIPRanges)
-			*ranges = append(*ranges, network)
-		}
+		addNetworks(c)
 	default:
 		*pick(&c.PermittedDNSDomains, &c.ExcludedDNSDomains) = some(domains...)
 	}
+}
+
+// addNetworks encodes IP constraints itself, because CreateCertificate clears host bits and refuses
+// IPv4-mapped addresses.
+func addNetworks(c *x509.Certificate) {
+	const ip = 7
+	var constraints struct {
+		Permitted [][]asn1.RawValue `asn1:"optional,tag:0"`
+		Excluded  [][]asn1.RawValue `asn1:"optional,tag:1"`
+	}
+	for _, text := range some(networks...) {
+		network := netip.MustParsePrefix(text)
+		mask := net.CIDRMask(network.Bits(), network.Addr().BitLen())
+		subtrees := pick(&constraints.Permitted, &constraints.Excluded)
+		*subtrees = append(*subtrees, []asn1.RawValue{tagged(ip, append(network.Addr().AsSlice(), mask...))})
+	}
+	addExtension(c, 30, constraints)
 }
 
 // addExtension adds the extension 2.5.29.id, which is sometimes critical.
@@ -280,6 +300,10 @@ func issue(c *x509.Certificate, subject, issuer entity) []byte {
 		salt = bytes.NewReader(make([]byte, 64))
 	}
 	c.Subject.CommonName = subject.name
+	if !c.IsCA && oneIn(20) { // On a CA, this would no longer match the issuer of its certificates.
+		value := asn1.RawValue{FullBytes: []byte(pick(attributes...))}
+		c.Subject.ExtraNames = []pkix.AttributeTypeAndValue{{Type: []int{2, 5, 4, 45}, Value: value}}
+	}
 	// Key identifiers are only hints, so a mismatch must not matter.
 	c.SubjectKeyId, c.AuthorityKeyId = randomBytes(1), randomBytes(pick(0, 1))
 	parent := &x509.Certificate{Subject: pkix.Name{CommonName: issuer.name}}
@@ -306,7 +330,7 @@ func newECDSA(curve elliptic.Curve) crypto.Signer {
 // newRSA replaces rsa.GenerateKey, which cannot be seeded.
 func newRSA(bits int) crypto.Signer {
 	one, e := big.NewInt(1), big.NewInt(65537)
-	key, totient := &rsa.PrivateKey{PublicKey: rsa.PublicKey{N: big.NewInt(1), E: int(e.Int64())}}, big.NewInt(1)
+	key, totient := &rsa.PrivateKey{N: big.NewInt(1), E: int(e.Int64())}, big.NewInt(1)
 	for len(key.Primes) < 2 {
 		digits := randomBytes(bits / 16)
 		digits[0] |= 0xc0
