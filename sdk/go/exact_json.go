@@ -55,9 +55,9 @@ func restoreFloats(value reflect.Value, seen map[any]bool) {
 			restoreFloats(value.Elem(), seen)
 		}
 	case reflect.Struct:
-		for i := range value.NumField() {
-			if field := value.Type().Field(i); field.IsExported() || field.Anonymous {
-				restoreFloats(value.Field(i), seen)
+		for field, member := range value.Fields() {
+			if field.IsExported() || field.Anonymous {
+				restoreFloats(member, seen)
 			}
 		}
 	case reflect.Slice, reflect.Array:

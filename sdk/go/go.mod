@@ -1,3 +1,3 @@
 module baton.example/baton
 
-go 1.24
+go 1.27

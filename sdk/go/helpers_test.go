@@ -80,8 +80,8 @@ func is(t *testing.T, err, kind error) {
 
 func details(t *testing.T, err error) *baton.Error {
 	t.Helper()
-	var e *baton.Error
-	if !errors.As(err, &e) {
+	e, found := errors.AsType[*baton.Error](err)
+	if !found {
 		t.Fatalf("got error %v, want a *baton.Error", err)
 	}
 	return e

@@ -196,12 +196,10 @@ func (t *shardTerm) apply(response shardSyncResponse, deadline instant) {
 
 func (t *shardTerm) startLocked(shard *Shard) {
 	t.unfinished++
-	t.handlers.Add(1)
-	go func() {
-		defer t.handlers.Done()
+	t.handlers.Go(func() {
 		defer t.finish()
 		t.own(shard)
-	}()
+	})
 }
 
 func (t *shardTerm) finish() {

@@ -47,7 +47,7 @@ func loadTLS(o Options) (*tls.Config, error) {
 // isTLSRejection reports whether either side has rejected the other's certificate. Under TLS 1.3, the server's alert
 // arrives only after the client has sent its request.
 func isTLSRejection(err error) bool {
-	var verification *tls.CertificateVerificationError
-	var alert *net.OpError
-	return errors.As(err, &verification) || errors.As(err, &alert) && alert.Op == "remote error"
+	_, isUnverified := errors.AsType[*tls.CertificateVerificationError](err)
+	alert, isOpError := errors.AsType[*net.OpError](err)
+	return isUnverified || isOpError && alert.Op == "remote error"
 }

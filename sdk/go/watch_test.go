@@ -27,13 +27,13 @@ func TestAWatchResumesWithoutGapsOrDuplicates(t *testing.T) {
 	h := must(s.Client.Lock(ctx, "lock"))(t)
 	from := must(s.Client.Put(ctx, "k/a", []byte("1")))(t)
 	next := pull(t, p.client(t, baton.Options{}).WatchPrefix(ctx, "k/", from))
-	equal(t, next(), baton.KeyEvent{KeyValue: baton.KeyValue{Key: "k/a", Value: []byte("1"), Revision: from}})
+	equal(t, next(), baton.KeyEvent{Key: "k/a", Value: []byte("1"), Revision: from})
 
 	p.set("/v3/watch", badGateway)
 	p.CloseClientConnections()
 	ok(t, h.Write(ctx, baton.DeleteOp("k/a"), baton.PutOp("other", nil), baton.PutOp("k/b", nil)))
 	p.set("/v3/watch", nil)
-	equal(t, next(), baton.KeyEvent{KeyValue: baton.KeyValue{Key: "k/a", Revision: from + 1}, Deleted: true})
+	equal(t, next(), baton.KeyEvent{Key: "k/a", Revision: from + 1, Deleted: true})
 	equal(t, next().Key, "k/b")
 }
 

@@ -46,11 +46,7 @@ func load(system, url, name string) {
 	start := func(run func(context.Context)) {
 		ctx, stop := context.WithCancel(context.Background())
 		stops = append(stops, stop)
-		running.Add(1)
-		go func() {
-			defer running.Done()
-			run(ctx)
-		}()
+		running.Go(func() { run(ctx) })
 	}
 	repeat := func(call func() error) {
 		start(func(ctx context.Context) {

@@ -1,6 +1,6 @@
 module baton.example/baton/gocron
 
-go 1.24
+go 1.27
 
 require (
 	baton.example/baton v0.1.5
