@@ -1,6 +1,7 @@
 """Spans, metrics and trace propagation for OpenTelemetry. Requires the extra `baton-sdk[opentelemetry]`."""
 
 import contextlib
+import functools
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, overload
@@ -34,6 +35,7 @@ class OpenTelemetryHook(Hook):
         tracer_provider: trace.TracerProvider | None = None,
         meter_provider: metrics.MeterProvider | None = None,
     ) -> None:
+        self._providers: dict[str, Any] = {"tracer_provider": tracer_provider, "meter_provider": meter_provider}
         self._tracer = trace.get_tracer("baton", tracer_provider=tracer_provider)
         meter = metrics.get_meter("baton", meter_provider=meter_provider)
         self._durations = {
@@ -51,6 +53,10 @@ class OpenTelemetryHook(Hook):
         self._transitions = meter.create_counter(
             "baton.client.session.transitions", "{transition}", "Changes of the session's state"
         )
+
+    def __reduce__(self) -> tuple[object, ...]:
+        # Instruments cannot be pickled, so a child process creates its own from its global providers.
+        return functools.partial(type(self), **self._providers), ()
 
     def on_state(self, state: SessionState) -> None:
         self._transitions.add(1, {"baton.state": state})

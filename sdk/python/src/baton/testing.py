@@ -15,6 +15,7 @@ from typing import Unpack
 from urllib.parse import urlsplit
 
 from . import aio
+from ._core import wire
 from ._core.config import Options
 from ._core.wire import Json
 from ._threaded.client import Client
@@ -54,7 +55,7 @@ class Server:
     """Runs `batond --dev` with temporary data on a free port, until `close` is called or this process exits."""
 
     def __init__(self, arguments: Sequence[str] = ()) -> None:
-        command = [find_batond(), "--dev", *arguments]
+        command = [find_batond(), "--dev", *wire.many("arguments", arguments)]
         self._clients: list[Client] = []
         self._log = tempfile.TemporaryFile()  # noqa: SIM115 (closed by close())
         self._process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=self._log)
@@ -123,7 +124,7 @@ class Cluster(Server):
     """
 
     def __init__(self, arguments: Sequence[str] = (), *, members: int = 3) -> None:
-        super().__init__([f"--members={members}", *arguments])
+        super().__init__([f"--members={members}", *wire.many("arguments", arguments)])
         self._control = urlsplit(self._stdout.readline().decode().strip())
         self.endpoints: dict[str, str] = {f"m{n}": url for n, url in enumerate(self.endpoint.split(","))}
         """Client URLs by member name."""

@@ -9,6 +9,7 @@ from ..hooks import Operation, Outcome
 from . import wire
 from .engine import Engine, EngineRef
 from .hold import Entry
+from .pickling import Shared
 from .timing import ALLOWANCE, Interrupted
 from .wire import Json
 from .work import Work
@@ -37,7 +38,7 @@ class Ticket(Work):
         self.tenure.dismiss(Lost("the client is closing", "RELEASED"))
 
 
-class Claimant:
+class Claimant(Shared):
     """Acquires and releases one resource for any number of threads or tasks."""
 
     def __init__(
@@ -62,6 +63,10 @@ class Claimant:
 
     def __str__(self) -> str:
         return f"{self.kind} {self.name!r}"
+
+    def __getstate__(self) -> dict[str, object]:
+        # A lost hold keeps its ticket until it is released.
+        return {**vars(self), "_tickets": {}}
 
     def timeout_for(self, blocking: bool, timeout: float | None) -> float | None:
         """Interprets the arguments of `threading.Lock.acquire`."""

@@ -216,7 +216,8 @@ def _endpoint_order(options: Options) -> str:
 def _endpoints(given: str | Sequence[str] | None, tls: bool) -> tuple[Endpoint, ...]:
     if given is None:
         given = _variable("endpoints")[1] or "127.0.0.1:2379"
-    texts = [str(text).strip() for text in (given.split(",") if isinstance(given, str) else given)]
+    listed = given.split(",") if isinstance(given, str) else wire.many("endpoints", given)
+    texts = [str(text).strip() for text in listed]
     found = tuple(dict.fromkeys(_endpoint(text, tls) for text in texts if text))
     if not found:
         raise Invalid(f"invalid endpoints {given!r}: expected at least one host:port")

@@ -16,6 +16,7 @@ from .hold import UNENCLOSED, Enclosure, Entry, Tenure
 from .log import log
 from .observers import Observers
 from .pacing import Pacer
+from .pickling import Shared, check_settings
 from .session import CLEANUP_TIMEOUT, Session
 from .timing import ALLOWANCE, Interrupted, Signal, backoff, now, wait_any, wait_for_io
 from .transport import Request, Transport, request_id
@@ -383,8 +384,11 @@ def _log_failure(task: asyncio.Task[None]) -> None:
         log.error("a background task failed", exc_info=task.exception())
 
 
-class EngineRef:
-    """Gives each process an engine of its own."""
+class EngineRef(Shared):
+    """Gives each process an engine of its own. Pickled as the client's settings, without any of its state."""
+
+    # The runner of a threaded client, which has this object as its attribute `engine`.
+    runner: object = None
 
     def __init__(self, config: Config) -> None:
         self._pid = os.getpid()
@@ -398,3 +402,14 @@ class EngineRef:
             self._pid = os.getpid()
             self._engines.append(Engine(self._engines[-1].config, self.observers))
         return self._engines[-1]
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return (getattr, (self.runner, "engine")) if self.runner else (EngineRef, (self.settings(),))
+
+    def settings(self) -> Config:
+        """Returns the settings for another process, or raises the reason why the client cannot travel."""
+        engine = self()
+        if engine.closed.is_set():
+            raise Closed("cannot pickle the client: it is closed")
+        check_settings(engine.config)
+        return engine.config

@@ -13,6 +13,7 @@ from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any
 
 from .log import log
+from .pickling import ProcessLocal
 
 # The time beyond its timeout that an acquisition has for the cluster's responses.
 ALLOWANCE = 1.0
@@ -49,8 +50,10 @@ class Interrupted(Exception):
     """A signal ended a wait."""
 
 
-class Signal:
+class Signal(ProcessLocal):
     """A flag that tasks can wait for."""
+
+    _refusal = ("a signal", "forward it with a multiprocessing.Event")
 
     # Takes no lock, so a thread that is interrupted or forked while it subscribes cannot block the event loop.
 

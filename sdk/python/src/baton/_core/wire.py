@@ -3,7 +3,8 @@
 import base64
 import copy
 import math
-from collections.abc import Iterable, Sequence
+from collections import UserString
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
@@ -32,6 +33,8 @@ _ERRORS: dict[str, type[errors.BatonError]] = {
     "UNSUPPORTED": errors.Unsupported,
     "ALREADY_APPLIED": errors.BatonError,
 }
+# Iterating over one of these yields fragments of it.
+_SINGLE_VALUES = (str, UserString, bytes, bytearray, memoryview, Mapping)
 _LOSS_CODES = {"SESSION_EXPIRED": "SESSION_EXPIRED", "NOT_HELD": "RELEASED"}
 
 
@@ -144,10 +147,16 @@ def count(name: str, value: int) -> int:
 
 
 def many[T](name: str, items: Iterable[T]) -> list[T]:
-    """Validates a collection, so that a single string is not taken for its characters."""
-    if isinstance(items, (str, bytes, bytearray, dict)):
-        raise errors.Invalid(f"invalid {name} {items!r:.60}: expected a list")
-    return list(items)
+    """Validates a collection, so that a string is not taken for its characters, nor a mapping for its keys."""
+    if not isinstance(items, _SINGLE_VALUES):
+        try:
+            iterator = iter(items)
+        except TypeError:
+            pass
+        else:
+            return list(iterator)
+    remedy = "pass its keys() or values(), or wrap" if isinstance(items, Mapping) else "wrap"
+    raise errors.Invalid(f"invalid {name}: expected a list, not {type(items).__name__}; {remedy} it in a list")
 
 
 def put_op(key: Data, value: Data) -> Json:

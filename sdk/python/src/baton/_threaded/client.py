@@ -1,15 +1,11 @@
 """The threaded client."""
 
-import atexit
 import threading
-import time
-import weakref
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Unpack
 
 from .. import aio
 from .._core.config import Options
-from .._core.timing import ALLOWANCE, now
 from ..aio._middleware import route
 from ..aio._shards import ShardConfig
 from ..aio._worker import WorkerOptions
@@ -22,32 +18,19 @@ from .recipes import Barrier, Counter, Group, Keys, Latch, RateLimiter, Service,
 from .runner import Runner
 from .shards import ShardGroup
 
-_EXIT_POLL = 0.01
-_clients: weakref.WeakSet[Client] = weakref.WeakSet()
-
-
-@atexit.register
-def _finish_releases() -> None:
-    """Lets a waiter that Ctrl-C has interrupted leave its queue, even if the client is not closed."""
-    engines, deadline = [client._inner._engine() for client in _clients], now() + ALLOWANCE
-    while any(engine.is_releasing() for engine in engines) and now() < deadline:
-        time.sleep(_EXIT_POLL)
-
 
 class Client:
     """A thread-safe connection to a cluster. Creating a client does no IO, and one client serves a whole process.
 
     `endpoints` is a list or a comma-separated string. It defaults to `BATON_ENDPOINTS`, and then to `127.0.0.1:2379`.
     See `Options` for the other arguments.
+
+    A client is pickled as its settings, so a child process that receives one opens a session of its own.
     """
 
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         self._inner = aio.Client(endpoints, **options)
-        self._run = run = Runner()
-        _clients.add(self)
-        observers = self._inner._engine.observers
-        observers.to_listeners = lambda call: run.loop.report(run.loop.listeners, call)
-        observers.to_hooks = lambda call: run.loop.report(run.loop.hooks, call)
+        self._run = Runner(self._inner._engine)
         self.kv: Keys = Keys(self._run, self._inner.kv)
         """The key-value store."""
 

@@ -7,6 +7,7 @@ from typing import Unpack
 
 from .. import aio
 from .._core import stop_signals, wire
+from .._core.pickling import ProcessLocal
 from ..aio._push import Batch, PushOptions, order_names
 from ..aio._worker import WorkerOptions
 from ..records import (
@@ -31,8 +32,10 @@ from .processes import Processes
 from .runner import Runner, Signal
 
 
-class Worker:
+class Worker(ProcessLocal):
     """Claims jobs in the background and runs a handler for each, in at most `concurrency` threads or processes."""
+
+    _refusal = aio.Worker._refusal
 
     def __init__(
         self,

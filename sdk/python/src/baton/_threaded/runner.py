@@ -4,12 +4,15 @@ A `KeyboardInterrupt` can arrive between any two steps of the calling thread. Th
 state and uses only primitive locks: the pure-Python `threading.Condition` can be left locked by an interrupt.
 """
 
+import _thread
 import asyncio
+import atexit
 import contextlib
 import os
 import queue
 import sys
 import threading
+import time
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
@@ -17,12 +20,20 @@ from contextvars import Context, copy_context
 from typing import Any
 
 from .._core import timing, wire
+from .._core.config import Config
+from .._core.engine import EngineRef
 from .._core.log import log
+from .._core.pickling import Shared
 from .._core.work import drop_inherited_blocks, start_thread
-from ..errors import Closed
+from ..errors import Closed, Invalid
 from . import gil, green
 
 Callback = Callable[[], object]
+
+_EXIT_POLL = 0.01
+_runners: weakref.WeakSet[Runner] = weakref.WeakSet()
+# The runners of unpickled clients, by the ID of the original.
+_received: dict[bytes, Runner] = {}
 
 
 class Signal:
@@ -301,11 +312,22 @@ class _Loop:
             await self.call_ended.wait()
 
 
-class Runner:
+class Runner(Shared):
     """Runs coroutines for blocking callers. The thread starts on first use, and again in a forked child."""
 
-    def __init__(self) -> None:
+    def __init__(self, engine: EngineRef) -> None:
+        if not _thread.daemon_threads_allowed():
+            raise Invalid("baton.Client needs daemon threads, which this subinterpreter forbids: use baton.aio.Client")
+        self.engine = engine
+        self._id = os.urandom(16)
         self._loops: dict[int, _Loop] = {}
+        engine.runner = self
+        engine.observers.to_listeners = lambda call: self.loop.report(self.loop.listeners, call)
+        engine.observers.to_hooks = lambda call: self.loop.report(self.loop.hooks, call)
+        _runners.add(self)
+
+    def __reduce__(self) -> tuple[object, ...]:
+        return _receive, (self._id, self.engine.settings())
 
     @property
     def loop(self) -> _Loop:
@@ -359,3 +381,19 @@ class Runner:
         loop = self.loop
         if not loop.post(lambda: signal._subscribe(lambda: loop.callbacks.submit(callback))) and signal.is_set():
             callback()
+
+
+def _receive(original: bytes, config: Config) -> Runner:
+    """Unpickles a runner. A pool sends its arguments with each task, which must not cost a thread and a session."""
+    runner = _received.get(original)
+    if runner is None or runner.engine().stopping.is_set():
+        runner = _received[original] = Runner(EngineRef(config))
+    return runner
+
+
+@atexit.register
+def _finish_releases() -> None:
+    """Lets a waiter that Ctrl-C has interrupted leave its queue, even if the client is not closed."""
+    engines, deadline = [runner.engine() for runner in _runners], timing.now() + timing.ALLOWANCE
+    while any(engine.is_releasing() for engine in engines) and timing.now() < deadline:
+        time.sleep(_EXIT_POLL)

@@ -12,6 +12,7 @@ from typing import Unpack
 from .. import aio
 from .._core import wire
 from .._core.effect import Effect
+from .._core.pickling import ProcessLocal
 from .._core.timing import uncancellable
 from ..aio._shards import ShardConfig, encode_config
 from ..errors import Invalid
@@ -75,8 +76,10 @@ class Shard:
         self._run(lambda: self._inner.write(put=put, delete=keys))
 
 
-class ShardWorker:
+class ShardWorker(ProcessLocal):
     """A member of a shard group that runs a handler, in a thread of its own, for each shard it owns."""
+
+    _refusal = aio.ShardWorker._refusal
 
     def __init__(
         self,

@@ -14,6 +14,7 @@ from .._core.claimant import Claimant, Ticket
 from .._core.engine import Engine, EngineRef
 from .._core.hold import Enclosure, Entry
 from .._core.log import log
+from .._core.pickling import ProcessLocal
 from .._core.supervisor import supervise
 from .._core.timing import ALLOWANCE, Interrupted, Signal, backoff, now, race, wait_any
 from .._core.wire import Json
@@ -121,8 +122,10 @@ class Election:
         return View(self._engine, "/v1/election/observe", body, lambda message: _leader(message.get("leader")))
 
 
-class Candidate:
+class Candidate(ProcessLocal):
     """A campaign that continues after each term until it is closed. Start it with `await` or `async with`."""
+
+    _refusal = ("a candidate", "pass the election, and campaign in the other process")
 
     def __init__(self, claimant: Claimant, on_change: Callable[[bool], object] | None) -> None:
         self._claimant = claimant

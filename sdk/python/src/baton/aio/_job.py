@@ -11,6 +11,7 @@ from .._core import wire
 from .._core.effect import Effect
 from .._core.engine import Engine
 from .._core.hold import Tenure
+from .._core.pickling import ProcessLocal
 from .._core.timing import Signal
 from .._core.wire import Json
 from ..errors import Invalid, Lost
@@ -51,8 +52,10 @@ class Claim(Protocol):
     def check(self) -> None: ...
 
 
-class BaseJob(ABC):
+class BaseJob(ProcessLocal, ABC):
     """A claimed job. Returning from the handler acknowledges the job, and raising an exception fails it."""
+
+    _refusal = ("a claimed job", "pass its data and token, or run the worker with processes=True")
 
     def __init__(self, message: Json, claim: Claim, origin: Origin) -> None:
         self._origin = origin

@@ -10,6 +10,7 @@ from .._core.claimant import Claimant, Ticket
 from .._core.effect import Effect
 from .._core.engine import EngineRef
 from .._core.hold import Entry
+from .._core.pickling import ProcessLocal, Shared, refusal
 from .._core.timing import Signal
 from .._core.transport import Request, request_id
 from .._core.wire import Json
@@ -18,8 +19,10 @@ from ..records import Blocker, Data, LockStatus, Participant
 from ._block import Block, withdraw_cancellation
 
 
-class Hold:
+class Hold(ProcessLocal):
     """An acquired lock, leadership or set of permits."""
+
+    _refusal = ("a hold", "pass its token, or pass the client and acquire in the other process")
 
     def __init__(self, claimant: Claimant, ticket: Ticket, entry: Entry) -> None:
         self._claimant = claimant
@@ -156,7 +159,7 @@ class Hold:
         return key
 
 
-class Lock:
+class Lock(Shared):
     """A distributed lock. Tasks may share one object or use one each.
 
     `async with` raises `Busy` after the timeout. A loss cancels the block, which then ends with `Lost`.
@@ -168,6 +171,11 @@ class Lock:
 
     def __repr__(self) -> str:
         return f"<{'locked' if self.locked() else 'unlocked'} {self._claimant} object at {id(self):#x}>"
+
+    def __reduce__(self) -> tuple[object, ...]:
+        if self.locked():
+            raise refusal(f"{self._claimant} while it is held", "pass the hold's token, or an object that is not held")
+        return type(self), (self._claimant,)
 
     async def __aenter__(self) -> Hold:
         ticket = Ticket(asyncio.current_task(), block=True)

@@ -3,8 +3,9 @@
 import base64
 import dataclasses
 import json
+import math
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set, ValuesView
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -29,6 +30,7 @@ RELATIONS = ("tenant", "part_of", "after")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # Covers the numeric fields and the framing of one follow-up.
 _FOLLOW_UP_OVERHEAD = 128
+_ENCODER = json.JSONEncoder(check_circular=False)
 
 
 class PushOptions(TypedDict, total=False):
@@ -94,30 +96,61 @@ def new_job(job: NewJob | Content) -> NewJob:
 
 
 def _to_json(value: object) -> object:
-    if isinstance(value, NewJob):
-        raise TypeError("NewJob is only for push_many and batches")
-    if dataclasses.is_dataclass(value) and not isinstance(value, type):
-        return {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
-    if isinstance(value, (date, time)):
-        return value.isoformat()
-    # A JSON number would lose digits of a Decimal in most consumers.
-    if isinstance(value, (UUID, Decimal)):
-        return str(value)
-    if isinstance(value, Enum):
-        return value.value
-    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+    """Converts the types whose content JSON keeps, and raises `TypeError` for any other."""
+    match value:
+        case None | str() | int():
+            return value
+        case float():
+            if not math.isfinite(value):
+                raise TypeError(f"JSON cannot represent the float {value}; pass None or a string")
+            return value
+        case Mapping():
+            return _to_object(value)
+        case list() | tuple():
+            return [_to_json(item) for item in value]
+        case date() | time():
+            return value.isoformat()
+        # A JSON number would lose digits of a Decimal in most consumers.
+        case UUID() | Decimal():
+            return str(value)
+        case Enum():
+            return _to_json(value.value)
+        case NewJob():
+            raise TypeError("NewJob is only for push_many and batches; pass its payload and options")
+        case _ if dataclasses.is_dataclass(value) and not isinstance(value, type):
+            return {field.name: _to_json(getattr(value, field.name)) for field in dataclasses.fields(value)}
+        case bytes() | bytearray() | memoryview():
+            remedy = "pass bytes as the whole value, or encode them as text"
+        case Iterator() | Set() | ValuesView() | Sequence():
+            remedy = "convert it with list()"
+        case _:
+            remedy = "pass str, bytes, a dataclass or a JSON value"
+    raise TypeError(f"JSON cannot represent a value of type {type(value).__name__}; {remedy}")
 
 
-_ENCODER = json.JSONEncoder(allow_nan=False, default=_to_json)
+def _to_object(mapping: Mapping[object, object]) -> Json:
+    members: Json = {}
+    for key, value in mapping.items():
+        if not (key is None or isinstance(key, (str, int, float))):
+            raise TypeError(f"JSON cannot represent a key of type {type(key).__name__}; convert it with str()")
+        name = key if isinstance(key, str) else _ENCODER.encode(_to_json(key))
+        if name in members:
+            raise TypeError(f"two keys of a {type(mapping).__name__} become {name!r} in JSON; use distinct str keys")
+        members[name] = _to_json(value)
+    return members
 
 
 def serialize(name: str, value: Content) -> bytes:
     """Returns the bytes of a payload or an output."""
     if not isinstance(value, (str, bytes)):
         try:
-            value = _ENCODER.encode(value)
+            value = _ENCODER.encode(_to_json(value))
         except (TypeError, ValueError) as error:
-            raise Invalid(f"invalid {name}: {error}; pass str, bytes, a dataclass or a JSON value") from None
+            raise Invalid(f"invalid {name}: {error}") from None
+        except RecursionError:
+            raise Invalid(
+                f"invalid {name}: the {type(value).__name__} contains a cycle or is nested too deeply; flatten it"
+            ) from None
     return wire.to_bytes(name, value)
 
 

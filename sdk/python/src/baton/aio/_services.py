@@ -8,6 +8,7 @@ from typing import Any, Self
 from .._core.engine import EngineRef
 from .._core.hold import Entry
 from .._core.log import log
+from .._core.pickling import ProcessLocal
 from .._core.supervisor import supervise
 from .._core.timing import ALLOWANCE, Signal, Slots, backoff, now, wait_any
 from .._core.wire import Json
@@ -16,8 +17,10 @@ from ..records import Instance, Status
 from ._view import View
 
 
-class Membership:
+class Membership(ProcessLocal):
     """A presence in a group or a service, restored after a session loss. Start it with `await` or `async with`."""
+
+    _refusal = ("a membership or registration", "pass the group or service instead")
 
     def __init__(self, engine: EngineRef, body: Json) -> None:
         self._engine = engine

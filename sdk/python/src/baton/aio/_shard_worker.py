@@ -14,6 +14,7 @@ from .._core.effect import Effect
 from .._core.engine import EngineRef
 from .._core.hold import Entry
 from .._core.log import log
+from .._core.pickling import ProcessLocal
 from .._core.shard_sync import Ownership, ShardSync, is_transient
 from .._core.timing import ALLOWANCE, Signal, backoff, now, uncancellable, wait_any
 from .._core.work import current_enclosure
@@ -28,8 +29,10 @@ _RESTART_DELAY_MAX = 30.0
 _HANDLER_WAIT = 2.0
 
 
-class Shard:
+class Shard(ProcessLocal):
     """An owned shard. A loss cancels its handler. A handoff does not, so that the handler can finish its work."""
+
+    _refusal = ("an owned shard", "pass its id and token")
 
     def __init__(self, engine: EngineRef, ownership: Ownership) -> None:
         self._ownership = ownership
@@ -83,8 +86,10 @@ class Shard:
         await self._hold.write(put=put, delete=delete)
 
 
-class ShardWorker:
+class ShardWorker(ProcessLocal):
     """A member of a shard group that runs a handler for each shard it owns. Start it with `await` or `async with`."""
+
+    _refusal = ("a shard worker", "pass the shard group, and start a worker in the other process")
 
     def __init__(
         self,

@@ -7,6 +7,7 @@ from typing import Any
 
 from .._core.engine import Engine, EngineRef
 from .._core.log import log
+from .._core.pickling import ProcessLocal
 from .._core.supervisor import supervise
 from .._core.timing import Interrupted, Signal, backoff, now, wait_any
 from .._core.transport import Request, max_silence
@@ -14,20 +15,23 @@ from .._core.wire import Json
 from ..errors import BatonError, Closed
 
 
-class View[T]:
+class View[T](ProcessLocal):
     """A value that follows the cluster. Start it with `await` or `async with`, which wait for the first value.
 
     `async for` yields the current value and then each change, skipping those that the consumer was too slow for. During
     an outage the view keeps its last value. The iteration ends when the view or the client is closed.
     """
 
+    _refusal = ("a view", "pass its current value, or pass the client and open a view in the other process")
+    # The number of changes so far, and the value.
+    _state: tuple[int, T] | None
+
     def __init__(self, engine: EngineRef, path: str, body: Json, decode: Callable[[Json], T]) -> None:
         self._engine = engine
         self._path = path
         self._body = body
         self._decode = decode
-        # The number of changes so far, and the value.
-        self._state: tuple[int, T] | None = None
+        self._state = None
         self._name = "view of {} {!r}".format(*next(iter(body.items())))
         # The engine that runs the stream. A forked child has another.
         self._follower: Engine | None = None

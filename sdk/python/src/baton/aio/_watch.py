@@ -10,6 +10,7 @@ from typing import Any, NoReturn
 
 from .._core.engine import Engine, EngineRef
 from .._core.log import log
+from .._core.pickling import ProcessLocal
 from .._core.supervisor import supervise
 from .._core.timing import Interrupted, Signal, backoff, now, race, wait_any, wait_for_io
 from .._core.transport import Request
@@ -26,11 +27,13 @@ _KEEPALIVE = 600.0
 _BUFFER_SIZE = 1000
 
 
-class Watch:
+class Watch(ProcessLocal):
     """An iterator over the changes of keys, in order and exactly once. Start it with `await` or `async with`.
 
     The watch outlives any outage. It raises `Compacted` or `ClusterReset` if it cannot continue without a gap.
     """
+
+    _refusal = ("a watch", "pass the client, and start a watch in the other process")
 
     def __init__(self, engine: EngineRef, keys: Json, from_revision: int | None) -> None:
         self._engine = engine

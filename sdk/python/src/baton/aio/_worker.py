@@ -9,6 +9,7 @@ from .._core import stop_signals, wire
 from .._core.config import default_label
 from .._core.engine import EngineRef
 from .._core.log import log
+from .._core.pickling import ProcessLocal
 from .._core.session import CLEANUP_TIMEOUT, Session
 from .._core.timing import Interrupted, Signal, backoff, now, uncancellable, wait_any
 from .._core.transport import LONG_POLL, Request, request_id
@@ -70,8 +71,10 @@ class ProcessPool(Protocol):
         """Starts and replaces the children, and ends them when `until` fires."""
 
 
-class Worker:
+class Worker(ProcessLocal):
     """Claims jobs and runs a handler for each. Start it with `await` or `async with`."""
+
+    _refusal = ("a worker", "pass the queue, and start a worker in the other process")
 
     def __init__(
         self,
