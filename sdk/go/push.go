@@ -2,7 +2,6 @@ package baton
 
 import (
 	"context"
-	"encoding/json"
 	"math"
 	"time"
 )
@@ -118,9 +117,9 @@ func encodeContent(what string, value any) ([]byte, error) {
 	case []byte:
 		return value, nil
 	}
-	data, err := json.Marshal(value)
+	data, err := marshalStrictly(value)
 	if err != nil {
-		return nil, newError(ErrInvalid, "cannot encode the %s as JSON: %v", what, err)
+		return nil, newError(ErrInvalid, "cannot encode the %s of type %T as JSON: %v", what, value, err)
 	}
 	return data, nil
 }
@@ -149,6 +148,8 @@ type Pushed struct {
 }
 
 // Push enqueues a job. A payload of type string or []byte is stored as it is, and any other payload as JSON.
+// Push fails with [ErrInvalid], before it sends anything, if JSON would lose content: invalid UTF-8,
+// duplicate keys, an iterator, or a struct without exported fields, such as most errors.
 //
 // A client's pushes that share a [JobGroup] or a [JobKey] take effect in the order of the calls.
 func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (pushed Pushed, err error) {
