@@ -1,5 +1,7 @@
 // Run-once tasks.
 
+import { types } from "node:util";
+
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Deadline } from "./deadline.js";
 import { Compacted, hasReason, Invalid, messageOf } from "./errors.js";
@@ -111,7 +113,7 @@ export class Once {
 
 function encodeResult(result: unknown): string {
   if (typeof result === "string") validate.text(result, "result");
-  return base64(typeof result === "string" || result instanceof Uint8Array ? result : toJson(result, "result"));
+  return base64(typeof result === "string" || types.isUint8Array(result) ? result : toJson(result, "result"));
 }
 
 function toResult({ value, bytes }: KeyValue): OnceResult {

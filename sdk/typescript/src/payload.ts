@@ -1,7 +1,9 @@
 // The encodings of payloads and outputs.
 
+import { types } from "node:util";
+
 import { Invalid, messageOf } from "./errors.js";
-import { parse, stringify } from "./json.js";
+import { parse, stringify, Unrepresentable } from "./json.js";
 import * as validate from "./validate.js";
 import type { Value } from "./values.js";
 import * as wire from "./wire.js";
@@ -35,11 +37,10 @@ export function decodePayload(bytes: Uint8Array, encoding: Encoding, owner: stri
 /** @internal */
 export function toJson(payload: unknown, field: string): string {
   try {
-    if (payload instanceof Uint8Array) throw new Error('use the encoding "bytes" for binary data');
-    const json = stringify(payload);
-    if (json === undefined) throw new Error("must be a JSON value");
-    return json;
+    if (types.isUint8Array(payload)) throw new Error('use the encoding "bytes" for binary data');
+    return stringify(payload);
   } catch (cause) {
+    if (cause instanceof Unrepresentable) throw new Invalid(`invalid ${field}${cause.path}: ${cause.message}`);
     throw new Invalid(`invalid ${field} ${validate.show(payload)}: ${messageOf(cause)}`, { cause });
   }
 }

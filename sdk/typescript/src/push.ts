@@ -3,6 +3,7 @@
 import { randomBytes } from "node:crypto";
 
 import { Invalid } from "./errors.js";
+import { isOrdinary } from "./json.js";
 import { encodePayload, type Encoding } from "./payload.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
@@ -99,9 +100,10 @@ export const PUSH_RULES = {
 };
 
 /** @internal */
-export const NEW_JOBS = validate.listOf((job) =>
-  validate.options(job as NewJob<unknown>, { ...PUSH_RULES, payload: () => undefined }),
-);
+export const NEW_JOBS = validate.listOf((job, field) => {
+  validate.rule("an object with a payload", isOrdinary)(job, field);
+  validate.options(job as NewJob<unknown>, { ...PUSH_RULES, payload: () => undefined });
+});
 
 /** The fields that need a capability. The newer one comes first, because it implies the older. */
 const GATED = [
@@ -121,6 +123,7 @@ export function encodeJob(
   queue: { name: string; encoding: Encoding },
   job: NewJob<unknown>,
   middleware: readonly PushMiddleware[],
+  field = "payload",
 ): EncodedJob {
   const headers = { ...job.headers };
   for (const edit of middleware) {
@@ -141,7 +144,7 @@ export function encodeJob(
     part_of: job.partOf || undefined,
     after: job.after || undefined,
     // V8 builds an object many times slower if fields follow a leading spread.
-    ...encodePayload(job.payload, queue.encoding),
+    ...encodePayload(job.payload, queue.encoding, field),
   };
 }
 
@@ -160,11 +163,11 @@ export function encodeBatch(
   }
   // A repeated batch must name the same set, or its keys would belong to another one.
   const set = then.find((job) => job.key)?.key ?? randomBytes(16).toString("hex");
-  const encode = (job: NewJob<unknown>, relation: Partial<EncodedJob>): EncodedJob =>
-    Object.assign(encodeJob(queue, job, middleware), relation);
+  const encode = (job: NewJob<unknown>, field: string, relation: Partial<EncodedJob>): EncodedJob =>
+    Object.assign(encodeJob(queue, job, middleware, field), relation);
   const jobs = [
-    ...parts.map((job) => encode(job, { part_of: set })),
-    ...then.map((job) => encode(job, { after: set, allow_empty_set: true })),
+    ...parts.map((job, index) => encode(job, `parts[${index}].payload`, { part_of: set })),
+    ...then.map((job, index) => encode(job, `then[${index}].payload`, { after: set, allow_empty_set: true })),
   ];
   return { set, jobs };
 }

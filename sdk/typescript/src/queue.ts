@@ -168,7 +168,7 @@ export class Queue<T> {
    */
   async pushMany(jobs: readonly NewJob<T>[]): Promise<Pushed[]> {
     NEW_JOBS(jobs, "jobs");
-    const encoded = jobs.map((job) => this.#encode(job));
+    const encoded = jobs.map((job, index) => this.#encode(job, `jobs[${index}].payload`));
     return this.#pushInOrder(encoded, () => pushInParts(encoded, (part) => this.#pushAll(part)));
   }
 
@@ -393,8 +393,8 @@ export class Queue<T> {
     return new Schedule(await this.#core.transport.write<ScheduleMessage>("/v1/schedule/set", { schedule }), this.encoding);
   }
 
-  #encode(job: NewJob<T>): EncodedJob {
-    return encodeJob(this, job, this.#core.settings.pushMiddleware);
+  #encode(job: NewJob<T>, field?: string): EncodedJob {
+    return encodeJob(this, job, this.#core.settings.pushMiddleware, field);
   }
 
   #pushInOrder<R>(jobs: readonly EncodedJob[], send: () => Promise<R>, batchable?: Batchable<EncodedJob, R>): Promise<R> {

@@ -1,8 +1,9 @@
 // Run-time checks of arguments, for callers that the compiler does not check.
 
-import { inspect } from "node:util";
+import { inspect, types } from "node:util";
 
 import { Invalid } from "./errors.js";
+import { isOrdinary, isRecord } from "./json.js";
 
 /** Throws `Invalid` unless `value` is acceptable for the argument or option `field`. */
 export type Rule = (value: unknown, field: string) => void;
@@ -33,7 +34,7 @@ export const text = rule("a string without lone surrogates", isText);
 export const nonEmpty = rule("a non-empty string without lone surrogates", (value) => isText(value) && value !== "");
 export const content = rule(
   "a Uint8Array, or a string without lone surrogates",
-  (value) => isText(value) || value instanceof Uint8Array,
+  (value) => isText(value) || types.isUint8Array(value),
 );
 export const flag = rule("true or false", (value) => typeof value === "boolean");
 export const callable = rule("a function", (value) => typeof value === "function");
@@ -43,7 +44,7 @@ export const priority = integer(0, 65535);
 export const duration = millis(0, Number.MAX_SAFE_INTEGER);
 export const attributes = rule(
   "a plain object whose values are strings",
-  (value) => isObject(value) && !(value instanceof Map) && Object.entries(value).flat().every(isText),
+  (value) => isRecord(value) && Object.entries(value).flat().every(isText),
 );
 
 /** Never shows the value. */
@@ -79,7 +80,7 @@ export function nullable(inner: Rule): Rule {
 
 /** Checks every option, and rejects unknown ones. An option that is `undefined` is unset. */
 export function options<T extends object>(given: T, rules: Record<keyof T, Rule>): void {
-  if (!isObject(given) || given instanceof AbortSignal) {
+  if (!isOrdinary(given)) {
     throw new Invalid(`invalid options: must be an object with any of ${Object.keys(rules).join(", ")}`);
   }
   for (const [name, value] of Object.entries(given)) {

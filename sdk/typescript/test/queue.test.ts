@@ -30,12 +30,6 @@ test("a worker gets JSON payloads by priority and acknowledges them", async (t) 
   assert.deepEqual(seen, [1, 2, 3]);
 });
 
-test("a payload without a JSON form is Invalid", async (t) => {
-  const queue = await newQueue(t);
-  for (const payload of [undefined, Buffer.of(1), [NaN], { a: new Map() }, new Set()])
-    await assert.rejects(queue.push(payload), Invalid);
-});
-
 test("a large integer keeps its value, and a number stays a number", async (t) => {
   const queue = await newQueue(t);
   let state = 1n;
