@@ -19,6 +19,7 @@ import java.time.format.DateTimeFormatter;
 import java.util.ArrayList;
 import java.util.Base64;
 import java.util.Collection;
+import java.util.Iterator;
 import java.util.LinkedHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
@@ -26,6 +27,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.UUID;
 import java.util.function.Function;
+import java.util.stream.BaseStream;
 import java.util.stream.Stream;
 
 /** Converts an application's values to and from JSON. {@link Content#json} lists the types. */
@@ -58,7 +60,7 @@ final class JsonValues {
 
     private static Object toTree(Object value, String path, int depth) {
         if (depth > JsonParser.MAX_DEPTH) {
-            throw cannotEncode(path, "it is nested too deeply, or contains itself");
+            throw cannotEncode(path, "the " + typeOf(value) + " is nested too deeply; flatten it, or remove the cycle");
         } else if (value == null || value instanceof Boolean || value instanceof byte[]) {
             return value;
         } else if (value instanceof Enum<?> constant) {
@@ -66,7 +68,7 @@ final class JsonValues {
         } else if (TEXTS.containsKey(value.getClass())) {
             return text(value);
         } else if (value instanceof Double number && !Double.isFinite(number)) {
-            throw cannotEncode(path, number + " is not a finite number");
+            throw cannotEncode(path, "the Double " + number + " is not finite; use null or a String");
         } else if (NUMBERS.containsKey(value.getClass())) {
             // Json would quote a Long.
             return new BigDecimal(value.toString());
@@ -78,7 +80,11 @@ final class JsonValues {
         Map<String, Object> tree = new LinkedHashMap<>();
         membersOf(value, path).forEach((key, member) -> {
             if (!(key instanceof String name)) {
-                throw cannotEncode(path, "the map key " + key + " must be a String");
+                throw cannotEncode(path, "a map key is of type " + typeOf(key) + "; convert the keys to Strings");
+            } else if (tree.containsKey(name)) {
+                // An IdentityHashMap can have equal keys.
+                throw cannotEncode(
+                        path, "the " + typeOf(value) + " repeats the key \"" + name + "\"; use distinct keys");
             }
             tree.put(name, toTree(member, path + "." + name, depth + 1));
         });
@@ -99,7 +105,11 @@ final class JsonValues {
         if (value instanceof Map<?, ?> map) {
             return map;
         } else if (!(value instanceof Record)) {
-            throw cannotEncode(path, unsupported(value.getClass()));
+            throw cannotEncode(
+                    path,
+                    isSequence(value)
+                            ? "the type " + typeOf(value) + " is not supported; collect its items in a List"
+                            : unsupported(value.getClass()));
         }
         Map<String, Object> members = new LinkedHashMap<>();
         for (RecordComponent component : value.getClass().getRecordComponents()) {
@@ -112,6 +122,17 @@ final class JsonValues {
             }
         }
         return members;
+    }
+
+    private static boolean isSequence(Object value) {
+        return value instanceof Iterator
+                || value instanceof Iterable
+                || value instanceof BaseStream
+                || value.getClass().isArray();
+    }
+
+    private static String typeOf(Object value) {
+        return value == null ? "null" : value.getClass().getTypeName();
     }
 
     static <T> T decode(String text, Class<T> type) {

@@ -52,7 +52,11 @@ public final class NewJob {
         return new NewJob(Json.of("data", payload.clone()), Map.of());
     }
 
-    /** Returns a job whose payload is a value, such as a record, as JSON. {@link Content#json} lists the types. */
+    /**
+     * Returns a job whose payload is a value, such as a record, as JSON. {@link Content#json} lists the types.
+     *
+     * @throws InvalidException if a part of the value has another type, or would not arrive intact
+     */
     public static NewJob json(Object payload) {
         return of(JsonValues.encode(payload));
     }

@@ -6,9 +6,15 @@ import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.math.BigDecimal;
 import java.time.OffsetDateTime;
+import java.util.ArrayList;
+import java.util.Collections;
+import java.util.IdentityHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.UUID;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 
 class JsonValuesTest {
@@ -39,10 +45,51 @@ class JsonValuesTest {
         }
     }
 
+    private static void assertRefused(Object value, String type, String remedy) {
+        String message = assertThrows(InvalidException.class, () -> NewJob.json(Map.of("field", value)))
+                .getMessage();
+        assertTrue(message.contains("$.field") && message.contains(type) && message.contains(remedy), message);
+    }
+
     @Test
-    void aValueWithoutAJsonFormIsRefused() {
-        for (Object value : List.of(new Object(), Double.NaN, Map.of(1, 2))) {
-            assertThrows(InvalidException.class, () -> JsonValues.encode(value));
+    void anUnknownTypeIsRefused() {
+        for (Object value : List.of(new Object(), new StringBuilder("a"), Optional.of(1), Float.NaN)) {
+            assertRefused(value, value.getClass().getName(), "use a record");
         }
+    }
+
+    @Test
+    void aSequenceThatIsNotACollectionIsRefused() {
+        Iterable<Integer> iterable = List.of(1)::iterator;
+        for (Object value : List.of(iterable, iterable.iterator(), Stream.of(1), IntStream.of(1), new int[] {1})) {
+            assertRefused(value, value.getClass().getTypeName(), "in a List");
+        }
+    }
+
+    @Test
+    void aNumberThatIsNotFiniteIsRefused() {
+        for (double value : List.of(Double.NaN, Double.POSITIVE_INFINITY, Double.NEGATIVE_INFINITY)) {
+            assertRefused(value, "Double " + value, "use null");
+        }
+    }
+
+    @Test
+    void aMapKeyThatIsNotAStringIsRefused() {
+        assertRefused(Map.of(1, "a", "1", "b"), "java.lang.Integer", "to Strings");
+        assertRefused(Collections.singletonMap(null, "a"), "null", "to Strings");
+    }
+
+    @Test
+    void aMapWithEqualKeysIsRefused() {
+        Map<String, Integer> map = new IdentityHashMap<>(Map.of("a", 1));
+        map.put(new String("a"), 2);
+        assertRefused(map, "IdentityHashMap", "use distinct keys");
+    }
+
+    @Test
+    void aValueThatContainsItselfIsRefused() {
+        List<Object> list = new ArrayList<>();
+        list.add(list);
+        assertRefused(list, "ArrayList", "remove the cycle");
     }
 }
