@@ -24,7 +24,10 @@ final class Shutdown {
     private final Map<Thread, Set<RunningWork>> work = new HashMap<>();
     /** The threads that have called {@link #close}. */
     private final Set<Thread> callers = new HashSet<>();
+    /** Has only the thread that keeps the JVM alive. The monitor would wake that thread after each job. */
+    private final Waiters keepAlive = new Waiters();
 
+    private boolean keepingAlive;
     private Thread closer;
     private boolean finished;
 
@@ -38,8 +41,28 @@ final class Shutdown {
     /** Starts the thread of a worker or candidate, which is stopped when the shutdown begins. */
     synchronized void start(Loop worker, Thread thread) {
         refuseIf(closer != null);
+        if (!keepingAlive) {
+            keepJvmAlive();
+        }
         thread.start();
         workers.add(worker);
+    }
+
+    /**
+     * Keeps the JVM alive until no worker or candidate runs, or the closer takes over. Their own threads are daemons,
+     * because a callback that outlasts the close timeout must not prevent the exit.
+     */
+    private void keepJvmAlive() {
+        Thread thread = context.threads.create(
+                "keep-alive", () -> Threads.uninterruptibly(() -> keepAlive.await(Clock.NEVER, this::tryEndKeepAlive)));
+        thread.setDaemon(false);
+        thread.start();
+        keepingAlive = true;
+    }
+
+    private synchronized boolean tryEndKeepAlive() {
+        keepingAlive = closer == null && !workers.isEmpty();
+        return !keepingAlive;
     }
 
     /** Starts the thread of a watch, which is stopped after the running work, because that work may read it. */
@@ -51,6 +74,7 @@ final class Shutdown {
 
     synchronized void forget(Loop worker) {
         workers.remove(worker);
+        keepAlive.wake();
         notifyAll();
     }
 
@@ -128,6 +152,7 @@ final class Shutdown {
         closer = new Thread(this::finish, "baton-close");
         closer.setDaemon(false);
         closer.start();
+        keepAlive.wake();
     }
 
     private boolean isBusy(Thread thread) {

@@ -12,7 +12,7 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Stream;
 
-/** The daemon threads of one client. Each starts on first use. */
+/** The threads of one client. Each starts on first use, and only {@link Shutdown} has any that are not daemons. */
 final class Threads {
     static final System.Logger LOG = new SafeLogger(System.getLogger("baton"));
 

@@ -20,8 +20,7 @@ import java.util.function.Supplier;
 
 /**
  * Claims and runs the jobs of one or more queues. It survives outages and lost sessions, and stops by itself only if
- * the cluster refuses its requests or an enclosing hold is lost. Its threads are daemons, so a program that does
- * nothing else calls {@link #await}.
+ * the cluster refuses its requests or an enclosing hold is lost. While it runs, it keeps the JVM alive.
  */
 public final class Worker implements AutoCloseable {
     private static final Duration DEFAULT_GRACE = Duration.ofSeconds(30);

@@ -1,6 +1,7 @@
 package baton.spring;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -11,6 +12,7 @@ import java.util.List;
 import java.util.Set;
 import java.util.UUID;
 import java.util.concurrent.BlockingQueue;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeoutException;
 import java.util.concurrent.locks.Lock;
@@ -80,6 +82,21 @@ class BatonLockRegistryTest {
         first.stop();
         assertEquals(Set.of("a revoked", "b granted"), Set.of(events.take(), events.take()));
         second.stop();
+    }
+
+    @Test
+    void anInitiatorThatAVirtualThreadStartsKeepsTheJvmAlive(Client client) throws Exception {
+        CompletableFuture<Thread> leader = new CompletableFuture<>();
+        var initiator =
+                new LockRegistryLeaderInitiator(new BatonLockRegistry(client), new DefaultCandidate("a", "alive") {
+                    @Override
+                    public void onGranted(Context context) {
+                        leader.complete(Thread.currentThread());
+                    }
+                });
+        Thread.startVirtualThread(initiator::start).join();
+        assertFalse(leader.get().isDaemon());
+        initiator.stop();
     }
 
     @Test

@@ -9,7 +9,9 @@ import java.net.Proxy;
 import java.net.URI;
 import java.net.URLConnection;
 import java.nio.charset.StandardCharsets;
+import java.nio.file.Path;
 import java.time.Duration;
+import java.util.List;
 import java.util.concurrent.Callable;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
@@ -37,6 +39,18 @@ final class Support {
 
     static void sleepUntilInterrupted() throws InterruptedException {
         new CountDownLatch(1).await();
+    }
+
+    /** Returns the command that runs a class of the tests in a JVM of its own. */
+    static ProcessBuilder java(Class<?> main, String... arguments) {
+        ProcessBuilder program = new ProcessBuilder(
+                Path.of(System.getProperty("java.home"), "bin", "java").toString(),
+                "-XX:TieredStopAtLevel=1",
+                "-cp",
+                System.getProperty("java.class.path"),
+                main.getName());
+        program.command().addAll(List.of(arguments));
+        return program;
     }
 
     /** Makes a call that the SDK has no method for. Single quotes in the body stand for double quotes. */

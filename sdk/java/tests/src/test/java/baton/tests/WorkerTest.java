@@ -18,7 +18,6 @@ import baton.QueuePolicy;
 import baton.Worker;
 import baton.junit.BatonExtension;
 import baton.junit.BatonServer;
-import java.nio.file.Path;
 import java.time.Duration;
 import java.util.Collections;
 import java.util.List;
@@ -61,14 +60,7 @@ class WorkerTest {
     void sigtermReturnsAnUnfinishedJobWithoutAnAttempt(BatonServer server, Client client) throws Exception {
         JobQueue queue = client.queue("signalled");
         queue.push("x");
-        Process program = new ProcessBuilder(
-                        Path.of(System.getProperty("java.home"), "bin", "java").toString(),
-                        "-XX:TieredStopAtLevel=1",
-                        "-cp",
-                        System.getProperty("java.class.path"),
-                        StubbornProgram.class.getName(),
-                        server.url())
-                .start();
+        Process program = Support.java(StubbornProgram.class, server.url()).start();
         try {
             assertEquals("running", program.inputReader().readLine());
             program.toHandle().destroy();
