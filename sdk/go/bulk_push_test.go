@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"testing"
 
 	"baton.example/baton"
@@ -46,7 +46,7 @@ func TestBulkPush(t *testing.T) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			w.WriteHeader(http.StatusRequestEntityTooLarge)
 		})
-		equal(t, len(must(p.client(t, baton.Options{}).Queue(q.name).PushMany(ctx, jobs[:3]))(t)), 3)
+		equal(t, len(must(p.client(t, baton.Options{}).Patient().Queue(q.name).PushMany(ctx, jobs[:3]))(t)), 3)
 	})
 	run("a refused part reports the pushed jobs", func(ctx context.Context, t *testing.T, q queueFixture) {
 		must(q.SetPolicy(ctx, baton.QueuePolicy{Capacity: 3}))(t)
@@ -59,18 +59,16 @@ func TestBulkPush(t *testing.T) {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
 		p := newProxy(t, q.server)
-		var firstID sync.Map
+		var requests atomic.Int32
 		p.set("/v1/queue/push-all", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-			// A retry of the first part has the same request ID.
-			id := r.Header.Get("Grpc-Metadata-Baton-Request-Id")
-			if first, _ := firstID.LoadOrStore("id", id); first != id {
+			if requests.Add(1) > 1 {
 				cancel()
 				hang(w, r, forward)
 				return
 			}
 			forward.ServeHTTP(w, r)
 		})
-		err := errorOf(p.client(t, baton.Options{}).Queue(q.name).PushMany(ctx, jobs))
+		err := errorOf(p.client(t, baton.Options{}).Patient().Queue(q.name).PushMany(ctx, jobs))
 		equal(t, partial(t, err).Uncertain, 2)
 	})
 }

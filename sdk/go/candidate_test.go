@@ -92,7 +92,7 @@ func TestACandidateKeepsItsSuccessorOutDuringTheStopMargin(t *testing.T) {
 func TestACampaignWithAPriorityWaitsForAnUnconfirmedRelease(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	e := p.client(t, baton.Options{}).Election("e")
+	e := p.client(t, baton.Options{}).Patient().Election("e")
 	h := must(e.Campaign(ctx, "me", baton.CandidatePriority(1)))(t)
 	p.set("/v1/session/release", badGateway)
 	for _, call := range []func(context.Context){

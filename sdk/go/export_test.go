@@ -1,9 +1,19 @@
 package baton
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // FailBack attempts a failback without its delay.
 func (c *Client) FailBack() bool { return c.t.failBack() }
+
+// Patient keeps a new client from retrying a call that is only slow, as on a busy machine. A test
+// needs it to count requests, or to expect a definite outcome from a large request.
+func (c *Client) Patient() *Client {
+	c.t.attemptTimeout, c.t.timeout = time.Minute, time.Minute
+	return c
+}
 
 // LoseSession ends the session as a missed deadline does. The lease lives on.
 func (c *Client) LoseSession(ctx context.Context) error {

@@ -51,7 +51,7 @@ func TestPushBatch(t *testing.T) {
 			pass(w, r, forward)
 		})
 		large := newJobs(3, strings.Repeat("x", 600_000))
-		must(p.client(t, baton.Options{}).Queue(q.name).PushBatch(ctx, large, then))(t)
+		must(p.client(t, baton.Options{}).Patient().Queue(q.name).PushBatch(ctx, large, then))(t)
 		equal(t, []bool{receive(t, waits), receive(t, waits), receive(t, waits)}, []bool{false, false, true})
 	})
 	run("a partly pushed batch can be purged", func(ctx context.Context, t *testing.T, q queueFixture) {

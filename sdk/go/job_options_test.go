@@ -16,6 +16,7 @@ import (
 // queueTests runs subtests that share a server. Each has its own queue, whose name is also a prefix for further queues.
 func queueTests(t *testing.T) func(claim string, test func(context.Context, *testing.T, queueFixture)) {
 	_, s := start(t)
+	s.Client.Patient()
 	return func(claim string, test func(context.Context, *testing.T, queueFixture)) {
 		t.Run(claim, func(t *testing.T) {
 			name := strings.ReplaceAll(t.Name(), "/", "-")

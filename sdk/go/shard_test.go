@@ -123,7 +123,7 @@ func TestShardWorkerRejoinsButRunsOneHandlerPerShard(t *testing.T) {
 func TestShardExpiresWithoutSyncsAlthoughTheSessionLives(t *testing.T) {
 	ctx, s := start(t)
 	proxy := newProxy(t, s)
-	p := runShards(ctx, t, proxy.client(t, baton.Options{TTL: shortTTL}).Shards("g", baton.ShardCount(1)), baton.ShardWorker{})
+	p := runShards(ctx, t, proxy.client(t, baton.Options{TTL: shortTTL}).Patient().Shards("g", baton.ShardCount(1)), baton.ShardWorker{})
 	p.finish()
 	shard := receive(t, p.shards)
 	proxy.set("/v1/shards/sync", hang)

@@ -33,6 +33,8 @@ type transport struct {
 	responded  atomic.Int64 // the uptime at the latest final response in laneShort
 	roundTrip  atomic.Int64 // how long the latest renewal took, or 0 without a session
 	batchers   map[batchKind]*batcher
+	// attemptTimeout replaces firstAttemptTimeout in tests.
+	attemptTimeout time.Duration
 
 	ctx    context.Context // ends when the transport is closed
 	cancel context.CancelCauseFunc
@@ -135,7 +137,7 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 	if deadline, ok := ctx.Deadline(); ok {
 		left = min(left, time.Until(deadline))
 	}
-	base := cmp.Or(req.attemptTimeout, firstAttemptTimeout)
+	base := cmp.Or(req.attemptTimeout, t.attemptTimeout, firstAttemptTimeout)
 	if left/2 < base && t.endpoints.canFailOver() {
 		// Otherwise, calls with short deadlines would never leave a silent endpoint.
 		// On a slow cluster, they would leave every endpoint, which keeps the watch closed.

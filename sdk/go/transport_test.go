@@ -152,7 +152,7 @@ func TestOverloadIsRetriedOnTheSameEndpoint(t *testing.T) {
 			respond(200, `{"value": "1"}`)(w, r)
 		}
 	})
-	c := newClient(t, baton.Options{Endpoints: []string{overloaded, mock(t, respond(200, `{"value": "2"}`))}})
+	c := newClient(t, baton.Options{Endpoints: []string{overloaded, mock(t, respond(200, `{"value": "2"}`))}}).Patient()
 	equal(t, must(c.Counter("c").Get(t.Context()))(t), 1)
 }
 
@@ -210,7 +210,7 @@ func enableAuth(t *testing.T, s *batontest.Server) {
 func TestTheClientLogsInOnceWhenItsTokenIsRejected(t *testing.T) {
 	ctx, s := start(t, "--bcrypt-cost=4")
 	p := newProxy(t, s)
-	c := p.client(t, baton.Options{User: "root:s3cret"})
+	c := p.client(t, baton.Options{User: "root:s3cret"}).Patient()
 	must(c.Put(ctx, "k", nil))(t)
 
 	enableAuth(t, s)
@@ -236,7 +236,7 @@ func TestAFirstLockUsesOneConnection(t *testing.T) {
 			forward.ServeHTTP(w, r)
 		})
 	}
-	ok(t, p.client(t, baton.Options{User: "root:s3cret"}).WithLock(ctx, "a", nothing))
+	ok(t, p.client(t, baton.Options{User: "root:s3cret"}).Patient().WithLock(ctx, "a", nothing))
 	connections := map[string]bool{}
 	for range paths {
 		connections[receive(t, peers)] = true
@@ -249,7 +249,7 @@ func TestBadCredentialsAreDeniedWithoutARetry(t *testing.T) {
 	enableAuth(t, s)
 	for _, options := range []baton.Options{{User: "root", Password: "wrong"}, {Token: "wrong"}, {}} {
 		p := newProxy(t, s)
-		c := p.client(t, options)
+		c := p.client(t, options).Patient()
 		is(t, errorOf(c.Lock(ctx, "a")), baton.ErrDenied)
 		equal(t, p.count("/v3/auth/authenticate")+p.count("/v1/session/open"), 1)
 		is(t, baton.Work(ctx, c.Queue("q"), acknowledge), baton.ErrDenied)

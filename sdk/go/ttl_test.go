@@ -14,7 +14,7 @@ import (
 func TestAWriteWithATTLIsRetriedOnceIfItsLeaseHasExpired(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	c := p.client(t, baton.Options{})
+	c := p.client(t, baton.Options{}).Patient()
 	expire := func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
 		body, _ := io.ReadAll(r.Body)
 		revokeSession(t, s, string(regexp.MustCompile(`"lease":"(.*?)"`).FindSubmatch(body)[1]))

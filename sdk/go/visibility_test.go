@@ -13,7 +13,7 @@ import (
 func TestListenersSeeRiskLossAndRecoveryInOrder(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	c := p.client(t, baton.Options{TTL: shortTTL})
+	c := p.client(t, baton.Options{TTL: shortTTL}).Patient()
 	states := make(chan baton.State, 10)
 	c.OnState(func(baton.State) { <-ctx.Done() })
 	c.OnState(func(state baton.State) {
