@@ -15,22 +15,17 @@ pub fn read_file(path: &Path) -> io::Result<String> {
 /// Converts UTF-16 to UTF-8, and keeps the bytes of any other supported encoding.
 pub fn decode(file: Vec<u8>) -> Result<Vec<u8>, String> {
     let unsupported = |encoding: &str| format!("the input is {encoding}: save it as UTF-8");
-    let to_unit: fn([u8; 2]) -> u16 = match file[..] {
+    let text = match file[..] {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(unsupported("UTF-32")),
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        [0xff, 0xfe, ..] => String::from_utf16le(&file),
+        [0xfe, 0xff, ..] => String::from_utf16be(&file),
         [1..=0x7f, 0, 1..=0x7f, 0, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => {
             return Err(unsupported("apparently UTF-16 without a byte order mark"));
         }
         _ => return Ok(file),
     };
-    let pairs = file.chunks_exact(2);
-    let is_whole = pairs.remainder().is_empty();
-    let units: Vec<u16> = pairs.map(|pair| to_unit([pair[0], pair[1]])).collect();
-    match String::from_utf16(&units) {
-        Ok(text) if is_whole => Ok(text.into_bytes()),
-        _ => Err(unsupported("truncated or invalid UTF-16")),
-    }
+    text.map(String::into_bytes)
+        .map_err(|_| unsupported("truncated or invalid UTF-16"))
 }
 
 /// Returns a warning if a password has white space at either end, which an editor does not show.

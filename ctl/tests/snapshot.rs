@@ -306,7 +306,7 @@ async fn a_backup_taken_during_writes_is_consistent() {
     }
     let started = tokio::sync::Notify::new();
     let writing = async {
-        for value in 0_u64.. {
+        for value in 0..u64::MAX {
             let value = Bytes::copy_from_slice(&value.to_be_bytes());
             let puts = ["a", "b"].map(|key| txn::put(&Bytes::from(key), value.clone(), 0));
             let txn = txn::when(Vec::new(), puts.into());

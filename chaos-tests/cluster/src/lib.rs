@@ -14,6 +14,9 @@
 //! * [`machine`] describes the host.
 //! * [`inputs`] generates malformed input for parsers.
 
+// Needed only for the features that it enables.
+use baton_features as _;
+
 pub mod certificates;
 pub mod client;
 pub mod dns;

@@ -385,7 +385,7 @@ async fn observe(
     let mut ticks = tokio::time::interval(STATUS_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut hashes = Hashes::of(node.member);
-    for tick in 0_u64.. {
+    for tick in 0..u64::MAX {
         ticks.tick().await;
         node.scan_log();
         if tick % USAGE_EVERY == 0

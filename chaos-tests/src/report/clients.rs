@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::history::{Nanos, Operation, Outcome};
 use crate::report::describe;
@@ -92,7 +92,7 @@ fn runs(rows: &[Vec<u8>], weight: u8) -> String {
     path
 }
 
-fn mark(operation: &Operation, row: usize, scale: Scale) -> Markup {
+fn mark(operation: &Operation, row: usize, scale: Scale) -> Html {
     let (from, to) = (scale.x(operation.called), scale.x(operation.returned));
     html! {
         a.mark href=(format!("#op-{}", operation.id)) {

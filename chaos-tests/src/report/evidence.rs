@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::check::effects::{self, Kind};
 use crate::history::{History, Nanos, Operation, Outcome, Request, WatchStep};
@@ -23,7 +23,7 @@ const LOGS_MAX: usize = 10;
 const STEPS_MAX: usize = 12;
 
 /// An article for each violation, in the order of the verdict.
-pub fn violations(run: &Run, verdict: &Verdict) -> Markup {
+pub fn violations(run: &Run, verdict: &Verdict) -> Html {
     let all: Vec<(&Judgement, &Violation)> = verdict
         .judgements
         .iter()
@@ -46,7 +46,7 @@ pub fn violations(run: &Run, verdict: &Verdict) -> Markup {
     let mut quoted = "";
     let chosen = chosen(verdict);
     let more = all.len() - chosen.len();
-    let articles: Vec<Markup> = chosen
+    let articles: Vec<Html> = chosen
         .into_iter()
         .enumerate()
         .map(|(nth, place)| {
@@ -132,7 +132,7 @@ fn then(timeline: &Timeline<'_>, at: Nanos) -> String {
     formatted.join(" · ")
 }
 
-fn table(operations: &[&Operation], anchored: &mut BTreeSet<u64>) -> Markup {
+fn table(operations: &[&Operation], anchored: &mut BTreeSet<u64>) -> Html {
     if operations.is_empty() {
         return html! {};
     }
@@ -158,7 +158,7 @@ fn table(operations: &[&Operation], anchored: &mut BTreeSet<u64>) -> Markup {
 }
 
 /// Renders an operation. Only its first row gets an anchor.
-fn row(operation: &Operation, anchored: &mut BTreeSet<u64>) -> Markup {
+fn row(operation: &Operation, anchored: &mut BTreeSet<u64>) -> Html {
     let id = anchored
         .insert(operation.id)
         .then(|| format!("op-{}", operation.id));
@@ -182,7 +182,7 @@ fn row(operation: &Operation, anchored: &mut BTreeSet<u64>) -> Markup {
 }
 
 /// Renders a watcher's events around a violation: those for its revision, or else the nearest in time.
-fn watch(run: &Run, watcher: u32, violation: &Violation, open: bool) -> Markup {
+fn watch(run: &Run, watcher: u32, violation: &Violation, open: bool) -> Html {
     let steps: Vec<&WatchStep> = run
         .history
         .watches
@@ -231,7 +231,7 @@ fn revision_of(step: &WatchStep) -> i64 {
     }
 }
 
-fn log(logs: &Logs, at: Option<Nanos>) -> Markup {
+fn log(logs: &Logs, at: Option<Nanos>) -> Html {
     let Some(at) = at else { return html! {} };
     let lines = logs.around(at);
     if lines.is_empty() {

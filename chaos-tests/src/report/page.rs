@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::fault::Family;
 use crate::plan::Plan;
@@ -37,7 +37,7 @@ pub fn page(run: &Run, verdict: &Verdict, totals: &Totals) -> String {
 }
 
 /// Wraps the body of a report in a document with the style sheet.
-pub fn document(outcome: Outcome, name: &str, body: &Markup) -> String {
+pub fn document(outcome: Outcome, name: &str, body: &Html) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -45,7 +45,7 @@ pub fn document(outcome: Outcome, name: &str, body: &Markup) -> String {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (outcome) " · " (name) }
-                style { (PreEscaped(include_str!("style.css"))) }
+                style { (Html::from_already_escaped_const(include_str!("style.css"))) }
             }
             body {
                 (body)
@@ -66,7 +66,7 @@ pub fn class(outcome: Outcome) -> &'static str {
     }
 }
 
-fn head(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
+fn head(run: &Run, verdict: &Verdict, totals: &Totals) -> Html {
     let (how, version) = match &run.made {
         RunMode::Real {
             server, version, ..
@@ -101,7 +101,7 @@ fn head(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
     }
 }
 
-fn numbers(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
+fn numbers(run: &Run, verdict: &Verdict, totals: &Totals) -> Html {
     let seconds = totals.duration_ms.max(1);
     let mut latencies: Vec<u64> = run
         .history
@@ -140,7 +140,7 @@ fn numbers(run: &Run, verdict: &Verdict, totals: &Totals) -> Markup {
     }
 }
 
-fn legend(bands: &[Band]) -> Markup {
+fn legend(bands: &[Band]) -> Html {
     let mut families: Vec<Family> = bands.iter().map(|band| band.family).collect();
     families.sort_unstable();
     families.dedup();
@@ -170,7 +170,7 @@ fn legend(bands: &[Band]) -> Markup {
 }
 
 /// Shows the result of one checker. `passed` is its state if it has no findings.
-pub fn checker(judgement: &Judgement, passed: &str) -> Markup {
+pub fn checker(judgement: &Judgement, passed: &str) -> Html {
     let (class, state) = if !judgement.harness_errors.is_empty() {
         ("is-harness_error", "harness error")
     } else if !judgement.violations.is_empty() {
@@ -203,7 +203,7 @@ pub fn checker(judgement: &Judgement, passed: &str) -> Markup {
     }
 }
 
-fn gates(plan: &Plan, verdict: &Verdict) -> Markup {
+fn gates(plan: &Plan, verdict: &Verdict) -> Html {
     if plan.gates.is_empty() {
         return html! {};
     }
@@ -237,7 +237,7 @@ fn gates(plan: &Plan, verdict: &Verdict) -> Markup {
     }
 }
 
-fn faults(run: &Run) -> Markup {
+fn faults(run: &Run) -> Html {
     if run.plan.faults.is_empty() {
         return html! {};
     }
@@ -261,7 +261,7 @@ fn faults(run: &Run) -> Markup {
     }
 }
 
-fn outcome(band: Option<&Band>) -> Markup {
+fn outcome(band: Option<&Band>) -> Html {
     let Some(band) = band else {
         return html! { td {} td {} td {} td.tight { span.state.is-inconclusive { "not injected" } } td {} };
     };
@@ -287,7 +287,7 @@ fn outcome(band: Option<&Band>) -> Markup {
     }
 }
 
-fn again(run: &Run) -> Markup {
+fn again(run: &Run) -> Html {
     let plan = serde_json::to_string_pretty(&run.plan).unwrap_or_default();
     html! {
         h2 { "Reproduce" }

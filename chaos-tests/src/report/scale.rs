@@ -1,6 +1,6 @@
 //! Geometry shared by all parts of the SVG timeline.
 
-use maud::Markup;
+use maud::Html;
 
 use crate::history::Nanos;
 
@@ -34,4 +34,4 @@ pub fn px(value: f64) -> String {
 }
 
 /// A fragment of the drawing and its height.
-pub type Part = (Markup, f64);
+pub type Part = (Html, f64);

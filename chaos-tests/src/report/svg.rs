@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::fault::Family;
 use crate::history::{History, Nanos, Operation};
@@ -19,7 +19,7 @@ const LETTER: f64 = 6.3;
 const FLAG: f64 = 40.0;
 
 /// Draws the timeline. Violations link to `#v1`, `#v2`, …, and their operations to `#op-` plus the operation ID.
-pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> Markup {
+pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> Html {
     let timeline = Timeline::of(plan, history);
     let scale = Scale { end: timeline.end };
     let violations: Vec<&Violation> = verdict
@@ -62,7 +62,7 @@ pub fn timeline(plan: &Plan, history: &History, verdict: &Verdict) -> Markup {
     }
 }
 
-fn hatch(family: Family) -> Markup {
+fn hatch(family: Family) -> Html {
     html! {
         pattern id=(format!("hatch-{}", family.name())) class=(format!("f-{}", family.name())) width="5" height="5"
             patternUnits="userSpaceOnUse" patternTransform="rotate(45)" {
@@ -71,7 +71,7 @@ fn hatch(family: Family) -> Markup {
     }
 }
 
-fn axis(timeline: &Timeline<'_>, scale: Scale, top: f64, bottom: f64) -> Markup {
+fn axis(timeline: &Timeline<'_>, scale: Scale, top: f64, bottom: f64) -> Html {
     let (from, to) = timeline.load;
     let calm = [(0, from), (to, timeline.end)];
     html! {
@@ -88,7 +88,7 @@ fn axis(timeline: &Timeline<'_>, scale: Scale, top: f64, bottom: f64) -> Markup 
 }
 
 /// Draws the grid lines and labels of the time axis.
-pub fn grid(scale: Scale, top: f64, bottom: f64) -> Markup {
+pub fn grid(scale: Scale, top: f64, bottom: f64) -> Html {
     let second = 1_000_000_000;
     let step = [1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600]
         .into_iter()
@@ -159,7 +159,7 @@ pub fn faults(bands: &[Band], scale: Scale) -> Part {
 }
 
 /// Draws a fault band: hatched until proved, solid while active, pale while healing.
-fn fault(band: &Band, scale: Scale, y: f64) -> Markup {
+fn fault(band: &Band, scale: Scale, y: f64) -> Html {
     let part = |class: &str, from: Nanos, until: Nanos| {
         let (from, until) = (scale.x(from), scale.x(until));
         html! {
@@ -311,7 +311,7 @@ pub fn flags(
     history: &History,
     scale: Scale,
     bottom: f64,
-) -> Markup {
+) -> Html {
     let mut places: Vec<(f64, usize, usize, &str)> = Vec::new();
     let mut marked: Vec<(usize, f64, &str)> = violations
         .iter()
@@ -346,7 +346,7 @@ pub fn flags(
 }
 
 /// Draws a few operations on their own time axis, to show their order and overlap.
-pub fn close_up(operations: &[&Operation]) -> Markup {
+pub fn close_up(operations: &[&Operation]) -> Html {
     const ROW: f64 = 22.0;
     let from = operations
         .iter()

@@ -174,7 +174,7 @@ impl Overload {
         let bytes = self.rng.random_range(LARGEST_VALUE / 8..=LARGEST_VALUE);
         let take = |left: usize| left.checked_sub(bytes);
         let order = Ordering::Relaxed;
-        if self.large_left.fetch_update(order, order, take).is_ok() {
+        if self.large_left.try_update(order, order, take).is_ok() {
             let member = self.member();
             self.put_large(member, bytes).await;
         }

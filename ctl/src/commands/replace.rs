@@ -181,7 +181,7 @@ async fn warn_of_wrong_member(
                 "{url} responds as member {other:x}, expected {new:x}: {name} was started with other flags or with old data, \
                  and writes to it do not reach this cluster. Stop it and restart it as described above"
             ));
-            return std::future::pending().await;
+            std::future::pending::<()>().await;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -78,7 +78,7 @@ fn insert<'de>(
             "a key has more than {DEPTH_MAX} segments"
         )));
     }
-    let (parents, name) = key.rsplit_once('/').map_or(("", key), |split| split);
+    let (parents, name) = key.rsplit_once('/').unwrap_or(("", key));
     for parent in parents.split('/').filter(|_| key.contains('/')) {
         let node = group
             .entry(parent)

@@ -1,5 +1,8 @@
 //! The `batond` binary. All logic is in the library, so that it is compiled only once.
 
+// Needed only for their features: see Cargo.toml.
+use {anstyle as _, byteorder as _, futures_channel as _};
+
 use std::process::ExitCode;
 
 use mimalloc::MiMalloc;

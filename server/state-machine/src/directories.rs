@@ -34,15 +34,15 @@ use crate::sorted::{Item, Slot, Sorted};
 /// A directory entry: the big-endian create revision, then the key without its directory. There can be millions, so typical
 /// names are stored inline.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Created(SmallVec<[u8; 24]>);
+struct Created(SmallVec<u8, 24>);
 
 const REVISION: usize = size_of::<i64>();
 
 impl Created {
     fn new(revision: i64, name: &[u8]) -> Self {
         let mut key = SmallVec::with_capacity(REVISION + name.len());
-        key.extend_from_slice(&revision.to_be_bytes());
-        key.extend_from_slice(name);
+        key.extend_from_slice_copy(&revision.to_be_bytes());
+        key.extend_from_slice_copy(name);
         Self(key)
     }
 
@@ -183,13 +183,13 @@ fn strip_numbered(directory: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the other directories of the lock that `directory` belongs to.
-fn counterparts(directory: &[u8]) -> impl Iterator<Item = SmallVec<[u8; 128]>> {
+fn counterparts(directory: &[u8]) -> impl Iterator<Item = SmallVec<u8, 128>> {
     let lock = strip_numbered(directory).unwrap_or(directory);
     let all = [None, Some(READERS), Some(WRITERS)].into_iter();
     let all = all.map(move |segment| {
-        let mut path = SmallVec::from_slice(lock);
+        let mut path = SmallVec::from(lock);
         if let Some(segment) = segment {
-            path.extend_from_slice(segment.as_bytes());
+            path.extend_from_slice_copy(segment.as_bytes());
             path.push(b'/');
         }
         path

@@ -51,7 +51,7 @@ impl<T: Item + PartialEq> PartialEq for Sorted<T> {
 #[derive(Clone, Debug, Default)]
 struct Mark {
     /// Greater than all keys of earlier blocks. Except in the first block, also a lower bound for this block's keys.
-    from: SmallVec<[u8; 32]>,
+    from: SmallVec<u8, 32>,
     /// Length of the prefix of `from` that all keys share.
     shared: usize,
     /// The bytes of each key that follow the shared prefix.

@@ -47,9 +47,9 @@ impl Checkpoint {
             return None;
         }
         let (began, ended) = (bytes.get_i64(), bytes.get_i64());
-        let rows = bytes.chunks_exact(ROW_BYTES).map(|mut row| Rev {
-            main: row.get_i64(),
-            sub: row.get_u32().into(),
+        let rows = (0..bytes.len() / ROW_BYTES).map(|_| Rev {
+            main: bytes.get_i64(),
+            sub: bytes.get_u32().into(),
         });
         Some(Self {
             began,

@@ -66,7 +66,7 @@ async fn names(client: &Client) -> Vec<String> {
 
 /// Writes forever, and panics if a write fails.
 async fn write(client: &Client) -> Infallible {
-    for n in 0_u64.. {
+    for n in 0..u64::MAX {
         client.put("n", n.to_string()).await.expect("a write");
     }
     unreachable!("u64 does not run out")

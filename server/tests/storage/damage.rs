@@ -126,7 +126,7 @@ fn every_flipped_byte_of_the_last_batch_is_detected() {
 /// Returns the end of the WAL in its last segment: the end of the last sector with the segment's serial number.
 fn written_end(bytes: &[u8]) -> usize {
     let serial = &bytes[504..508];
-    let mut sectors = bytes.chunks_exact(SECTOR);
+    let mut sectors = bytes.as_chunks::<SECTOR>().0.iter();
     let last = sectors.rposition(|sector| sector[504..508] == *serial);
     (last.expect("the header has the serial number") + 1) * SECTOR
 }
@@ -294,7 +294,9 @@ fn stale_contents_of_a_recycled_segment_are_ignored() {
     disk.damage(&last, |bytes| {
         let end = written_end(bytes);
         stale = bytes[end..]
-            .chunks_exact(SECTOR)
+            .as_chunks::<SECTOR>()
+            .0
+            .iter()
             .filter(|s| s[504..508] != [0; 4])
             .count();
     });

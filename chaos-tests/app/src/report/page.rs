@@ -2,7 +2,7 @@
 
 use chaos_tests::report::describe::{plural, seconds};
 use chaos_tests::report::{anchors, page};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::summary::{Report, shell_words};
 use super::timeline;
@@ -76,7 +76,7 @@ fn violations(
     Report {
         history, verdict, ..
     }: &Report<'_>,
-) -> Markup {
+) -> Html {
     let shown = anchors::chosen(verdict);
     let all = verdict
         .judgements

@@ -7,7 +7,7 @@ use chaos_tests::report::scale::{Scale, WIDTH, px};
 use chaos_tests::report::timeline::{Band, Effect, Family};
 use chaos_tests::report::{anchors, svg};
 use chaos_tests::verdict::Verdict;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::events::Phase;
 use crate::fault_kind::FaultKind;
@@ -18,7 +18,7 @@ const LANE: f64 = 54.0;
 /// Number of resources above which similar ones share a lane.
 const RESOURCES_MAX: usize = 24;
 
-fn lanes(history: &History, scale: Scale) -> Vec<Markup> {
+fn lanes(history: &History, scale: Scale) -> Vec<Html> {
     let groups = history.groups();
     let size = if groups.values().flatten().count() > RESOURCES_MAX {
         usize::MAX
@@ -49,7 +49,7 @@ fn lanes(history: &History, scale: Scale) -> Vec<Markup> {
     resources.chain(replicas).collect()
 }
 
-pub fn figure(history: &History, verdict: &Verdict) -> Markup {
+pub fn figure(history: &History, verdict: &Verdict) -> Html {
     let scale = Scale {
         end: history.now.max(1),
     };
@@ -122,13 +122,7 @@ fn band(index: usize, fault: &Fault, end: Nanos) -> Band {
     }
 }
 
-fn lane(
-    history: &History,
-    name: &str,
-    holds: &[&Hold],
-    replica: Option<u8>,
-    scale: Scale,
-) -> Markup {
+fn lane(history: &History, name: &str, holds: &[&Hold], replica: Option<u8>, scale: Scale) -> Html {
     // One bar per class and pixel bounds the size of the page.
     let mut bars = BTreeMap::new();
     let mut bar = |(y, height): (u8, u8),

@@ -22,14 +22,9 @@ pub(super) enum Value {
 
 /// Decodes a file as UTF-16 if it starts with a UTF-16 byte order mark, and as UTF-8 otherwise.
 pub(super) fn decode(bytes: &[u8]) -> io::Result<String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks();
-        let units: Vec<_> = pairs.iter().copied().map(unit).collect();
-        String::from_utf16(&units).ok().filter(|_| rest.is_empty())
-    };
     let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).ok(),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).ok(),
         _ => String::from_utf8(bytes.to_vec()).ok(),
     };
     text.ok_or_else(|| io::ErrorKind::InvalidData.into())

@@ -28,7 +28,7 @@ impl DiskBudget {
     /// Deducts `bytes`, and returns whether there was room.
     pub fn take(&self, bytes: u64) -> bool {
         let take = |left: u64| left.checked_sub(bytes);
-        self.left.fetch_update(Relaxed, Relaxed, take).is_ok()
+        self.left.try_update(Relaxed, Relaxed, take).is_ok()
     }
 
     pub fn record(&self, member: u64, bytes: u64) {

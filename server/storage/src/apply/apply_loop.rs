@@ -387,7 +387,8 @@ impl ApplyLoop {
         let written = events.iter().map(|it| it.events.len()).sum();
         self.removal.advance_for(&mut state, written);
         self.lease_view.update(&state, &effects, &events);
-        drop(state);
+        // Otherwise the next batch can take the lock before a parked reader wakes, again and again.
+        RwLockWriteGuard::unlock_fair(state);
         if started.elapsed() > SLOW {
             counter!("etcd_server_slow_apply_total").increment(1);
         }

@@ -101,7 +101,12 @@ pub(super) fn put_batch(
         out.extend_from_slice(body);
         out.resize(at + SECTOR, 0);
     }
-    for (i, sector) in out[start..].chunks_exact_mut(SECTOR).enumerate() {
+    for (i, sector) in out[start..]
+        .as_chunks_mut::<SECTOR>()
+        .0
+        .iter_mut()
+        .enumerate()
+    {
         seal(sector, offset + (i * SECTOR) as u64, serial, batch);
     }
     next
@@ -178,7 +183,7 @@ pub(super) fn read_batch(file: &[u8], at: usize, serial: u32, batch: u64, chain:
 fn records_of(sectors: &[u8], chain: u32) -> Option<Vec<u8>> {
     let (len, with) = (u32_at(sectors, 0) as usize, u32_at(sectors, 8));
     let mut records = Vec::with_capacity(len + SECTOR);
-    for (i, sector) in sectors.chunks_exact(SECTOR).enumerate() {
+    for (i, sector) in sectors.as_chunks::<SECTOR>().0.iter().enumerate() {
         let skip = if i == 0 { BATCH_HEADER } else { 0 };
         records.extend_from_slice(&sector[skip..BODY]);
     }
@@ -193,9 +198,14 @@ pub(super) fn reread_batch(
     serial: u32,
     batch: u64,
 ) -> Option<Vec<u8>> {
-    let intact = sectors.chunks_exact(SECTOR).enumerate().all(|(i, sector)| {
-        classify(sector, offset + (i * SECTOR) as u64, serial) == Sector::Current { batch }
-    });
+    let intact = sectors
+        .as_chunks::<SECTOR>()
+        .0
+        .iter()
+        .enumerate()
+        .all(|(i, sector)| {
+            classify(sector, offset + (i * SECTOR) as u64, serial) == Sector::Current { batch }
+        });
     if intact {
         records_of(sectors, u32_at(sectors, 4))
     } else {
@@ -206,7 +216,7 @@ pub(super) fn reread_batch(
 /// Treats `at` as the end of the log, unless a later batch follows anywhere in the file.
 fn end(file: &[u8], at: usize, serial: u32, batch: u64) -> Found {
     let mut torn_end = at;
-    for (i, sector) in file[at..].chunks_exact(SECTOR).enumerate() {
+    for (i, sector) in file[at..].as_chunks::<SECTOR>().0.iter().enumerate() {
         let offset = at + i * SECTOR;
         match classify(sector, offset as u64, serial) {
             Sector::Unwritten => {}

@@ -62,7 +62,7 @@ async fn restart_forever(
     processes: &mut JoinSet<()>,
 ) {
     let mut rng = context.rng(&format!("shards/{slot}"));
-    for serial in 0_u64.. {
+    for serial in 0..u64::MAX {
         let id = stable_id(slot).unwrap_or_else(|| format!("~{slot}-{serial}"));
         let (restart, is_due) = oneshot::channel();
         let own_rng = SmallRng::from_rng(&mut rng);
