@@ -32,7 +32,7 @@ inputs() {
     fuzz) product_and tools/fuzz && return ;;
     lints | plain_cargo) product_and packaging "$rust_tests" && echo "$no_pgo" && return ;;
     level_16) product_and sdk "$rust_tests" && return ;;
-    sdk_scenarios | sdk_workload | sdk_runtimes) product_and sdk && return ;;
+    sdk_scenarios | sdk_workload | free_threading) product_and sdk && return ;;
     orders) product_and sdk examples && echo ':!examples/chaos' && return ;;
     chaos_examples) product_and sdk/python examples/chaos && echo ':!examples/chaos/libraries' && return ;;
     chaos_libraries) product_and sdk/python examples/chaos && return ;;
@@ -144,8 +144,9 @@ save_dependencies() {
     local version copy=target/dependencies.$$
     version=$({ rustc -vV && cat Cargo.lock Cargo.toml .cargo/config.toml; } | sha256sum)
     [ "$version" != "$(cat "$dependencies/version" 2>/dev/null)" ] || return 0
-    mkdir -p "$copy/debug"
-    cp -al target/debug/{.fingerprint,build,deps} "$copy/debug"
+    # The layout below target/debug is private to Cargo, so copy all of it and let Cargo clean up.
+    mkdir -p "$copy"
+    cp -al target/{CACHEDIR.TAG,debug} "$copy"
     cargo clean --quiet --workspace --target-dir "$copy"
     echo "$version" >"$copy/version"
     cp -a "$copy" "$dependencies.$$"

@@ -3,7 +3,7 @@
 
 # The last release: the baseline of the API checks and the starting point of the rolling-upgrade test. Update it after each
 # release.
-release=7bd3100c0fd0707f2aa93b4228bd1bd6692f94df
+release=198e9781dfe5b687be3522e1c8adbecf3476718e
 
 # Pinned tools are installed here, so that later runs and other clones reuse them.
 tools=${XDG_CACHE_HOME:-$HOME/.cache}/baton-ci
@@ -98,11 +98,13 @@ conda_tools() {
 }
 
 # HELM_VERSION selects another release of Helm.
-use_helm() { conda_tools "kubernetes-helm=${HELM_VERSION:-3.19.0}"; }
+use_helm() { conda_tools "kubernetes-helm=${HELM_VERSION:-4.2.0}"; }
 
 nextest() {
     conda_tools cargo-nextest=0.9.132
-    cargo nextest run "$@"
+    # The tests find batond in the dynamic library path. Unlike Cargo, this release of nextest
+    # leaves the output directory out of it.
+    LD_LIBRARY_PATH=$(realpath -m "${CARGO_TARGET_DIR:-target}/debug") cargo nextest run "$@"
 }
 
 cargo_deny() {

@@ -4,25 +4,31 @@ use std::path::PathBuf;
 
 use baton_dev_cluster::member::Program;
 
-/// Returns the directory of the binaries that were built with the running test, or `None` outside a test.
+/// Returns the directory of the binaries that were built with the running test, such as
+/// `target/debug`, or `None` outside a test.
+///
+/// `CARGO_BIN_EXE_batond` is set only for the server's own tests. The [dynamic library path] is
+/// Cargo's one interface that gives every package this directory, for any profile and target.
+///
+/// [dynamic library path]: https://doc.rust-lang.org/cargo/reference/environment-variables.html#dynamic-library-paths
 pub(crate) fn build_directory() -> Option<PathBuf> {
+    let directory = std::env::split_paths(&std::env::var_os("LD_LIBRARY_PATH")?)
+        .find(|directory| directory.join("batond").is_file())?;
+    // `cargo run` sets the same path for a benchmark, which is itself one of those binaries.
     let executable = std::env::current_exe().ok()?;
-    let deps = executable.parent().filter(|path| path.ends_with("deps"))?;
-    deps.parent().map(Into::into)
+    (executable.parent()? != directory.canonicalize().ok()?).then_some(directory)
 }
 
-/// The server under test: `$BATON_BATOND`, or the `batond` in the target directory of the running test.
+/// The server under test: `$BATON_BATOND`, or the `batond` that was built with the running test.
 ///
 /// # Panics
 /// If that file does not exist.
 pub fn baton() -> Program {
-    let built = || build_directory().unwrap_or_default().join("batond");
-    let path = std::env::var_os("BATON_BATOND").map_or_else(built, Into::into);
-    assert!(
-        path.is_file(),
-        "{} is missing: run cargo build",
-        path.display()
-    );
+    let path = std::env::var_os("BATON_BATOND")
+        .map(PathBuf::from)
+        .or_else(|| Some(build_directory()?.join("batond")))
+        .expect("cannot find batond: run cargo build and then cargo test, or set BATON_BATOND");
+    assert!(path.is_file(), "BATON_BATOND={path:?} is not a file");
     Program::new(path)
 }
 

@@ -8,7 +8,6 @@ use baton_client::{Delete, Put};
 use baton_recipes::{
     ActiveJob, Error, Failed, LossReason, NewJob, Queue, QueueView, Settled, Stop, Verdict, Worker,
 };
-use baton_test_cluster::process::Program;
 use tokio::sync::{Barrier, mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -434,11 +433,9 @@ fn a_job_may_overfill_its_own_queue() {
 }
 
 #[test]
-#[ignore = "needs the last release"]
 fn a_job_is_postponed_if_an_older_cluster_refuses_its_follow_ups() {
-    let previous = std::env::var_os("BATON_BEFORE");
-    let previous = previous.expect("set BATON_BEFORE to the batond of the last release");
-    run_test(Program::new(previous), async |server| {
+    let older = baton().launched_by(["env", "BATON_CHAOS_LEVEL=20"]);
+    run_test(older, async |server| {
         let (mut worker, _) = overflowing(&server, &mail(&server).await, "next").await;
         assert!(matches!(worker.next().await, Settled::Postponed));
     });
