@@ -12,6 +12,7 @@ mod claim;
 mod dead_letter;
 mod effects;
 mod finish;
+mod finite;
 mod handle;
 mod id;
 mod inspect;

@@ -8,6 +8,7 @@ use baton_recipes_core::job_queue::{self, InvalidJob};
 use bytes::Bytes;
 use serde::Serialize;
 
+use super::finite::Finite;
 use crate::Error;
 use crate::name::check_segment;
 use crate::wall_clock::{after_ms, limit_ms, millis, now_ms, unix_time};
@@ -52,10 +53,11 @@ impl NewJob {
     /// Returns a job whose payload is `value` as JSON.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if `value` cannot be serialized.
+    /// [`Error::Invalid`] if `value` cannot be serialized, or contains NaN or an infinity.
     pub fn json(value: &impl Serialize) -> Result<Self, Error> {
         let invalid = |error| Error::Invalid(format!("cannot encode the payload as JSON: {error}"));
-        serde_json::to_vec(value).map(Self::new).map_err(invalid)
+        let payload = serde_json::to_vec(&Finite(value)).map_err(invalid)?;
+        Ok(Self::new(payload))
     }
 
     /// Sets the priority, from 0 (first) to 65535 (last).
