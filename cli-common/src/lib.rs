@@ -2,6 +2,7 @@
 
 pub mod bounded;
 pub mod built;
+pub mod certificate_host;
 pub mod endpoints;
 pub mod env_file;
 pub mod go_syntax;

@@ -114,6 +114,14 @@ async fn a_renewed_certificate_passes_strict_verification() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl"]
+async fn a_certificate_names_an_ipv4_mapped_host_by_its_ipv4_address() {
+    let script = "batonctl cluster init ::ffff:10.0.0.1; cd baton-cluster
+        openssl verify -verify_ip 10.0.0.1 -CAfile ca.crt members/n1/member.pem";
+    Workspace::new().ok(script).await;
+}
+
+#[tokio::test]
 async fn an_added_host_extends_join_of_the_existing_members() {
     let workspace = initialized().await;
     let file = "baton-cluster/members/n2/batond.yaml";

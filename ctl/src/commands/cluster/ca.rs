@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use baton_cli_common::certificate_host::unmapped;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::KeyUsagePurpose::{CrlSign, DigitalSignature, KeyCertSign};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -135,6 +136,7 @@ impl Ca {
 
     /// Issues a member certificate. Returns it with its new key as one PEM file, so that one rename replaces both.
     pub fn issue(&self, hosts: Vec<String>, days: u32) -> Result<String> {
+        let hosts: Vec<_> = hosts.iter().map(|host| unmapped(host)).collect();
         let mut params = with_subject(CertificateParams::new(hosts)?, MEMBER_NAME, days);
         params.key_usages = vec![DigitalSignature];
         params.extended_key_usages = vec![ServerAuth, ClientAuth];

@@ -6,6 +6,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::time::Duration;
 
+use baton_cli_common::certificate_host::unmapped;
 use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose};
 use tempfile::NamedTempFile;
 use x509_parser::time::ASN1Time;
@@ -33,7 +34,8 @@ pub(super) fn make(pair: &KeyPair, wanted: &SelfSigned) -> Result<(), String> {
 }
 
 fn generate(wanted: &SelfSigned) -> Result<(String, String), rcgen::Error> {
-    let mut params = CertificateParams::new(wanted.hosts.clone())?;
+    let hosts: Vec<_> = wanted.hosts.iter().map(|host| unmapped(host)).collect();
+    let mut params = CertificateParams::new(hosts)?;
     params.distinguished_name = DistinguishedName::new();
     params
         .distinguished_name

@@ -419,6 +419,19 @@ async fn auto_tls_generates_a_certificate_that_auto_tls_peers_trust() {
 }
 
 #[tokio::test]
+async fn auto_tls_generates_a_valid_certificate_for_an_ipv4_mapped_address() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = configured(&[
+        flag("data-dir", directory.path()),
+        "--listen-peer-urls=https://[::ffff:127.0.0.1]:1".to_owned(),
+        "--peer-auto-tls".to_owned(),
+    ]);
+    let tls = Tls::load(&config.peer_tls.unwrap()).unwrap();
+    tls.make_certificate().unwrap();
+    assert_eq!(call(&tls, &tls).await, Ok(None));
+}
+
+#[tokio::test]
 async fn only_allowed_versions_and_cipher_suites_are_negotiated() {
     let authority = Authority::new().unwrap();
     let identity = authority.certify("server", &["127.0.0.1"]).unwrap();
