@@ -84,10 +84,11 @@ export class Cluster {
         })
         assert(server.stdout)
         const lines = createInterface(server.stdout)[Symbol.asyncIterator]()
-        const endpoints = (await lines.next()).value
-        cluster.#controlUrl = (await lines.next()).value
-        assert(cluster.#controlUrl, "the cluster did not start: see its server log")
-        cluster.url = endpoints.split(",")[0]
+        const url = (await lines.next()).value?.split(",")[0]
+        const controlUrl = (await lines.next()).value
+        assert(url && controlUrl, "the cluster did not start: see its server log")
+        cluster.url = url
+        cluster.#controlUrl = controlUrl
         if (auth) await cluster.#enableAuth()
         return cluster
     }
