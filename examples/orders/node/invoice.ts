@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, type Job } from "baton-client";
 import { injectTraceContext, traceJobs } from "baton-client/opentelemetry";
-import { startTracing } from "./tracing.js";
+import { startTracing } from "./tracing.ts";
 
 interface ChargedOrder {
   id: string;

@@ -1,8 +1,10 @@
 // The OpenTelemetry setup.
 
 import { appendFileSync, openSync } from "node:fs";
-import { ExportResultCode } from "@opentelemetry/core";
-import { NodeTracerProvider, SimpleSpanProcessor, type ReadableSpan, type SpanExporter } from "@opentelemetry/sdk-trace-node";
+import { context, propagation, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { CompositePropagator, ExportResultCode, W3CBaggagePropagator, W3CTraceContextPropagator } from "@opentelemetry/core";
+import { SimpleSpanProcessor, TracerProvider, type ReadableSpan, type SpanExporter } from "@opentelemetry/sdk-trace";
 
 /** Returns a line of JSON with the field names of Go's `stdouttrace` exporter, so that one query reads the spans of both sides. */
 function format(span: ReadableSpan): string {
@@ -10,7 +12,7 @@ function format(span: ReadableSpan): string {
     Name: span.name,
     SpanContext: { TraceID: span.spanContext().traceId, SpanID: span.spanContext().spanId },
     Parent: { SpanID: span.parentSpanContext?.spanId ?? "0000000000000000" },
-    Attributes: Object.entries(span.attributes).map(([Key, Value]) => ({ Key, Value: { Value } })),
+    Attributes: Object.entries(span.attributes).map(([key, value]) => ({ [key]: value })),
   };
   return `${JSON.stringify(record)}\n`;
 }
@@ -26,5 +28,8 @@ export function startTracing(): void {
     shutdown: () => Promise.resolve(),
   };
   // This processor exports a job's span before the acknowledgement. A batching one would lose its last spans in a crash.
-  new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }).register();
+  trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [new SimpleSpanProcessor({ exporter })] }));
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager());
+  const propagators = [new W3CTraceContextPropagator(), new W3CBaggagePropagator()];
+  propagation.setGlobalPropagator(new CompositePropagator({ propagators }));
 }
