@@ -21,7 +21,7 @@ def commands(builds: Path) -> dict[str, list[str | Path]]:
     return {
         "spring-boot": ["java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-jar", builds / "spring-boot/target/example.jar"],
         "django": ["env", "-C", django, django / ".venv/bin/gunicorn"],
-        "node": ["node", builds / "node/dist/server.js"],
+        "node": ["node", builds / "node/server.ts"],
         "go": [builds / "go/example"],
         "axum": [builds / "axum/example"],
     }

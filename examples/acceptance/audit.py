@@ -23,7 +23,7 @@ def read_spans(files: Iterable[Path]) -> Iterator[Span]:
     for file in files:
         # SIGKILL can truncate the last line. That attempt was not acknowledged.
         for record in map(json.loads, file.read_text().split("\n")[:-1]):
-            attributes = {attribute["Key"]: attribute["Value"]["Value"] for attribute in record["Attributes"]}
+            attributes = {key: value for attribute in record["Attributes"] for key, value in attribute.items()}
             yield Span(record["SpanContext"]["TraceID"], record["SpanContext"]["SpanID"], record["Parent"]["SpanID"], attributes)
 
 

@@ -97,7 +97,7 @@ async def process(cluster: Cluster, builds: Path, logs: Path, orders: Sequence[J
     users = {name: await add_user(cluster, name, (f"queue {queue}" for queue in queues)) for name, queues in grants.items()}
     commands: dict[str, list[str | Path]] = {
         "go": [builds / "go/orders", "work"],
-        "node": ["node", builds / "node/dist/invoice.js"],
+        "node": ["node", builds / "node/invoice.ts"],
     }
     kills: Counter[str] = Counter()
     with contextlib.ExitStack() as cleanup:
