@@ -21,12 +21,12 @@ jobs:
       fail-fast: false
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
-    # The runner provides rustup, Docker, Python, Maven and dpkg-dev.
+    # The runner provides rustup, Docker and dpkg-dev.
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 120
     env:
       # The PGO profile matches only the compiler that recorded it.
-      RUSTUP_TOOLCHAIN: 1.95.0
+      RUSTUP_TOOLCHAIN: 1.100.1
       # Ubuntu's default is zstd, which Debian 11 cannot unpack.
       DPKG_DEB_OPTIONS: -Zxz
     steps:
@@ -34,16 +34,7 @@ jobs:
         with:
           persist-credentials: false
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 20
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 17
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - run: packaging/release target/release-files
       - run: packaging/check-release target/release-files
       - run: packaging/image target/release-files

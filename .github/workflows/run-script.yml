@@ -22,7 +22,8 @@ jobs:
     runs-on: ubuntu-24.04
     container:
       # The scripts use Debian 12's package names, and some tests expect its etcd 3.4.23.
-      image: rust:1.95-bookworm
+      # The PGO profile matches only the compiler that recorded it.
+      image: rust:1.100.1-bookworm
       # Fault injection needs namespaces, mounts and cgroups. The init process reaps the orphans of killed processes.
       options: --privileged --init --cgroupns=host --shm-size=8g
     env:
@@ -35,21 +36,7 @@ jobs:
       # The checkout belongs to the runner's user, but the container runs as root.
       - run: git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - run: rustup component add clippy rustfmt
-      - uses: actions/setup-go@v6
-        with:
-          go-version: "1.26"
-          cache: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: 20
-      - uses: actions/setup-java@v5
-        with:
-          distribution: temurin
-          java-version: 17
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-binary-path: /usr/local/bin/micromamba
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - id: cache
         uses: actions/cache/restore@v5
         with:
