@@ -40,6 +40,9 @@ func TestAPayloadThatJSONWouldChangeIsRefusedBeforeAnyRequest(t *testing.T) {
 	p, items := newProxy(t, s), list.New()
 	q := p.client(t, baton.Options{}).Queue("q")
 	items.PushBack(1)
+	type details struct{ Items [1]map[int]any }
+	cycle := map[string]any{}
+	cycle["self"] = cycle
 	for name, c := range map[string]struct {
 		payload       any
 		cause, remedy string
@@ -56,6 +59,14 @@ func TestAPayloadThatJSONWouldChangeIsRefusedBeforeAnyRequest(t *testing.T) {
 		"a list":                    {map[string]any{"ids": items}, "list.List", "copy its content"},
 		"an embedded list":          {struct{ *list.List }{items}, "no exported fields", "copy its content"},
 		"unexported fields":         {struct{ to string }{"ops"}, "no exported fields", "copy its content"},
+		"a promoted list": {
+			[]struct{ *details }{{}, {&details{[1]map[int]any{{1: items}}}}}, "list.List", "copy its content",
+		},
+		"a cycle": {cycle, "cycle", "correct the value"},
+		"content beside a lock": {&struct {
+			sync.Mutex
+			to string
+		}{to: "ops"}, "no exported fields", "copy its content"},
 		"conflicting fields": {struct {
 			customer
 			invoice
@@ -105,6 +116,37 @@ func TestOtherPayloadsHaveTheFormatOfJSONMarshal(t *testing.T) {
 	} {
 		job := must(q.Job(ctx, must(q.Push(ctx, payload))(t).ID))(t)
 		equal(t, string(job.Payload), string(must(json.Marshal(payload))(t)))
+	}
+}
+
+func TestAPayloadIsAcceptedWhileItsLocksAreHeld(t *testing.T) {
+	ctx, s := start(t)
+	var mutex sync.Mutex
+	var cache struct{ stripes [1]sync.RWMutex }
+	var group sync.WaitGroup
+	var once sync.Once
+	mutex.Lock()
+	cache.stripes[0].RLock()
+	group.Add(1)
+	once.Do(func() {
+		ok(t, errorOf(s.Client.Queue("q").Push(ctx, []any{&mutex, &cache, &group, &once})))
+	})
+}
+
+// callCounter encodes as an empty object, and counts the calls of its marshal method.
+type callCounter int
+
+func (c *callCounter) MarshalJSON() ([]byte, error) {
+	*c++
+	return []byte("{}"), nil
+}
+
+func TestAMarshalMethodIsCalledOnce(t *testing.T) {
+	ctx, s := start(t)
+	for _, sibling := range []any{nil, *big.NewInt(7)} {
+		var calls callCounter
+		ok(t, errorOf(s.Client.Queue("q").Push(ctx, []any{&calls, sibling})))
+		equal(t, calls, 1)
 	}
 }
 
