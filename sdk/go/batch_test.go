@@ -4,8 +4,10 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"baton.example/baton"
@@ -109,8 +111,15 @@ func TestABacklogThatIsBeingServedOutlastsTheTimeout(t *testing.T) {
 		time.Sleep(100 * time.Millisecond)
 		fmt.Fprint(w, "{}")
 	})
-	c := newClient(t, baton.Options{Endpoints: []string{mock(t, routes.ServeHTTP)}, Timeout: 2 * time.Second})
-	// Eight connections need 2.5 s for these calls.
-	errs := concurrently(t, 200, func(int) error { return errorOf(c.Counter("c").Add(t.Context(), 1)) })
-	equal(t, slices.Compact(errs), []error{nil})
+	present := time.Now()
+	synctest.Test(t, func(t *testing.T) {
+		// The fake clock starts in 2000, where the client's uptime would be negative.
+		time.Sleep(time.Until(present))
+		server := httptest.NewTestServer(t, routes)
+		c := newClient(t, baton.Options{Endpoints: []string{"baton.example"}, Timeout: 2 * time.Second})
+		c.DialLike(server.Client())
+		// Eight connections need 2.5 s for these calls.
+		errs := concurrently(t, 200, func(int) error { return errorOf(c.Counter("c").Add(t.Context(), 1)) })
+		equal(t, slices.Compact(errs), []error{nil})
+	})
 }

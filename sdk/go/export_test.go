@@ -2,6 +2,7 @@ package baton
 
 import (
 	"context"
+	"net/http"
 	"time"
 )
 
@@ -13,6 +14,13 @@ func (c *Client) FailBack() bool { return c.t.failBack() }
 func (c *Client) Patient() *Client {
 	c.t.attemptTimeout, c.t.timeout = time.Minute, time.Minute
 	return c
+}
+
+// DialLike makes a new client with one endpoint use the in-memory network of another client.
+func (c *Client) DialLike(other *http.Client) {
+	for _, pool := range c.t.endpoints.current().pools {
+		pool.DialContext = other.Transport.(*http.Transport).DialContext
+	}
 }
 
 // LoseSession ends the session as a missed deadline does. The lease lives on.
