@@ -20,7 +20,7 @@ use fjall::config::BlockSizePolicy;
 use fjall::{AbstractTree, Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use futures_util::future::{BoxFuture, join};
 use futures_util::{FutureExt, StreamExt};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{FairMutex, Mutex, RwLock};
 use tokio::sync::mpsc;
 
 use super::fjall_journal::{self, MARK_INTERVAL_BYTES, Mark, journal_number};
@@ -106,7 +106,8 @@ pub struct FjallStore {
     /// Serializes replacements.
     replacing: Mutex<()>,
     /// Held during each write and replacement, which must not overlap a step of the rewrite.
-    rewriting: Mutex<Rewriting>,
+    /// Fair, because a backlog of writes would otherwise starve the rewrite, which frees disk space.
+    rewriting: FairMutex<Rewriting>,
 }
 
 /// The progress of [`StateStore::reclaim_step`].
@@ -461,7 +462,7 @@ impl FjallStore {
             dir,
             open: RwLock::new(Arc::new(open)),
             replacing: Mutex::new(()),
-            rewriting: Mutex::default(),
+            rewriting: FairMutex::default(),
         };
         let begun = match was_emptied {
             true => store.begin_journal(),
