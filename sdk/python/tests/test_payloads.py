@@ -1,6 +1,7 @@
 """A value arrives with its content intact, or is refused before anything is sent."""
 
 import asyncio
+import dataclasses
 import enum
 import json
 import math
@@ -35,6 +36,11 @@ LIST_PARAMETERS: dict[str, Callable[[baton.Client, Any], object]] = {
 
 class Color(enum.Enum):
     RED = ("red", 1)
+
+
+@dataclasses.dataclass
+class Box:
+    content: object
 
 
 class Delegating(dict[str, int]):
@@ -78,6 +84,8 @@ def test_value_arrives_intact(client: baton.Client, name: str, value: object, ex
         ({(1, 2): 1}, r"key of type tuple; convert it with str\(\)"),
         ({1: "a", "1": "b"}, "two keys of a dict become '1'"),
         ({"null": "a", None: "b"}, "two keys of a dict become 'null'"),
+        (frozendict({1: "a", "1": "b"}), "two keys of a frozendict become '1'"),
+        (Box({1: "a", "1": "b"}), "two keys of a dict become '1'"),
         (CYCLE, "contains a cycle"),
     ],
     ids=type_name,
@@ -86,6 +94,14 @@ def test_value_that_json_would_lose_refuses_the_whole_push(proxy: Proxy, value: 
     with baton.Client(proxy.endpoint) as client, pytest.raises(baton.Invalid, match=f"invalid payload: .*{message}"):
         client.queue("q").push_many(["valid", {"nested": [value]}])
     assert not proxy.requests
+
+
+def test_deep_value_arrives_intact(client: baton.Client, name: str) -> None:
+    value: object = 0
+    for _ in range(1000):
+        value = {"a": [value]}
+    jobs = client.queue(name)
+    assert jobs.job(jobs.push(value).id).data == b'{"a": [' * 1000 + b"0" + b"]}" * 1000
 
 
 @pytest.mark.parametrize("value", NOT_LISTS, ids=type_name)

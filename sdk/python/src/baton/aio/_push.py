@@ -1,6 +1,7 @@
 """The encoding of payloads, new jobs and follow-ups."""
 
 import base64
+import contextlib
 import dataclasses
 import json
 import math
@@ -9,7 +10,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence, Set, ValuesVi
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
-from typing import TypedDict, get_args
+from itertools import chain
+from typing import Any, TypedDict, get_args
 from uuid import UUID
 
 from .._core import wire
@@ -30,7 +32,7 @@ RELATIONS = ("tenant", "part_of", "after")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # Covers the numeric fields and the framing of one follow-up.
 _FOLLOW_UP_OVERHEAD = 128
-_ENCODER = json.JSONEncoder(check_circular=False)
+_SCALARS = frozenset({str, int, float, bool, type(None)})
 
 
 class PushOptions(TypedDict, total=False):
@@ -133,18 +135,60 @@ def _to_object(mapping: Mapping[object, object]) -> Json:
     for key, value in mapping.items():
         if not (key is None or isinstance(key, (str, int, float))):
             raise TypeError(f"JSON cannot represent a key of type {type(key).__name__}; convert it with str()")
-        name = key if isinstance(key, str) else _ENCODER.encode(_to_json(key))
+        name = key if isinstance(key, str) else json.dumps(_to_json(key))
         if name in members:
             raise TypeError(f"two keys of a {type(mapping).__name__} become {name!r} in JSON; use distinct str keys")
         members[name] = _to_json(value)
     return members
 
 
+_ENCODER = json.JSONEncoder(allow_nan=False, default=_to_json)
+
+
+def _has_only_plain_mappings(value: object) -> bool:
+    """Returns whether the encoder keeps all items of the mappings in an acyclic value.
+
+    Checks a whole level of nesting at a time, which needs no recursion and keeps most loops in C.
+    """
+    level: list[Any] = [value]
+    while level:
+        below: list[Any] = []
+        kinds = set(map(type, level))
+        for kind in kinds - _SCALARS:
+            if not issubclass(kind, (list, tuple, Mapping)):
+                continue
+            items: list[Any] = level if len(kinds) == 1 else [item for item in level if type(item) is kind]
+            if issubclass(kind, Mapping):
+                if kind.items is not dict.items or not _has_distinct_keys(items):
+                    return False
+                below += chain.from_iterable(map(dict.values, items))
+            else:
+                below += chain.from_iterable(items)
+        level = below
+    return True
+
+
+def _has_distinct_keys(dicts: list[dict[object, object]]) -> bool:
+    """Returns whether each dict has only str keys or only int keys, which cannot collide in JSON."""
+    if set(map(type, set().union(*dicts))) <= {str}:
+        return True
+    return all(set(map(type, each)) in ({str}, {int}, set()) for each in dicts)
+
+
+def _encode(value: object) -> str:
+    """Converts the whole value, which is slow, only for an unusual mapping or to explain a refusal."""
+    with contextlib.suppress(TypeError, ValueError):
+        text = _ENCODER.encode(value)
+        if _has_only_plain_mappings(value):
+            return text
+    return _ENCODER.encode(_to_json(value))
+
+
 def serialize(name: str, value: Content) -> bytes:
     """Returns the bytes of a payload or an output."""
     if not isinstance(value, (str, bytes)):
         try:
-            value = _ENCODER.encode(_to_json(value))
+            value = _encode(value)
         except (TypeError, ValueError) as error:
             raise Invalid(f"invalid {name}: {error}") from None
         except RecursionError:
