@@ -3,15 +3,17 @@
 import asyncio
 import contextlib
 import copy
+import gc
 import inspect
 import multiprocessing
 import pickle
+import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import InterpreterPoolExecutor, ProcessPoolExecutor
 from typing import Any
 
 import pytest
-from support import KINDS, PATIENCE, eventually, expire_session, line, run_under
+from support import KINDS, PATIENCE, Proxy, eventually, expire_session, line, run_under
 
 import baton
 from baton.opentelemetry import OpenTelemetryHook, inject
@@ -82,10 +84,122 @@ def test_child_gets_its_own_session_and_none_of_the_holds(client: baton.Client, 
         held.put(name, "still held")
 
 
-def test_tasks_of_one_child_share_a_session(client: baton.Client, name: str, pool: ProcessPoolExecutor) -> None:
-    sessions = {*pool.map(session_of, [client] * 2), pool.submit(holder_of, client.lock(name)).result(PATIENCE)}
-    assert len(sessions) == 1
-    assert sessions.isdisjoint({None, session_of(client)})
+def sessions(proxy: Proxy) -> tuple[int, int]:
+    """Returns how many sessions were opened and closed."""
+    return len(proxy.seen("/v1/session/open")), len(proxy.seen("/v1/session/close"))
+
+
+def hold_in_asyncio(lock: baton.aio.Lock) -> None:
+    async def hold() -> None:
+        async with lock:
+            pass
+
+    asyncio.run(hold())
+
+
+def collect_and_settle(proxy: Proxy, name: str) -> None:
+    """Collects garbage, and then waits until a client that was dropped later has closed itself."""
+    gc.collect()
+    closed = sessions(proxy)[1]
+    holder_of(round_trip(baton.Client(proxy.endpoint).lock(f"{name}-later")))
+    eventually(lambda: sessions(proxy)[1] > closed)
+
+
+def test_pool_tasks_leave_no_session(proxy: Proxy, name: str, pool: ProcessPoolExecutor) -> None:
+    list(pool.map(holder_of, [baton.Client(proxy.endpoint).lock(name)] * 3))
+    pool.shutdown()
+    assert sessions(proxy) == (3, 3)
+
+
+def test_pool_tasks_leave_no_session_of_an_asyncio_recipe(proxy: Proxy, name: str, pool: ProcessPoolExecutor) -> None:
+    list(pool.map(hold_in_asyncio, [baton.aio.Client(proxy.endpoint).lock(name)] * 3))
+    assert sessions(proxy) == (3, 3)
+
+
+def test_dropped_clients_leave_no_thread(client: baton.Client, name: str) -> None:
+    before = set(threading.enumerate())
+    for _ in range(3):
+        client = round_trip(client)
+        holder_of(client.lock(name))
+    del client
+    eventually(lambda: set(threading.enumerate()) <= before)
+
+
+def test_closing_a_received_client_leaves_its_sibling_open(client: baton.Client) -> None:
+    with round_trip(client) as stored:
+        round_trip(client).close()
+        assert session_of(stored)
+
+
+def test_recipe_keeps_its_dropped_client_open(proxy: Proxy, name: str) -> None:
+    lock = round_trip(baton.Client(proxy.endpoint)).lock(name)
+    session = holder_of(lock)
+    collect_and_settle(proxy, name)
+    assert holder_of(lock) == session
+
+
+def test_unreferenced_hold_is_kept(baton_server: Server, proxy: Proxy, name: str) -> None:
+    round_trip(baton.Client(proxy.endpoint).lock(name)).acquire()
+    collect_and_settle(proxy, name)
+    assert len(line(baton_server, name)) == 1
+
+
+@pytest.mark.parametrize("what", RUNNING)
+def test_unreferenced_work_keeps_its_client_open(proxy: Proxy, name: str, what: str) -> None:
+    received = round_trip(baton.Client(proxy.endpoint))
+    engine, run = received._inner._engine(), received._run
+    RUNNING[what](received, name)
+    del received
+    collect_and_settle(proxy, name)
+    assert not engine.stopping.is_set()
+    run(run._shut_down)
+
+
+@pytest.mark.parametrize("what", RUNNING)
+def test_client_closes_itself_after_its_work(proxy: Proxy, name: str, what: str) -> None:
+    received = round_trip(baton.Client(proxy.endpoint))
+    engine = received._inner._engine()
+    with RUNNING[what](received, name):
+        del received
+    eventually(lambda: (gc.collect(), engine.shut_down.is_set())[1])
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_client_closes_itself_after_its_hold(client: baton.Client, name: str, kind: str) -> None:
+    stored = [round_trip(client)]
+    engine = stored[0]._inner._engine()
+    run_under(stored[0], kind, name, lambda held: stored.pop().kv.get(name))
+    eventually(lambda: (gc.collect(), engine.shut_down.is_set())[1])
+
+
+@pytest.mark.parametrize("loop_goes_on", [True, False])
+def test_dropped_asyncio_recipe_closes_its_session(proxy: Proxy, name: str, loop_goes_on: bool) -> None:
+    async def main() -> None:
+        async with round_trip(baton.aio.Client(proxy.endpoint).lock(name)):
+            pass
+        if loop_goes_on:
+            await asyncio.to_thread(eventually, lambda: sessions(proxy) == (1, 1))
+
+    asyncio.run(main())
+    assert sessions(proxy) == (1, 1)
+
+
+@pytest.mark.filterwarnings("ignore::ResourceWarning")
+def test_end_of_the_event_loop_releases_no_hold(baton_server: Server, name: str) -> None:
+    asyncio.run(round_trip(baton.aio.Client(baton_server.endpoint).lock(name)).acquire())
+    assert len(line(baton_server, name)) == 1
+
+
+@pytest.mark.filterwarnings("ignore:This process:DeprecationWarning")
+def test_forked_child_that_drops_a_client_leaves_the_session_open(proxy: Proxy, name: str) -> None:
+    stored = [round_trip(baton.Client(proxy.endpoint))]
+    session_of(stored[0])
+    child = multiprocessing.get_context("fork").Process(target=lambda: holder_of(stored.pop().lock(name)))
+    child.start()
+    child.join(PATIENCE)
+    with stored[0] as received:
+        assert (child.exitcode, holder_of(received.lock(name))) == (0, received.session_id)
+        assert str(received.session_id) not in [seen.body["session"] for seen in proxy.seen("/v1/session/close")]
 
 
 def test_task_that_closes_its_client_does_not_break_the_next(

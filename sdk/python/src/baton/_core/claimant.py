@@ -102,6 +102,7 @@ class Claimant(Shared):
         else:
             entry = await (self._observe if engine.observers.hooks else self._acquire)(engine, ticket, timeout)
         ticket.entry = self._tickets[ticket] = entry
+        ticket.client = self.engine
         engine.begin(ticket, str(self), entry)
         if ticket.candidate:
             engine.stopping._subscribe(ticket.dismiss)

@@ -2,9 +2,11 @@
 
 import asyncio
 import contextlib
+import functools
 import math
 import os
-from collections.abc import Callable, Coroutine, Iterable, Iterator
+import weakref
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator
 from typing import Any
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
@@ -32,7 +34,7 @@ _SHUTDOWN_POLL = 0.02
 class Engine:
     """Runs on one event loop."""
 
-    def __init__(self, config: Config, observers: Observers) -> None:
+    def __init__(self, config: Config, observers: Observers, closes_with_loop: bool) -> None:
         self.config = config
         self.observers = observers
         self.transport = Transport(config)
@@ -51,6 +53,7 @@ class Engine:
         # Fires when close() gives up on running work. A handler among that work still delays `shut_down`.
         self._abandoned = Signal()
         self._loop: asyncio.AbstractEventLoop | None = None
+        self._loop_watcher = self._close_with_loop() if closes_with_loop else None
         self._session: Session | None = None
         # The pending releases of all sessions by name, each as a signal for its end.
         self._releasing: dict[str, set[Signal]] = {}
@@ -79,7 +82,12 @@ class Engine:
         if self.closed.is_set():
             raise Closed("the client is closed")
         loop = asyncio.get_running_loop()
-        self._loop = self._loop or loop
+        if self._loop is None:
+            self._loop = loop
+            if self._loop_watcher:
+                # The first step registers the generator with the loop.
+                with contextlib.suppress(StopIteration):
+                    self._loop_watcher.asend(None).send(None)
         if self._loop is not loop:
             raise RuntimeError("the client belongs to another event loop: create one client per event loop")
 
@@ -164,6 +172,7 @@ class Engine:
     def end(self, work: Work) -> None:
         """Lets a shutdown proceed without the work. Idempotent."""
         if self._has(work):
+            work.client = None
             self._work[work.owner].remove(work)
             if not self._work[work.owner]:
                 del self._work[work.owner]
@@ -181,6 +190,8 @@ class Engine:
         finally:
             work.is_open = False
             self.end(work)
+            # A connection that the handler has opened keeps its context, which must not keep the worker alive.
+            work.owner = None
 
     def is_inside_work(self, work: Work) -> bool:
         """Returns whether an acquisition belongs to other work of this client, and so is served during a shutdown."""
@@ -320,10 +331,7 @@ class Engine:
 
     async def close(self, caller: object, pool: object = None) -> None:
         """Shuts down. If the shutdown has to wait for a block or `pool` that the caller is in, only begins it."""
-        if self._shutdown is None:
-            self.stopping._set()
-            self._shutdown = asyncio.ensure_future(self._close())
-            self._shutdown.add_done_callback(lambda _: self.shut_down._set())
+        shutdown = self._begin_close()
         own = [*self._work.get(caller, ()), *filter(self._has, open_blocks())]
         for work in own:
             work.closing = True
@@ -332,7 +340,32 @@ class Engine:
             return
         await wait_any(math.inf, self.shut_down, self._abandoned)
         if self.shut_down.is_set():
-            self._shutdown.result()
+            shutdown.result()
+
+    def close_soon(self) -> None:
+        """Begins a shutdown on the engine's loop, if it has one. May be called from any thread or finalizer."""
+        if self._loop and not self.stopping.is_set():
+            with contextlib.suppress(RuntimeError):  # The loop is closed.
+                self._loop.call_soon_threadsafe(self._begin_close)
+
+    def _begin_close(self) -> asyncio.Task[None]:
+        if self._shutdown is None:
+            self.stopping._set()
+            self._shutdown = asyncio.ensure_future(self._close())
+            self._shutdown.add_done_callback(lambda _: self.shut_down._set())
+        return self._shutdown
+
+    async def _close_with_loop(self) -> AsyncGenerator[None]:
+        """A generator, because `asyncio.run` closes those after all tasks have ended, while IO still works."""
+        try:
+            yield
+        finally:
+            # The end of the loop may have cancelled a shutdown along with the other tasks.
+            if self._shutdown and self._shutdown.cancelled():
+                self._shutdown = None
+            # A hold that outlives its loop stays valid until its deadline.
+            if not self._work:
+                await self._begin_close()
 
     async def finish_close(self, caller: object) -> None:
         """Waits for a shutdown that `close` could only begin, so that the process does not exit in the middle of it."""
@@ -384,27 +417,46 @@ def _log_failure(task: asyncio.Task[None]) -> None:
         log.error("a background task failed", exc_info=task.exception())
 
 
-class EngineRef(Shared):
-    """Gives each process an engine of its own. Pickled as the client's settings, without any of its state."""
+class Engines:
+    """Gives each process an engine of its own."""
 
-    # The runner of a threaded client, which has this object as its attribute `engine`.
-    runner: object = None
-
-    def __init__(self, config: Config) -> None:
+    def __init__(self, config: Config, observers: Observers, closes_with_loop: bool) -> None:
         self._pid = os.getpid()
-        self.observers = Observers(config.hooks)
-        self.push_middleware = config.push_middleware
+        self._create = functools.partial(Engine, config, observers, closes_with_loop)
         # Inherited engines are kept, because finalizing their tasks would act on the parent's event loop.
-        self._engines = [Engine(config, self.observers)]
+        self._engines = [self._create()]
 
-    def __call__(self) -> Engine:
+    def current(self) -> Engine:
         if self._pid != os.getpid() and not self._engines[-1].closed.is_set():
             self._pid = os.getpid()
-            self._engines.append(Engine(self._engines[-1].config, self.observers))
+            self._engines.append(self._create())
         return self._engines[-1]
 
+
+class EngineRef(Shared):
+    """A client's handle on its engine. Pickled as the client's settings, without any of its state.
+
+    Recipes, holds and running work refer to this object, and an idle engine does not. It is therefore collected only
+    when nothing uses the client.
+    """
+
+    def __init__(self, config: Config, *, closes_with_loop: bool = False) -> None:
+        self.observers = Observers(config.hooks)
+        self.push_middleware = config.push_middleware
+        self.engines = Engines(config, self.observers, closes_with_loop)
+        # Unpickles the settings. The threaded client replaces it.
+        self.receive: Callable[[Config], EngineRef] = _receive
+
+    def __call__(self) -> Engine:
+        return self.engines.current()
+
     def __reduce__(self) -> tuple[object, ...]:
-        return (getattr, (self.runner, "engine")) if self.runner else (EngineRef, (self.settings(),))
+        return self.receive, (self.settings(),)
+
+    def when_unused(self, callback: Callable[[], object]) -> None:
+        """Calls `callback`, on any thread, once this object is collected."""
+        # At exit, the client may still be in use.
+        weakref.finalize(self, callback).atexit = False
 
     def settings(self) -> Config:
         """Returns the settings for another process, or raises the reason why the client cannot travel."""
@@ -413,3 +465,11 @@ class EngineRef(Shared):
             raise Closed("cannot pickle the client: it is closed")
         check_settings(engine.config)
         return engine.config
+
+
+def _receive(config: Config) -> EngineRef:
+    """Unpickles an asyncio client, which closes itself because a recipe may arrive without its client."""
+    received = EngineRef(config, closes_with_loop=True)
+    engines = received.engines
+    received.when_unused(lambda: engines.current().close_soon())
+    return received

@@ -58,6 +58,8 @@ class Work:
     tenure: Tenure
     # The thread pool that must run a call before the work can end. Its thread cannot wait for the work.
     pool: object = None
+    # Keeps an unpickled client open under a hold that the application no longer refers to.
+    client: object = None
 
     def __init__(self, owner: object, *, block: bool, alive: Callable[[], bool] = lambda: True) -> None:
         # The thread or task, or the worker of a handler.

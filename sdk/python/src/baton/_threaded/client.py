@@ -25,12 +25,14 @@ class Client:
     `endpoints` is a list or a comma-separated string. It defaults to `BATON_ENDPOINTS`, and then to `127.0.0.1:2379`.
     See `Options` for the other arguments.
 
-    A client is pickled as its settings, so a child process that receives one opens a session of its own.
+    A client is pickled as its settings, and each unpickled client has a session of its own. An unpickled client
+    closes itself once it is unreferenced and has no hold or running work.
     """
 
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:
         self._inner = aio.Client(endpoints, **options)
-        self._run = Runner(self._inner._engine)
+        self._run = Runner()
+        self._run.attach(self._inner._engine)
         self.kv: Keys = Keys(self._run, self._inner.kv)
         """The key-value store."""
 

@@ -21,7 +21,7 @@ from typing import Any
 
 from .._core import timing, wire
 from .._core.config import Config
-from .._core.engine import EngineRef
+from .._core.engine import EngineRef, Engines
 from .._core.log import log
 from .._core.pickling import Shared
 from .._core.work import drop_inherited_blocks, start_thread
@@ -32,8 +32,6 @@ Callback = Callable[[], object]
 
 _EXIT_POLL = 0.01
 _runners: weakref.WeakSet[Runner] = weakref.WeakSet()
-# The runners of unpickled clients, by the ID of the original.
-_received: dict[bytes, Runner] = {}
 
 
 class Signal:
@@ -197,7 +195,8 @@ class _Loop:
         self.listeners = Threads("baton-listeners", 1)
         self.hooks = Threads("baton-hooks", 1)
         self._own_pools = (self.callbacks, self.listeners, self.hooks)
-        self.pools = set(self._own_pools)
+        # Weak, because the pool of a stopped worker refers to its client. A running thread keeps its pool alive.
+        self.pools = weakref.WeakSet(self._own_pools)
         self.standby = gil.Standby()
         self.stopped = False
         self._started = False
@@ -315,19 +314,47 @@ class _Loop:
 class Runner(Shared):
     """Runs coroutines for blocking callers. The thread starts on first use, and again in a forked child."""
 
-    def __init__(self, engine: EngineRef) -> None:
+    _engines: Engines
+
+    def __init__(self) -> None:
         if not _thread.daemon_threads_allowed():
             raise Invalid("baton.Client needs daemon threads, which this subinterpreter forbids: use baton.aio.Client")
-        self.engine = engine
-        self._id = os.urandom(16)
         self._loops: dict[int, _Loop] = {}
-        engine.runner = self
+        # The loop that `_close_unused` is stopping, by process.
+        self._closing: dict[int, _Loop] = {}
+
+    def __reduce__(self) -> tuple[object, ...]:
+        # The client's `EngineRef` is in the same pickle, and attaches itself through `_receive`.
+        return Runner, ()
+
+    def attach(self, engine: EngineRef) -> None:
+        """Serves a client. Keeps no reference to `engine`, which the loop's thread would then keep alive."""
+        self._engines = engine.engines
+        engine.receive = self._receive
         engine.observers.to_listeners = lambda call: self.loop.report(self.loop.listeners, call)
         engine.observers.to_hooks = lambda call: self.loop.report(self.loop.hooks, call)
         _runners.add(self)
 
-    def __reduce__(self) -> tuple[object, ...]:
-        return _receive, (self._id, self.engine.settings())
+    def _receive(self, config: Config) -> EngineRef:
+        """Unpickles a threaded client, which closes itself because a pool sends a new one with each task."""
+        self.attach(engine := EngineRef(config))
+        engine.when_unused(self._close_unused)
+        return engine
+
+    def _close_unused(self) -> None:
+        """Begins the shutdown. Does not wait, because the garbage collector can call it on any thread."""
+        if loop := self._loops.get(os.getpid()):
+            self._closing[os.getpid()] = loop
+            loop.post(_Call(self._shut_down, loop).begin)
+
+    async def _shut_down(self) -> None:
+        engine = self._engines.current()
+        engine.shut_down._subscribe(self.loop.stop)
+        await engine.close(None)
+
+    def _is_releasing(self) -> bool:
+        closing = self._closing.get(os.getpid())
+        return self._engines.current().is_releasing() or bool(closing and not closing.stopped)
 
     @property
     def loop(self) -> _Loop:
@@ -383,17 +410,9 @@ class Runner(Shared):
             callback()
 
 
-def _receive(original: bytes, config: Config) -> Runner:
-    """Unpickles a runner. A pool sends its arguments with each task, which must not cost a thread and a session."""
-    runner = _received.get(original)
-    if runner is None or runner.engine().stopping.is_set():
-        runner = _received[original] = Runner(EngineRef(config))
-    return runner
-
-
 @atexit.register
 def _finish_releases() -> None:
-    """Lets a waiter that Ctrl-C has interrupted leave its queue, even if the client is not closed."""
-    engines, deadline = [runner.engine() for runner in _runners], timing.now() + timing.ALLOWANCE
-    while any(engine.is_releasing() for engine in engines) and timing.now() < deadline:
+    """Lets a waiter that Ctrl-C has interrupted leave its queue, and an unused client finish closing itself."""
+    runners, deadline = list(_runners), timing.now() + timing.ALLOWANCE
+    while any(runner._is_releasing() for runner in runners) and timing.now() < deadline:
         time.sleep(_EXIT_POLL)

@@ -26,7 +26,8 @@ class Client:
     """A connection to a cluster for the tasks of one event loop. Creating a client does no IO.
 
     The session is renewed on that event loop, so blocking the loop for most of the TTL loses all holds.
-    A client is pickled as its settings, and each unpickled client has a session of its own.
+    A client is pickled as its settings, and each unpickled client has a session of its own. An unpickled client
+    without a hold closes itself when its event loop ends, or once it is unreferenced and has no running work.
     """
 
     def __init__(self, endpoints: str | Sequence[str] | None = None, **options: Unpack[Options]) -> None:

@@ -237,7 +237,8 @@ class Candidate(ProcessLocal):
 
     async def _campaign(self, context: contextvars.Context) -> None:
         closed = self._claimant.engine().closed
-        while term := await win(self._claimant, Ticket.for_candidate(self)):
+        # The session's tasks inherit the ticket with the context, and must not keep the candidate alive.
+        while term := await win(self._claimant, Ticket.for_candidate(object())):
             term._ticket.pool, self._latest = self._pool, term._entry
             self._resigning, self._term_released = Signal(), Signal()
             try:
