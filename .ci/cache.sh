@@ -146,7 +146,11 @@ save_dependencies() {
     [ "$version" != "$(cat "$dependencies/version" 2>/dev/null)" ] || return 0
     # The layout below target/debug is private to Cargo, so copy all of it and let Cargo clean up.
     mkdir -p "$copy"
-    cp -al target/{CACHEDIR.TAG,debug} "$copy"
+    cp -al target/debug "$copy"
+    # Cargo cleans only a directory with this tag.
+    echo 'Signature: 8a477f597d28d172789f06886806bc55' >"$copy/CACHEDIR.TAG"
+    # The programs, the packages and Cargo's lock files.
+    find "$copy/debug" -maxdepth 1 -type f -delete
     cargo clean --quiet --workspace --target-dir "$copy"
     echo "$version" >"$copy/version"
     cp -a "$copy" "$dependencies.$$"
