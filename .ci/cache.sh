@@ -6,7 +6,7 @@ rust_tests='*/tests/*.rs'
 
 # inputs CHECK: prints the files that can change the result of a check, as Git pathspecs. By default, those are all files.
 inputs() {
-    local libraries=(client proto recipes snapshot trust shims Cargo.lock Cargo.toml .cargo 'LICENSE-*')
+    local libraries=(client proto recipes snapshot trust tools/workspace-hack Cargo.lock Cargo.toml .cargo 'LICENSE-*')
     local production_build=(packaging/{build,portable,pgo})
     local no_rust_tests=":!$rust_tests" no_app=':!chaos-tests/app' no_pgo=':!packaging/pgo'
     case $1 in
