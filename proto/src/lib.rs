@@ -16,49 +16,47 @@ mod codec;
 pub mod etcdserverpb {
     include!("generated/etcdserverpb.rs");
     #[cfg(feature = "json")]
-    include!("generated/etcdserverpb.serde.rs");
+    include!(concat!(env!("OUT_DIR"), "/etcdserverpb.serde.rs"));
 }
 /// Key-value pairs and watch events.
 #[allow(missing_docs, clippy::all)]
 pub mod mvccpb {
     include!("generated/mvccpb.rs");
     #[cfg(feature = "json")]
-    include!("generated/mvccpb.serde.rs");
+    include!(concat!(env!("OUT_DIR"), "/mvccpb.serde.rs"));
 }
 /// Users, roles, permissions.
 #[allow(missing_docs, clippy::all)]
 pub mod authpb {
     include!("generated/authpb.rs");
     #[cfg(feature = "json")]
-    include!("generated/authpb.serde.rs");
+    include!(concat!(env!("OUT_DIR"), "/authpb.serde.rs"));
 }
 /// The lock service.
 #[allow(missing_docs, clippy::all)]
 pub mod v3lockpb {
     include!("generated/v3lockpb.rs");
     #[cfg(feature = "json")]
-    include!("generated/v3lockpb.serde.rs");
+    include!(concat!(env!("OUT_DIR"), "/v3lockpb.serde.rs"));
 }
 /// The election service.
 #[allow(missing_docs, clippy::all)]
 pub mod v3electionpb {
     include!("generated/v3electionpb.rs");
     #[cfg(feature = "json")]
-    include!("generated/v3electionpb.serde.rs");
+    include!(concat!(env!("OUT_DIR"), "/v3electionpb.serde.rs"));
 }
 mod baton {
     #[allow(missing_docs, clippy::all)]
     pub mod v1 {
         include!("generated/baton.v1.rs");
         #[cfg(feature = "json")]
-        include!("generated/baton.v1.serde.rs");
+        include!(concat!(env!("OUT_DIR"), "/baton.v1.serde.rs"));
     }
     pub mod log {
         #[allow(missing_docs, clippy::all)]
         pub mod v1 {
             include!("generated/baton.log.v1.rs");
-            #[cfg(feature = "json")]
-            include!("generated/baton.log.v1.serde.rs");
         }
     }
     pub mod peer {

@@ -10,8 +10,6 @@ use std::error::Error;
 use std::path::Path;
 use std::{env, fs};
 
-use prost::Message;
-
 use api::Api;
 
 /// The files that, with their imports, define everything that clients may call.
@@ -80,20 +78,6 @@ fn generate(proto: &Path, out: &Path) -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(PUBLIC.into_iter().chain(["peer.proto"]), [proto])?;
     fs::write(out.join("rpcs.rs"), rpcs(&descriptors))?;
     fs::write(out.join("http.rs"), http(&descriptors)?)?;
-    // The proto3 JSON mapping of the public API and of the Raft log entries.
-    pbjson_build::Builder::new()
-        .register_descriptors(&descriptors.encode_to_vec())?
-        .btree_map(["."])
-        .out_dir(out)
-        .build(&[
-            ".etcdserverpb",
-            ".mvccpb",
-            ".authpb",
-            ".v3lockpb",
-            ".v3electionpb",
-            ".baton.v1",
-            ".baton.log",
-        ])?;
     let mut config = tonic_prost_build::Config::new();
     // Keys and values are slices of the received frame, never copies.
     config.bytes(["."]);

@@ -131,8 +131,7 @@ pub struct Capabilities {
     /// Baton version of the member.
     #[prost(string, tag = "1")]
     pub version: ::prost::alloc::string::String,
-    /// Names of the features that are usable now, in alphabetical order. During a rolling upgrade, a feature that needs every
-    /// member appears once the last member has been upgraded.
+    /// Names of the features that the member serves, in alphabetical order.
     #[prost(string, repeated, tag = "2")]
     pub features: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// HTTP paths of the `baton.v1` RPCs that the member serves.
@@ -148,6 +147,13 @@ pub struct Capabilities {
     /// fencing tokens are comparable only within one incarnation.
     #[prost(uint64, tag = "6")]
     pub cluster_incarnation: u64,
+    /// Feature level of the cluster, which is that of its oldest member. A client that needs a newer
+    /// cluster must not send other `baton.v1` calls, because an older member ignores unknown fields.
+    #[prost(uint32, tag = "7")]
+    pub feature_level: u32,
+    /// Baton release that has `feature_level`, for messages. If it is empty, use `version`.
+    #[prost(string, tag = "8")]
+    pub cluster_version: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ResizeClusterRequest {
