@@ -5,6 +5,8 @@
 use std::num::IntErrorKind;
 use std::time::Duration;
 
+use jiff::{Span, SpanRelativeTo};
+
 /// Parses a boolean like `strconv.ParseBool`.
 pub fn parse_bool(text: &str) -> Option<bool> {
     match text {
@@ -51,60 +53,66 @@ pub enum DurationError<'a> {
 /// Parses a non-negative duration: `1h30m` or `1.5s` as in Go, and also `14d`, `1 hour 30 min` or ISO 8601's `PT1H30M`.
 pub fn parse_duration(text: &str) -> Result<Duration, DurationError<'_>> {
     use DurationError::{Invalid, TooLong};
-    let text = text.trim();
-    let nanos = match text.strip_prefix('+').unwrap_or(text) {
-        "" | "P" | "PT" => return Err(Invalid),
-        "0" => 0,
-        text => match text.strip_prefix('P') {
-            Some(iso) => {
-                let (date, time) = iso.split_once('T').unwrap_or((iso, ""));
-                sum_nanos(date, false)? + sum_nanos(time, true)?
-            }
-            None => sum_nanos(text, false)?,
-        },
+    let span = match text.trim() {
+        // Go needs no unit for zero, and no digit before the point.
+        "0" => Ok(Span::new()),
+        text if text.starts_with('.') => format!("0{text}").parse(),
+        // jiff would read `1,500ms` as 1.5 ms.
+        text if text.contains(',') => return Err(Invalid),
+        text => text.parse(),
     };
+    let duration = span
+        .and_then(|span| span.to_duration(SpanRelativeTo::days_are_24_hours()))
+        .and_then(Duration::try_from)
+        .map_err(|_| Invalid)?;
     // Go stores a duration as signed 64-bit nanoseconds.
-    let nanos = i64::try_from(nanos).map_err(|_| TooLong)?;
-    Ok(Duration::from_nanos(nanos.unsigned_abs()))
+    i64::try_from(duration.as_nanos()).map_err(|_| TooLong)?;
+    Ok(duration)
 }
 
-/// Adds up numbers with units. `M` could mean months, except after the `T` of ISO 8601.
-fn sum_nanos(mut rest: &str, is_iso_time: bool) -> Result<u128, DurationError<'_>> {
-    use DurationError::{Invalid, MissingUnit, UnknownUnit};
-    const SECOND: u128 = 1_000_000_000;
-    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
-    let mut nanos: u128 = 0;
-    while !rest.is_empty() {
-        let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c)).ok_or(MissingUnit)?);
-        let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
-            return Err(Invalid);
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_have_gos_spellings_and_the_documented_ones() {
+        for (text, ms) in [
+            ("0", 0),
+            ("100ms", 100),
+            ("1h2m3s", 3_723_000),
+            ("1.5h", 5_400_000),
+            (".5s", 500),
+            ("+1s", 1000),
+            ("2000us", 2),
+            ("2000µs", 2),
+            ("14d", 14 * 86_400_000),
+            ("2w", 14 * 86_400_000),
+            (" 1 hour 30 min ", 5_400_000),
+            ("PT1H30M", 5_400_000),
+            ("P1DT12H", 36 * 3_600_000),
+        ] {
+            assert_eq!(
+                parse_duration(text),
+                Ok(Duration::from_millis(ms)),
+                "{text}"
+            );
         }
-        let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
-        let unit = unit.trim();
-        let mut scale = match unit.to_ascii_lowercase().as_str() {
-            "" => return Err(MissingUnit),
-            "m" if unit == "M" && !is_iso_time => return Err(UnknownUnit(unit)),
-            "ns" => 1,
-            "us" | "µs" | "μs" => 1_000,
-            "ms" | "msec" | "millisecond" | "milliseconds" => 1_000_000,
-            "s" | "sec" | "secs" | "second" | "seconds" => SECOND,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60 * SECOND,
-            "h" | "hr" | "hrs" | "hour" | "hours" => 3600 * SECOND,
-            "d" | "day" | "days" => 86_400 * SECOND,
-            "w" | "week" | "weeks" => 7 * 86_400 * SECOND,
-            _ => return Err(UnknownUnit(unit)),
-        };
-        if !whole.is_empty() {
-            nanos += u128::from(whole.parse().unwrap_or(u64::MAX)) * scale;
-        }
-        for digit in fraction.bytes() {
-            scale /= 10;
-            nanos += u128::from(digit - b'0') * scale;
-        }
-        // Keeps the sum from overflowing.
-        nanos = nanos.min(u64::MAX.into());
-        rest = tail;
     }
-    Ok(nanos)
+
+    #[test]
+    fn a_malformed_negative_or_ambiguous_duration_is_rejected() {
+        for text in [
+            "", "10", "s", "PT", "1m5", "1.2.3s", "-1s", "1h ago", "1,500ms", "1M", "P1M", "1mo",
+            "1y",
+        ] {
+            assert_eq!(parse_duration(text), Err(DurationError::Invalid), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_duration_is_limited_to_gos_maximum() {
+        assert!(parse_duration("2562047h47m16.854775807s").is_ok());
+        let longer = parse_duration("2562047h47m16.854775808s");
+        assert_eq!(longer, Err(DurationError::TooLong));
+    }
 }

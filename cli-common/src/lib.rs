@@ -8,5 +8,6 @@ pub mod env_file;
 pub mod go_syntax;
 pub mod sanitize;
 pub mod session_id;
+pub mod size;
 pub mod text;
 pub mod variables;

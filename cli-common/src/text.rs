@@ -3,29 +3,39 @@
 use std::io;
 use std::path::Path;
 
+use encoding_rs::{Encoding, UTF_8};
+
 use crate::bounded;
 
 /// Reads a UTF-8 or UTF-16 file of [limited size](bounded), without its byte order mark.
 pub fn read_file(path: &Path) -> io::Result<String> {
     let bytes = decode(bounded::read_file(path)?).map_err(io::Error::other)?;
-    let text = io::read_to_string(&bytes[..])?;
+    let text =
+        String::from_utf8(bytes).map_err(|_| io::Error::other(refusal("not valid UTF-8")))?;
     Ok(text.trim_start_matches('\u{feff}').to_owned())
 }
 
 /// Converts UTF-16 to UTF-8, and keeps the bytes of any other supported encoding.
 pub fn decode(file: Vec<u8>) -> Result<Vec<u8>, String> {
-    let unsupported = |encoding: &str| format!("the input is {encoding}: save it as UTF-8");
-    let text = match file[..] {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => return Err(unsupported("UTF-32")),
-        [0xff, 0xfe, ..] => String::from_utf16le(&file),
-        [0xfe, 0xff, ..] => String::from_utf16be(&file),
-        [1..=0x7f, 0, 1..=0x7f, 0, ..] | [0, 1..=0x7f, 0, 1..=0x7f, ..] => {
-            return Err(unsupported("apparently UTF-16 without a byte order mark"));
-        }
-        _ => return Ok(file),
-    };
-    text.map(String::into_bytes)
-        .map_err(|_| unsupported("truncated or invalid UTF-16"))
+    // These would decode without an error, to text with a NUL beside each character.
+    if let [0xff, 0xfe, 0, 0, ..]
+    | [0, 0, 0xfe, 0xff, ..]
+    | [1..=0x7f, 0, 1..=0x7f, 0, ..]
+    | [0, 1..=0x7f, 0, 1..=0x7f, ..] = file[..]
+    {
+        return Err(refusal("UTF-32, or UTF-16 without a byte order mark"));
+    }
+    match Encoding::for_bom(&file) {
+        Some((encoding, _)) if encoding != UTF_8 => encoding
+            .decode_without_bom_handling_and_without_replacement(&file)
+            .map(|text| text.into_owned().into_bytes())
+            .ok_or_else(|| refusal("truncated or invalid UTF-16")),
+        _ => Ok(file),
+    }
+}
+
+fn refusal(cause: &str) -> String {
+    format!("the input is {cause}: save it as UTF-8")
 }
 
 /// Returns a warning if a password has white space at either end, which an editor does not show.

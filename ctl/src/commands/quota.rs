@@ -1,5 +1,6 @@
 //! `batonctl quota`: manages quotas on prefixes, queues and users.
 
+use baton_cli_common::size;
 use baton_client::QuotaSubject;
 use baton_proto::v1;
 use clap::{ArgGroup, Args, Subcommand, value_parser};
@@ -55,7 +56,7 @@ pub struct Subject {
 #[command(group = ArgGroup::new("limit").required(true).multiple(true))]
 pub struct Limits {
     /// Maximum total size of the keys and values, or of the jobs, such as 500kB or 10MiB
-    #[arg(long, value_name = "SIZE", value_parser = parse_size, group = "limit", conflicts_with = "for_user")]
+    #[arg(long, value_name = "SIZE", value_parser = size::parse, group = "limit", conflicts_with = "for_user")]
     max_bytes: Option<u64>,
     /// Maximum number of keys, or of jobs in any state
     #[arg(
@@ -211,36 +212,6 @@ const UNITS: [(&str, u64); 9] = [
     ("B", 1),
 ];
 
-/// Parses a size such as `4096`, `1.5GB` or `10MiB`. As in Kubernetes, the final `B` is optional. Rounds down to whole bytes.
-fn parse_size(text: &str) -> std::result::Result<u64, String> {
-    let invalid = || {
-        "expected a number of bytes, optionally with a unit: kB, MB, GB, TB, KiB, MiB, GiB or TiB"
-            .to_owned()
-    };
-    let number = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic());
-    let unit = &text[number.len()..];
-    let is_unit = |name: &str| {
-        let short = &name[..name.len() - 1];
-        unit.eq_ignore_ascii_case(name) || unit.eq_ignore_ascii_case(short)
-    };
-    let (_, scale) = UNITS
-        .into_iter()
-        .find(|(name, _)| is_unit(name))
-        .ok_or_else(invalid)?;
-    let number = number.trim_end();
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits = [whole, fraction].concat();
-    if whole.is_empty() || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
-        return Err(invalid());
-    }
-    let bytes = || {
-        let scaled = digits.parse::<u128>().ok()?.checked_mul(scale.into())?;
-        let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-        u64::try_from(scaled / divisor).ok()
-    };
-    bytes().ok_or_else(|| format!("the maximum is {} bytes", u64::MAX))
-}
-
 /// Formats a size in the largest unit that represents it exactly in at most four digits, or else in a binary unit, rounded down
 /// to one decimal.
 fn format_size(bytes: u64) -> String {
@@ -261,20 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_decimal_or_binary_units() {
-        for (text, bytes) in [
-            ("0", 0),
-            ("4096", 4096),
-            ("10MiB", 10 << 20),
-            ("10 mi", 10 << 20),
-            ("1.5GB", 1_500_000_000),
-            ("2k", 2000),
-        ] {
-            assert_eq!(parse_size(text), Ok(bytes), "{text}");
-        }
-        for text in ["", "MiB", "-1", "+1", "1.2.3", "10XB", "1e3", "99999999TiB"] {
-            assert!(parse_size(text).is_err(), "{text}");
-        }
+    fn sizes_are_shown_in_decimal_or_binary_units() {
         let formatted = [0, 1500, 10 << 20, 500_000, 123_456].map(format_size);
         let expected = ["0 B", "1500 B", "10 MiB", "500 kB", "120.5 KiB"];
         assert_eq!(formatted, expected);

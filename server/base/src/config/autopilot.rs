@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::flags::AUTOPILOT;
 use super::settings::{Settings, same_value};
-use super::{Addresses, ConfigError, Url, non_zero, yaml};
+use super::{Addresses, ConfigError, Url, non_zero};
 
 /// The valid expected numbers of voters.
 pub const EXPECTED_SIZES: RangeInclusive<u32> = 1..=9;
@@ -84,9 +84,7 @@ impl Autopilot {
         let Some(path) = &self.root_password_file else {
             return Ok(None);
         };
-        let text =
-            baton_cli_common::bounded::read_file(path).and_then(|bytes| yaml::decode(&bytes));
-        let hash = text
+        let hash = baton_cli_common::text::read_file(path)
             .map_err(|error| error.to_string())
             .and_then(|text| hash_of(&text, cost));
         hash.map(Some).map_err(|why| {
@@ -99,9 +97,7 @@ impl Autopilot {
 }
 
 fn hash_of(file: &str, cost: u32) -> Result<String, String> {
-    let text = file
-        .trim_start_matches('\u{feff}')
-        .trim_end_matches(['\r', '\n']);
+    let text = file.trim_end_matches(['\r', '\n']);
     if text.is_empty() || text.contains('\n') {
         return Err("the file must have one line, with a password or a bcrypt hash".to_owned());
     }
@@ -119,9 +115,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_password_file_may_have_a_hash_a_bom_and_any_line_ending() {
+    fn a_password_file_may_have_a_hash_and_any_line_ending() {
         let hash = bcrypt::hash("se cret", 4).unwrap() + " \n";
-        for file in ["se cret", "se cret\n", "\u{feff}se cret\r\n", &hash] {
+        for file in ["se cret", "se cret\n", "se cret\r\n", &hash] {
             assert!(
                 bcrypt::verify("se cret", &hash_of(file, 4).unwrap()).unwrap(),
                 "{file:?}"

@@ -235,7 +235,7 @@ pub fn usage() -> &'static str {
 /// The configuration is invalid.
 pub fn load(args: &[String], env: &[(String, String)]) -> Result<Action, ConfigError> {
     load_with(args, env, &|path| {
-        yaml::decode(&baton_cli_common::bounded::read_file(path)?)
+        baton_cli_common::text::read_file(path.as_ref())
     })
 }
 

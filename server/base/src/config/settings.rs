@@ -217,12 +217,6 @@ fn from_file(
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
 ) -> Result<Settings, ConfigError> {
     let text = read_file(path)
-        .map_err(|error| match error.kind() {
-            std::io::ErrorKind::InvalidData => {
-                "the file is not valid UTF-8 or UTF-16: save it as UTF-8".to_owned()
-            }
-            _ => error.to_string(),
-        })
         .map_err(|why| ConfigError::fatal(format!("cannot read the config file {path}: {why}")))?;
     let mut settings = Settings::default();
     if ignores_flags {

@@ -682,9 +682,20 @@ fn a_config_file_may_be_utf16() {
 }
 
 #[test]
-fn malformed_utf16_is_rejected() {
-    assert!(yaml::decode(b"\xff\xfea").is_err());
-    assert!(yaml::decode(b"\xff\xfe\x00\xd8").is_err());
+fn an_undecodable_config_file_is_rejected_with_the_cause() {
+    for (content, cause) in [
+        (&b"\xff\xfea"[..], "invalid UTF-16"),
+        (b"\xff\xfe\x00\xd8", "invalid UTF-16"),
+        (b"name: \xe9", "not valid UTF-8"),
+    ] {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, content).unwrap();
+        let loaded = load(&[format!("--config-file={}", file.path().display())], &[]);
+        assert!(
+            loaded.is_err_and(|error| error.to_string().contains(cause)),
+            "{cause}"
+        );
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Reads YAML into a tree that keeps the spelling of each scalar, because only a flag's type tells whether `010` is a number.
 
 use std::collections::BTreeMap;
-use std::{fmt, io};
+use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_saphyr::{DuplicateKeyPolicy, NonFiniteFloatPolicy, Spanned};
@@ -18,16 +18,6 @@ pub(super) enum Value {
     Number(String),
     List(Vec<Node>),
     Mapping(Mapping),
-}
-
-/// Decodes a file as UTF-16 if it starts with a UTF-16 byte order mark, and as UTF-8 otherwise.
-pub(super) fn decode(bytes: &[u8]) -> io::Result<String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).ok(),
-        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).ok(),
-        _ => String::from_utf8(bytes.to_vec()).ok(),
-    };
-    text.ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
 /// Returns the top-level mapping of each document.
