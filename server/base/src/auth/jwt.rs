@@ -1,8 +1,7 @@
 //! JSON Web Tokens: stateless auth tokens that any member with the key can verify.
 //!
-//! Implemented on `ring`, which TLS already links, rather than a JWT crate. The format is a few lines, a second crypto backend
-//! would add build time and attack surface, and etcd compatibility needs control over key formats and claims (fractional
-//! `revision`, optional `exp`).
+//! This does not use `jsonwebtoken`, because etcd accepts `sign-method=ES512`, and version 12 of
+//! that crate has no such algorithm, not even for a custom crypto provider.
 
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;

@@ -1,9 +1,13 @@
 //! Serves HTTP/1 connections, and frees hyper's state while they wait.
 //!
-//! hyper keeps two 8 KiB buffers per connection, and the connections of an SDK session nearly always wait: for the next renewal, or
-//! for the next message of a stream. So a connection leaves hyper once a request is fully read and everything written is flushed.
-//! The remaining chunks of a stream are written here, and the next request gets a new instance of hyper, which does all parsing.
-//! `tests/keep_alive.rs` checks what this assumes of hyper.
+//! hyper keeps two 8 KiB buffers per connection, and the two connections of an SDK session nearly
+//! always wait: for the next renewal, or for the next message of a stream. Without those buffers, a
+//! session with TLS takes 49 KiB on its member ("Sessions" in `docs/benchmarks.md`). They would add
+//! 32 KiB, which is 625 MiB at the tested 20,000 sessions, and a member would admit 40% fewer.
+//!
+//! So a connection leaves hyper once a request is fully read and everything written is flushed. The
+//! remaining chunks of a stream are written here, and the next request gets a new instance of
+//! hyper, which does all parsing. `tests/keep_alive.rs` checks what this assumes of hyper.
 
 use std::future::poll_fn;
 use std::io::{self, Write};
