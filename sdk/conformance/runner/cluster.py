@@ -163,14 +163,16 @@ class Cluster:
         await execute([self.binaries.batonctl, "snapshot", "save", backup], directory / "restore.log", settings)
         return backup
 
-    async def restore(self, backup: Path, cleanup: contextlib.ExitStack, *safeguards: str) -> tuple[int, Api]:
+    async def restore(
+        self, backup: Path, cleanup: contextlib.ExitStack, *safeguards: str, env: Mapping[str, str] = {}
+    ) -> tuple[int, Api]:
         """Starts a separate member from a backup. Returns its port and a client for it."""
         data, log, port = backup.with_name("restored"), backup.with_name("restore.log"), free_port()
         await execute([self.binaries.batonctl, "snapshot", "restore", backup, f"--data-dir={data}", *safeguards], log, {})
         url = self.urls([port])
         flags = {"data-dir": data, "listen-client-urls": url, "advertise-client-urls": url, **self._tls_flags()}
         flags["listen-peer-urls"] = f"http://{HOST}:{free_port()}"
-        cleanup.callback(Process([self.binaries.batond, *(f"--{name}={value}" for name, value in flags.items())], log, {}).close)
+        cleanup.callback(Process([self.binaries.batond, *(f"--{name}={value}" for name, value in flags.items())], log, env).close)
         api = self._api([port])
         api.credentials = self.api.credentials
         cleanup.callback(api.disconnect)

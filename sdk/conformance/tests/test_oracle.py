@@ -6,7 +6,7 @@ from dataclasses import replace
 from runner.workload.claims import Claim, Violation
 from runner.workload.oracle import Job, Start, judge_end, judge_order, judge_relations, judge_start
 from runner.workload.plan import TENANT_CONCURRENCY, Generator, JobPlan, Link, Outcome
-from runner.workload.settings import Avoid, Settings
+from runner.workload.settings import Settings
 
 PAYLOAD = b'{"id": 1234567890123456789}'
 
@@ -106,11 +106,10 @@ class Relations(unittest.TestCase):
     def beside_a_full_tenant(self, extra: Job, *, is_strict: bool = False) -> Claim | None:
         return self.violated(extra, *(related(job(1), tenant="a") for _ in range(TENANT_CONCURRENCY)), is_strict=is_strict)
 
-    def test_a_run_has_tenants_sets_and_added_parts_unless_it_avoids_them(self) -> None:
-        for avoid in (frozenset[Avoid](), frozenset([Avoid.JOB_RELATIONS])):
-            plans = [plan for burst in Generator(Settings(1, avoid=avoid)).bursts() for plan in burst.jobs]
-            uses = [(plan.tenant, plan.after, plan.follow_up and plan.follow_up.part_of) for plan in plans]
-            self.assertEqual([any(each) for each in zip(*uses, strict=True)], [not avoid] * 3)
+    def test_a_run_has_tenants_sets_and_added_parts(self) -> None:
+        plans = [plan for burst in Generator(Settings(1)).bursts() for plan in burst.jobs]
+        uses = [(plan.tenant, plan.after, plan.follow_up and plan.follow_up.part_of) for plan in plans]
+        self.assertEqual([any(each) for each in zip(*uses, strict=True)], [True] * 3)
 
     def test_a_dropped_tenant_is_a_changed_value(self) -> None:
         dropped = job(1)

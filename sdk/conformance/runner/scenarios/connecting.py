@@ -1,4 +1,4 @@
-"""Scenarios 15 and 16: endpoints and logins."""
+"""Scenarios 15, 16 and 39: endpoints, logins and the cluster's release."""
 
 import asyncio
 
@@ -11,6 +11,8 @@ from ..trial import Trial
 from ..waiting import expect, until
 
 TOKEN_TTL = 5
+_OLD_LEVEL = 21
+_TOO_OLD = "this client needs Baton 0.2.0 or later, but the cluster runs 0.1.5: upgrade all members first"
 
 
 async def _fail_over(t: Trial, first: Proxy) -> None:
@@ -131,3 +133,28 @@ async def wrong_password(t: Trial) -> None:
         # The first call also had to load the SDK's code.
         again = driver.send("lock", name=t.name("lock"))
         t.within(1, (await again.ends_with("Denied")).received - again.sent, "the refusal")
+
+
+@case(39, quick=True)
+async def cluster_too_old(t: Trial) -> None:
+    """A client refuses a cluster that is older than it supports, and names both releases."""
+
+    async def is_old() -> bool:
+        return (await t.api.call("/v1/capabilities", {})).get("feature_level") == _OLD_LEVEL
+
+    queue = t.name("queue")
+    async with t.group.cpus.reserve():
+        # A development cluster hides BATON_* variables from its members, so this needs a separate one.
+        backup = await t.cluster.back_up(t.directory)
+        port, t.api = await t.cluster.restore(backup, t.cleanup, env={"BATON_CHAOS_LEVEL": str(_OLD_LEVEL)})
+        await until(f"the member to publish level {_OLD_LEVEL}, as only a test build does", is_old)
+        driver = await t.spawn(via=[port])
+        commands = [driver.send("push", queue=queue, payload="job")]
+        if t.language.grpc:
+            t.notes.append("takes locks through etcd's API, so only a push was tested")
+        else:
+            commands.append(driver.send("lock", name=t.name("lock")))
+        for command in commands:
+            message = (await command.ends_with("Unsupported")).message
+            expect(_TOO_OLD in message, f"{command} failed with {message!r}, expected {_TOO_OLD!r}")
+    expect(not await t.jobs(queue), "the refused push has taken effect")

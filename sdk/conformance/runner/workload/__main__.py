@@ -19,16 +19,9 @@ from ..waiting import Failure, expect, now
 from .claims import Claim, Violation
 from .recoveries.run import RecoveryRun
 from .run import Run
-from .settings import Avoid, Faults, Settings
+from .settings import Faults, Settings
 
 _EVIDENCE_MAX = 20
-
-
-def _avoided(text: str) -> frozenset[Avoid]:
-    try:
-        return frozenset(map(Avoid, text.split(",")))
-    except ValueError:
-        raise argparse.ArgumentTypeError(f"unknown input in {text!r}: choose from {', '.join(Avoid)}") from None
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -40,7 +33,6 @@ def _parser() -> argparse.ArgumentParser:
     add("--scale", type=cli.positive, default=1, metavar="N", help="run N times as many jobs, for N times as long")
     add("--upgrade-from", type=Path, metavar="FILE", help="start on this server, and upgrade to --batond with --faults=restarts")
     add("--sdk", type=Path, metavar="DIR", help="take the SDKs and their drivers from this copy of sdk/")
-    add("--avoid", type=_avoided, default=frozenset(), metavar="LIST", help=f"inputs to leave out: {', '.join(Avoid)}")
     return parser
 
 
@@ -98,7 +90,7 @@ async def _run_all(options: argparse.Namespace, binaries: Binaries, logs: Path) 
     failures = 0
     for seed in range(options.seed, options.seed + options.runs):
         directory = logs / f"seed-{seed}"
-        if not await _run(options, binaries, Settings(seed, options.faults, options.avoid, options.scale), directory):
+        if not await _run(options, binaries, Settings(seed, options.faults, options.scale), directory):
             failures += 1
         elif not options.keep_logs:
             shutil.rmtree(directory)

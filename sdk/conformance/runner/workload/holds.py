@@ -10,7 +10,6 @@ from ..driver import Command, Work
 from .acquisitions import await_acquisition, excuses
 from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
-from .settings import Avoid
 from .suspension import ride_out
 from .values import TEXTS
 from .watches import Put
@@ -42,7 +41,7 @@ class Holds:
         app, name = self._app, client.driver.name
         for index in range(_LOCK_LOOPS):
             rng = app.settings.random(f"locks {len(app.clients)} {index}")
-            self._lock_loops.append(app.spawn(self._take_locks(client, f"lock.{name}.{index}", rng), client))
+            self._lock_loops.append(app.spawn(self._take_locks(client, rng), client))
         app.spawn(self._campaign(client, app.settings.random(f"election {len(app.clients)}")), client)
         shards = client.driver.send("shards", group=_SHARD_GROUP, count=_SHARDS, worker=name, address=f"{name}:80")
 
@@ -52,13 +51,12 @@ class Holds:
         shards.on_start = on_start
         client.loops.append(shards)
 
-    async def _take_locks(self, client: Client, private: str, rng: random.Random) -> None:
+    async def _take_locks(self, client: Client, rng: random.Random) -> None:
         while not client.is_closing and not self._app.is_draining:
             index = rng.randrange(len(_LOCKS))
             limit = rng.choice(({}, {}, {"try": True}, {"timeout_ms": rng.randint(1, 10)}, {"timeout_ms": rng.randint(1, 200)}))
             command = client.driver.send("lock", name=_LOCKS[index], nests=not limit, **limit)
-            inner = (private,) if Avoid.SHARED_INNER_LOCKS in self._app.settings.avoid else _LOCKS[index + 1 :]
-            await self._hold(client, command, inner if not limit else (), rng)
+            await self._hold(client, command, () if limit else _LOCKS[index + 1 :], rng)
             self._judge_lock(client, command, *excuses(command))
             await asyncio.sleep(rng.uniform(0, 1))
 

@@ -14,9 +14,10 @@ from .app import IDLE_TICKS, TICK, App, Client
 from .claims import Claim, require
 from .oracle import Job, Start, judge_end, judge_order, judge_relations, judge_start
 from .plan import CAPACITIES, PIPELINE, QUEUES, TENANT_CONCURRENCY, Burst, Generator, Link
-from .settings import Avoid, Faults
+from .settings import Faults
 
-_POLICY = {"backoff_ms": 20, "backoff_max_ms": 100, "completed_retention_ms": 3_600_000}
+_ALL_QUEUES = (*QUEUES, *PIPELINE)
+_POLICY = {"backoff_ms": 20, "backoff_max_ms": 100, "completed_retention_ms": 3_600_000, "tenant_concurrency": TENANT_CONCURRENCY}
 #: Longer than any job, so that a stopping worker lets all handlers finish.
 _GRACE_MS = 120_000
 
@@ -45,7 +46,6 @@ class Jobs:
         self._app = app
         self._api = app.trial.api
         self._settings = app.settings
-        self._queues = (*QUEUES, *PIPELINE) if app.settings.has_capacities else QUEUES
         self._generator = Generator(app.settings)
         self._bursts = self._generator.bursts()
         self._workers: list[_Worker] = []
@@ -68,10 +68,9 @@ class Jobs:
 
     async def prepare(self) -> None:
         """Pauses the queues, so that all workers begin with a backlog."""
-        policy = _POLICY | ({"tenant_concurrency": TENANT_CONCURRENCY} if self._settings.has_relations else {})
-        for queue in self._queues:
+        for queue in _ALL_QUEUES:
             capacity = {"capacity": CAPACITIES[queue]} if queue in CAPACITIES else {}
-            await self._api.call("/v1/queue/policy", {"queue": queue, "policy": policy | capacity})
+            await self._api.call("/v1/queue/policy", {"queue": queue, "policy": _POLICY | capacity})
             await self._api.call("/v1/queue/pause", {"queue": queue})
 
     def start_workers(self, client: Client) -> None:
@@ -79,11 +78,9 @@ class Jobs:
         # The first workers of the clients cover all queues between them.
         own = [QUEUES[self._app.clients.index(client) % len(QUEUES)]]
         for queues in (own, rng.sample(QUEUES, rng.randint(1, len(QUEUES))) if self._workers else list(QUEUES)):
-            is_serial = client.language.name == "java" and Avoid.JAVA_CONCURRENCY in self._settings.avoid
-            slots = 1 if is_serial else rng.choice((8, 12, 16) if queues is own else (1, 2, 4, 8))
+            slots = rng.choice((8, 12, 16) if queues is own else (1, 2, 4, 8))
             self._start_worker(client, queues, slots)
-        if self._settings.has_capacities:
-            self._start_worker(client, list(PIPELINE), rng.choice((1, 2)))
+        self._start_worker(client, list(PIPELINE), rng.choice((1, 2)))
 
     def _start_worker(self, client: Client, queues: list[str], slots: int) -> None:
         command = client.driver.send("work", queue=",".join(queues), concurrency=slots, grace_ms=_GRACE_MS)
@@ -101,7 +98,7 @@ class Jobs:
 
     async def begin(self) -> None:
         """Resumes the queues, and schedules the remaining pushes."""
-        await asyncio.gather(*(self._api.call("/v1/queue/resume", {"queue": queue}) for queue in self._queues))
+        await asyncio.gather(*(self._api.call("/v1/queue/resume", {"queue": queue}) for queue in _ALL_QUEUES))
         self._producers += [self._app.spawn(self._produce(burst)) for burst in self._bursts if burst.at > 0]
         if self._settings.faults == Faults.NONE:
             self._app.spawn(self._watch_slots())
@@ -112,8 +109,6 @@ class Jobs:
         await self._push_burst(self._settings.random(f"producer {burst.name}").choice(self._app.open_clients), burst)
 
     async def _push_burst(self, client: Client, burst: Burst) -> None:
-        # Threads have no order of calls unless each call waits for the previous one.
-        is_ordered = client.language.event_loop and Avoid.OVERLAPPING_PUSHES not in self._settings.avoid
         pushes: list[asyncio.Task[None]] = []
         for plan in burst.jobs:
             if plan.after:
@@ -121,7 +116,8 @@ class Jobs:
                 if not any(part.is_accepted for part in self.all[plan.number].parts):
                     break
             pushes.append(self._app.spawn(self._push(client, burst, self.all[plan.number]), client))
-            if burst.link != Link.NOTHING and not is_ordered:
+            # Threads have no order of calls unless each call waits for the previous one.
+            if burst.link != Link.NOTHING and not client.language.event_loop:
                 await asyncio.wait(pushes[-1:])
                 if client.is_closing:
                     break
@@ -144,8 +140,6 @@ class Jobs:
             raise
         job.pushed = result.fields
         job.note(result.received, f"the push ends with {result if result.error else result.fields}")
-        if result.error == "Closed" and Avoid.PUSHES_DURING_CLOSE in self._settings.avoid:
-            job.pushed = {"error": "OutcomeUnknown"}
         self._app.judge_result(client, command, *(["OutcomeUnknown"] if client.is_closing else []))
         if plan.cancel_after is not None and job.is_accepted:
             self._producers.append(self._app.spawn(self._cancel(job, plan.cancel_after)))
@@ -257,7 +251,7 @@ class Jobs:
                 steps, deadline = self._steps, now() + PATIENCE
             is_quiet = all(task.done() for task in self._producers)
             is_quiet = is_quiet and not any(worker.running for worker in self._workers if not worker.client.is_killed)
-            stats = [await self._api.call("/v1/queue/stats", {"queue": queue}) for queue in self._queues for _ in range(2)]
+            stats = [await self._api.call("/v1/queue/stats", {"queue": queue}) for queue in _ALL_QUEUES for _ in range(2)]
             left = [each for each in stats if each.keys() & {"free", "taken", "delayed", "behind"}]
             if is_quiet and not left and steps == self._steps:
                 return
@@ -282,7 +276,7 @@ class Jobs:
 
     async def judge(self) -> None:
         stored: dict[tuple[str, str], Json] = {}
-        for queue in self._queues:
+        for queue in _ALL_QUEUES:
             for state in ("COMPLETED", "DEAD"):
                 page: Json = {"next": ""}
                 while "next" in page:
@@ -294,8 +288,7 @@ class Jobs:
                 job.stored = stored.get((job.plan.queue, job.job_id))
         for job in self.all.values():
             judge_end(job, is_strict=self._settings.is_strict)
-        if self._settings.has_relations:
-            judge_relations(list(self.all.values()), is_strict=self._settings.is_strict)
+        judge_relations(list(self.all.values()), is_strict=self._settings.is_strict)
         for burst in self._bursts:
             if burst.link != Link.NOTHING:
                 judge_order([self.all[plan.number] for plan in burst.jobs], is_strict=self._settings.is_strict)

@@ -4,7 +4,7 @@ import enum
 from dataclasses import dataclass, field, replace
 
 from . import values
-from .settings import Avoid, Settings
+from .settings import Settings
 
 QUEUES = ("queue.a", "queue.b", "queue.c")
 #: Producers push only to the first queue of the pipeline. The other queues have these capacities.
@@ -119,11 +119,8 @@ class Generator:
             bursts.append(self._burst(0))
         while self._count < (_BACKLOG_JOBS + _LATER_JOBS) * self._settings.scale:
             bursts.append(self._burst(self._rng.uniform(0.01, self._settings.seconds)))
-        if self._settings.has_relations:
-            bursts = list(map(self._with_relations, bursts))
-        if self._settings.has_capacities:
-            bursts += map(self._pipeline_burst, range(_PIPELINE_BURSTS * self._settings.scale))
-        return bursts
+        pipeline = range(_PIPELINE_BURSTS * self._settings.scale)
+        return [*map(self._with_relations, bursts), *map(self._pipeline_burst, pipeline)]
 
     def _pipeline_burst(self, index: int) -> Burst:
         at = self._rng.uniform(0.01, self._settings.seconds) if index else 0
@@ -163,7 +160,7 @@ class Generator:
         rng = self._rng
         self._count += 1
         number = self._count
-        payload = values.payload(rng, number, self._settings.avoid, is_large=is_large)
+        payload = values.payload(rng, number, is_large=is_large)
         seconds = rng.choice((0, 0, rng.uniform(0, 0.3)))
         if link == Link.REPLACED_KEY:
             return JobPlan(number, queue, payload, seconds=seconds)
@@ -182,6 +179,6 @@ class Generator:
 
     def _outcomes(self) -> tuple[Outcome, ...]:
         rng = self._rng
-        failures = [Outcome.FAIL] + [Outcome.UNPRINTABLE] * (Avoid.UNPRINTABLE_ERRORS not in self._settings.avoid)
+        failures = [Outcome.FAIL, Outcome.UNPRINTABLE]
         retries = rng.choices([*failures, Outcome.POSTPONE], k=rng.choices((0, 1, 3), (15, 4, 1))[0])
         return (*retries, rng.choices((Outcome.OK, Outcome.PERMANENT, rng.choice(failures)), (18, 1, 1))[0])

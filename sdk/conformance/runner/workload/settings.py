@@ -18,35 +18,10 @@ class Faults(enum.StrEnum):
     RECOVERIES = "recoveries"
 
 
-class Avoid(enum.StrEnum):
-    """The inputs that a released SDK or server lacks or is known to mishandle."""
-
-    #: Follow-ups that are pushed to full queues.
-    CAPACITIES = "capacities"
-    #: Errors that leave a leader's callback during an outage.
-    ESCAPING_ERRORS = "escaping-errors"
-    JAVA_CONCURRENCY = "java-concurrency"
-    #: Tenants and sets, and the deletion of superseded jobs.
-    JOB_RELATIONS = "job-relations"
-    LARGE_INTEGERS = "large-integers"
-    NULL_MEMBERS = "null-members"
-    OVERLAPPING_PUSHES = "overlapping-pushes"
-    PUSHES_DURING_CLOSE = "pushes-during-close"
-    RESTORES = "restores"
-    #: A lock that its client acquires again while the release may be pending.
-    REUSED_LOCKS = "reused-locks"
-    #: The released server takes a Rust session for one thread. It reports a false deadlock if an SDK
-    #: nests two locks while one Rust task holds the inner lock and another waits for the outer one.
-    SHARED_INNER_LOCKS = "shared-inner-locks"
-    SLOW_RECOVERIES = "slow-recoveries"
-    UNPRINTABLE_ERRORS = "unprintable-errors"
-
-
 @dataclass(frozen=True)
 class Settings:
     seed: int
     faults: Faults = Faults.NONE
-    avoid: frozenset[Avoid] = frozenset()
     #: Multiplies the number of jobs and the time over which they are pushed.
     scale: int = 1
 
@@ -54,14 +29,6 @@ class Settings:
     def is_strict(self) -> bool:
         """Whether nothing excuses a repeated job, a lost hold or a failed call."""
         return self.faults in (Faults.NONE, Faults.RESTARTS)
-
-    @property
-    def has_relations(self) -> bool:
-        return Avoid.JOB_RELATIONS not in self.avoid
-
-    @property
-    def has_capacities(self) -> bool:
-        return Avoid.CAPACITIES not in self.avoid
 
     @property
     def seconds(self) -> float:

@@ -195,6 +195,7 @@ impl From<Error> for Failure {
             {
                 "Denied"
             }
+            Error::Client(Client::Refused(refusal)) if refusal.is_unimplemented() => "Unsupported",
             _ => "Other",
         };
         Self {

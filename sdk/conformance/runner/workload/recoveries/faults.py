@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from ...api import Api, Refused
 from ...waiting import now
 from ..app import App, Client
-from ..settings import Avoid
 from .oracle import REVISION_BUMP
 from .plan import TTLS, Ending, Timeouts, draw_ending
 from .roles import Restore
@@ -28,10 +27,9 @@ async def renew_sessions(api: Api) -> None:
 
 async def inflict_outage(app: App, clients: Mapping[Client, Timeouts], rng: random.Random) -> dict[Client, float]:
     """Returns, once the cluster is back for all clients, the delay that each client's responses still have."""
-    has_tls, may_be_slow = bool(app.trial.cluster.certificates), Avoid.SLOW_RECOVERIES not in app.settings.avoid
+    has_tls = bool(app.trial.cluster.certificates)
     endings = {
-        client: draw_ending(rng, timeouts, is_opaque=has_tls or client.language.grpc, may_be_slow=may_be_slow)
-        for client, timeouts in clients.items()
+        client: draw_ending(rng, timeouts, is_opaque=has_tls or client.language.grpc) for client, timeouts in clients.items()
     }
     delays = {client: clients[client].delay(ending) for client, ending in endings.items()}
     # Most outages outlast every TTL, and the others end among the clients' deadlines.

@@ -74,19 +74,18 @@ def draw_timeouts(rng: random.Random, *, has_long_grace: bool) -> Timeouts:
     return Timeouts(rng.choice(TTLS), grace, rng.choice(_COMMAND_TIMEOUTS))
 
 
-def draw_routine(rng: random.Random, *, is_job: bool, raises: bool) -> Routine:
+def draw_routine(rng: random.Random, *, is_job: bool) -> Routine:
     # A job has no fenced write, and its success would empty the queue.
     steps = [step for step in Step if not (is_job and step == Step.WRITE)]
     on_error = rng.choice(("rethrow", "rethrow", "wrap", None))
     on_signal = rng.choice(("stop", "fail") if is_job else ("stop", "fail", "ok"))
-    chosen = tuple(rng.sample(steps, rng.randint(1, 2)))
-    return Routine(chosen, on_error, on_signal) if raises else Routine(chosen, None, "stop")
+    return Routine(tuple(rng.sample(steps, rng.randint(1, 2))), on_error, on_signal)
 
 
-def draw_ending(rng: random.Random, timeouts: Timeouts, *, is_opaque: bool, may_be_slow: bool) -> Ending:
+def draw_ending(rng: random.Random, timeouts: Timeouts, *, is_opaque: bool) -> Ending:
     """`is_opaque` means that the proxy cannot read the client's requests, and so cannot single out commits or releases."""
     endings = [Ending.AT_ONCE, Ending.FLAPPING, *([] if is_opaque else [Ending.LATE_RELEASES] * 2)]
     # With a short command timeout, normal work fails on a slow cluster too.
-    if may_be_slow and timeouts.command > timeouts.ttl:
+    if timeouts.command > timeouts.ttl:
         endings += [Ending.SLOW_RESPONSES, Ending.SLOW_RESPONSES if is_opaque else Ending.SLOW_COMMITS] * 2
     return rng.choice(endings)

@@ -10,7 +10,6 @@ from ...driver import Command, Work
 from ...history import Span
 from ...waiting import now
 from ..app import TICK, App, Client
-from ..settings import Avoid
 from .oracle import OUTAGE_ERRORS, judge_call, judge_incarnation, judge_term
 from .plan import Routine, Step, Timeouts
 
@@ -140,9 +139,7 @@ class Role:
 
     def _private(self, purpose: str) -> str:
         """Returns a lock that only this role takes. The backup may have a hold of the earlier name."""
-        driver = self.client.driver
-        version = len(driver.commands) if Avoid.REUSED_LOCKS in self._app.settings.avoid else int(self._restore.has_backup)
-        return f"lock.{purpose}.{self.name}.{driver.name}.{version}"
+        return f"lock.{purpose}.{self.name}.{self.client.driver.name}.{int(self._restore.has_backup)}"
 
     async def _pause(self) -> None:
         await asyncio.sleep(self._rng.uniform(TICK, 3 * TICK))

@@ -9,7 +9,7 @@ from ...trial import Trial
 from ...waiting import PATIENCE, now
 from ..app import TICK, App, Client
 from ..claims import Claim, require
-from ..settings import Avoid, Settings
+from ..settings import Settings
 from . import faults
 from .oracle import is_restored, judge_exclusion, judge_idle
 from .plan import Ending, Timeouts, draw_routine, draw_timeouts
@@ -50,11 +50,10 @@ class RecoveryRun:
         await app.until("work on every resource", lambda: not self._idle(lambda role: role.stepped_at > 0))
         for _ in range(_OUTAGES * app.settings.scale):
             await self._await_recovery(await faults.inflict_outage(app, self._timeouts, rng))
-        if Avoid.RESTORES not in app.settings.avoid:
-            await faults.restore_cluster(app, self._restore, rng)
-            renewals.cancel()
-            # The old sessions keep their holds until they expire, so this wait has no tight limit.
-            await app.until("work on the restored cluster", lambda: not self._idle(_has_moved), Claim.RECOVERY)
+        await faults.restore_cluster(app, self._restore, rng)
+        renewals.cancel()
+        # The old sessions keep their holds until they expire, so this wait has no tight limit.
+        await app.until("work on the restored cluster", lambda: not self._idle(_has_moved), Claim.RECOVERY)
         await self._await_all_candidates()
         judge_exclusion(app.trial.spans)
 
@@ -81,9 +80,8 @@ class RecoveryRun:
         self._timeouts[client] = timeouts
         app.spawn(app.measure(client))
         elections = [_SHARED_ELECTION, *(f"election.{own}.{index}" for index in range(_OWN_ELECTIONS))]
-        raises = Avoid.ESCAPING_ERRORS not in app.settings.avoid
         for name, loop in {**dict.fromkeys(elections, Role.lead), f"lock.{own}": Role.hold, f"queue.{own}": Role.handle}.items():
-            routine = draw_routine(rng, is_job=loop is Role.handle, raises=raises)
+            routine = draw_routine(rng, is_job=loop is Role.handle)
             self._roles.append(Role(app, self._restore, client, timeouts, name, routine))
             app.spawn(loop(self._roles[-1]))
 
