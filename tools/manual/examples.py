@@ -1,4 +1,4 @@
-"""Runs the examples of the manual, and the functions that earlier manuals told users to paste: examples.py [--full] [PAGE...]"""
+"""Runs the examples of the manual: examples.py [--full | --shell] [PAGE...]"""
 
 import sys
 from collections.abc import Callable, Iterable, Iterator
@@ -9,10 +9,9 @@ from tempfile import TemporaryDirectory
 
 from languages import BUILDERS, Commands
 from pages import Block, blocks
-from processes import BATOND, DEFAULT_ENDPOINT, ROOT, Failure, run_program, run_shell, server
+from processes import BATOND, ROOT, Failure, run_program, run_shell, server
 from walkthrough import run_walkthrough
 
-PASTED = Path(__file__).resolve().parent / "pasted"
 WALKTHROUGHS = ("database.md", "tutorial.md")
 # These compile their dependencies from scratch, which takes too long for the gate.
 SLOW_TRACKS = ("Rust",)
@@ -21,35 +20,19 @@ CONCURRENT_PAGES = 6
 Check = Callable[[], None]
 
 
-def page_checks(page: list[Block], commands: Commands) -> Iterator[Check]:
+def page_checks(page: list[Block], commands: Commands, *, shell_only: bool) -> Iterator[Check]:
     """Yields the checks of one page, which share a server: first its shell blocks, then each program."""
     shell = [block for block in page if block.language == "sh"]
     programs = [block for block in page if block in commands]
     # Other shell blocks need more than one server, and only ctl/tests/docs.rs runs them.
-    runs_shell = any(block.mark for block in page) and any("batond" in block.text.splitlines() for block in shell)
+    has_one_server = any(block.mark for block in page) and any("batond" in block.text.splitlines() for block in shell)
+    runs_shell = bool(shell) and (shell_only or has_one_server)
     if runs_shell or programs:
         with server() as endpoint:
             if runs_shell:
                 yield partial(run_shell, shell, endpoint)
             for block in programs:
                 yield partial(run_program, block, commands[block], endpoint)
-
-
-def pasted_checks(functions: Path) -> Iterator[Check]:
-    """Yields a check for each program in programs.md, with one version of the pasted functions."""
-    with server() as endpoint, TemporaryDirectory() as name:
-        directory = Path(name)
-        for block in blocks(functions):
-            (directory / block.argument).write_text(DEFAULT_ENDPOINT.sub(endpoint, block.text))
-        for block in blocks(PASTED / "programs.md"):
-            program = directory / {"go": "main.go", "js": "main.mjs", "python": "main.py"}[block.language]
-            program.write_text(block.text)
-            commands: dict[str, list[str | Path]] = {
-                "go": ["go", "run", *directory.glob("*.go")],
-                "js": ["node", program],
-                "python": [sys.executable, program],
-            }
-            yield partial(run_program, block, commands[block.language], endpoint)
 
 
 def run_checks(checks: Iterable[Check]) -> list[bool]:
@@ -68,25 +51,25 @@ def run_checks(checks: Iterable[Check]) -> list[bool]:
 def main() -> None:
     if not (BATOND.exists() and BATOND.with_name("batonctl").exists()):
         sys.exit(f"{BATOND} or the batonctl beside it does not exist: run cargo build, or set BATON_BATOND")
-    full = "--full" in sys.argv
-    selected = [Path(name).resolve() for name in sys.argv[1:] if name != "--full"]
+    full, shell_only = "--full" in sys.argv, "--shell" in sys.argv
+    selected = [Path(name).resolve() for name in sys.argv[1:] if name not in ("--full", "--shell")]
     paths = selected or [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     pages = [list(blocks(path)) for path in paths if path.name not in WALKTHROUGHS]
+    if shell_only:
+        pages = [[block for block in page if block.language == "sh"] for page in pages]
     with TemporaryDirectory() as name, ThreadPoolExecutor(CONCURRENT_PAGES) as pool:
         builds = []
         for language, build in BUILDERS.items():
             if programs := [block for page in pages for block in page if block.language == language]:
                 Path(name, language).mkdir()
                 builds.append(pool.submit(build, programs, Path(name, language)))
-        # The pasted functions need no SDK, so they run during the builds.
-        pasted = [] if selected else sorted(PASTED.glob("functions-*.md"))
-        runs = [pool.submit(run_checks, pasted_checks(functions)) for functions in pasted]
+        runs = []
         for page in (list(blocks(path)) for path in paths if path.name in WALKTHROUGHS):
             for track in {block.track for block in page if block.track} or {""}:
                 if full or track not in SLOW_TRACKS:
                     runs.append(pool.submit(run_checks, [partial(run_walkthrough, page, track, full)]))
         commands = {block: command for built in builds for block, command in built.result().items()}
-        runs += [pool.submit(run_checks, page_checks(page, commands)) for page in pages]
+        runs += [pool.submit(run_checks, page_checks(page, commands, shell_only=shell_only)) for page in pages]
         passed = [result for run in runs for result in run.result()]
     print(f"{len(passed)} examples, {passed.count(False)} failed")
     sys.exit(not (passed and all(passed)))

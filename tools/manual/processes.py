@@ -39,7 +39,7 @@ class Failure(Exception):
 @contextmanager
 def server() -> Iterator[str]:
     """Runs `batond --dev`, and yields its address."""
-    with subprocess.Popen([BATOND, "--dev"], stdout=subprocess.PIPE, text=True) as process:
+    with subprocess.Popen([BATOND, "--dev", "--enable-v2"], stdout=subprocess.PIPE, text=True) as process:
         try:
             assert process.stdout
             url = process.stdout.readline().strip()
