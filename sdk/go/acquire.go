@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -276,9 +275,6 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 	}
 	if e.Reason == reasonStaleHoldID || !alive || err == errRejoin {
 		return nil, errRejoin
-	}
-	if e.Kind == ErrInvalid && strings.Contains(e.Message, `unknown field "priority"`) {
-		err = wireError{Reason: reasonUnsupported, Message: "the server does not support priorities; upgrade it"}.toError()
 	}
 	return nil, err
 }

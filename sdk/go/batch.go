@@ -33,7 +33,7 @@ var (
 		"/v1/counter", "/v1/queue/acknowledge", "/v1/queue/fail", "/v1/queue/push", "/v1/queue/return",
 		"/v1/session/acquire", "/v1/session/release",
 	}
-	// batchRefusals has the HTTP statuses with which an older member or a proxy refuses a batch, although it may accept the calls.
+	// batchRefusals has the HTTP statuses with which a proxy refuses a batch, although it may accept the calls.
 	batchRefusals = []int{400, 401, 403, 404, 405, 413, 501}
 
 	errNoBatchResult = errors.New("the response to a batch lacks a result")

@@ -58,7 +58,7 @@ func TestBatches(t *testing.T) {
 	for name, inject := range map[string]fault{
 		"a lost response":   loseResponse,
 		"missing results":   refuse(200, `{"results": []}`),
-		"an older member":   refuse(404, `{"code": 5, "message": "Not Found", "reason": "UNSUPPORTED"}`),
+		"a proxy's 404":     refuse(404, "<html>Not Found</html>"),
 		"a proxy's refusal": refuse(413, "<html>Request Entity Too Large</html>"),
 	} {
 		t.Run("calls take effect once despite "+name, func(t *testing.T) {
@@ -99,6 +99,7 @@ func TestBatches(t *testing.T) {
 func TestBatchedWritesThatNeverConnectAreUnavailable(t *testing.T) {
 	t.Parallel()
 	c := newClient(t, baton.Options{Endpoints: []string{"https://" + silentEndpoint(t)}, Timeout: 200 * time.Millisecond})
+	c.SkipFloorCheck()
 	for _, err := range concurrently(t, 10, func(int) error { return errorOf(c.Counter("c").Add(t.Context(), 1)) }) {
 		is(t, err, baton.ErrUnavailable)
 	}
@@ -106,7 +107,7 @@ func TestBatchedWritesThatNeverConnectAreUnavailable(t *testing.T) {
 
 func TestABacklogThatIsBeingServedOutlastsTheTimeout(t *testing.T) {
 	t.Parallel()
-	routes := http.NewServeMux()
+	routes := memberRoutes()
 	routes.HandleFunc("/v1/counter", func(w http.ResponseWriter, _ *http.Request) {
 		time.Sleep(100 * time.Millisecond)
 		fmt.Fprint(w, "{}")

@@ -68,16 +68,6 @@ func TestAHandoverInDoubtIsALoss(t *testing.T) {
 	is(t, h.Release(ctx), baton.ErrLost)
 }
 
-func TestAPriorityIsUnsupportedByAnOlderServer(t *testing.T) {
-	ctx, s := start(t)
-	p := newProxy(t, s)
-	p.set("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
-		respond(http.StatusBadRequest, `{"code": 3, "message": "unknown field \"priority\""}`)(w, r)
-	})
-	c := p.client(t, baton.Options{}).Election("e").Candidate(ctx, "me", nil, baton.CandidatePriority(1))
-	is(t, errorOf(c.WaitForLeadership(ctx)), baton.ErrUnsupported)
-}
-
 func TestACandidateKeepsItsSuccessorOutDuringTheStopMargin(t *testing.T) {
 	ctx, s := start(t)
 	const limit, margin = 100 * time.Millisecond, 1500 * time.Millisecond

@@ -32,14 +32,10 @@ type claimList struct {
 // claimTerms are the settings of a claim, which do not change.
 type claimTerms struct {
 	source *source
-	// timeLimit is 0 if there is none.
+	// timeLimit is 0 if there is none. The server also enforces it, and an operator can extend it.
 	timeLimit time.Duration
-	// serverEnforces is set if the server also enforces the time limit, in which case an operator can extend it.
-	serverEnforces bool
 	// ownAttempts is the value of [JobAttempts], or 0.
 	ownAttempts int
-	// The capabilities come from the poll's response, so that an outcome needs no further call.
-	hasJobOptions, hasJobPipelines bool
 }
 
 // claim is a session's ownership of a job.
@@ -164,15 +160,11 @@ func (c *claim) acknowledgement() (body object, writes bool) {
 		results = append(results, object{"key": key, "data": value})
 	}
 	body = object{"results": results}
-	// A cluster without the capability retains no job, so it has no use for the output.
-	if c.output != nil && c.hasJobOptions {
+	if c.output != nil {
 		body["output"] = object{"data": c.output}
 	}
 	if len(c.followUps.jobs) > 0 {
-		body["follow_ups"] = c.followUps.jobs
-		if c.hasJobPipelines {
-			body["exceed_capacity"] = true
-		}
+		body["follow_ups"], body["exceed_capacity"] = c.followUps.jobs, true
 	}
 	return body, len(results)+len(c.followUps.jobs) > 0
 }

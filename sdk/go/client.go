@@ -16,8 +16,6 @@ type Client struct {
 	hooks                         []Hook
 	pushMiddleware                []PushMiddleware
 	states                        stateTracker
-	// supported has the capabilities that were found. A missing one can appear in an upgrade.
-	supported sync.Map
 
 	// stopping ends when Close begins.
 	stopping   context.Context
@@ -223,7 +221,8 @@ type Capabilities struct {
 // Supports reports whether a feature is usable now.
 func (c Capabilities) Supports(feature string) bool { return slices.Contains(c.Features, feature) }
 
-// Capabilities asks the current endpoint what it supports.
+// Capabilities asks the current endpoint what it supports. It also works on a cluster that is too
+// old for this client.
 func (c *Client) Capabilities(ctx context.Context) (Capabilities, error) {
 	var r struct {
 		Version         string
@@ -231,34 +230,8 @@ func (c *Client) Capabilities(ctx context.Context) (Capabilities, error) {
 		MinTTL          int64 `json:"min_ttl_ms"`
 		MaxRequestBytes int64 `json:"max_request_bytes,string"`
 	}
-	if err := c.t.read(ctx, "/v1/capabilities", object{}, &r); err != nil {
+	if err := c.t.read(ctx, capabilitiesPath, object{}, &r); err != nil {
 		return Capabilities{}, err
 	}
 	return Capabilities{r.Version, r.Features, r.Paths, fromMillis(r.MinTTL), r.MaxRequestBytes}, nil
-}
-
-const (
-	capabilityJobOptions   = "job-options"
-	capabilityJobRelations = "job-relations"
-	capabilityJobPipelines = "job-pipelines"
-)
-
-// require fails unless the cluster has the capability, which feature needs.
-func (c *Client) require(ctx context.Context, capability, feature string) error {
-	if _, found := c.supported.Load(capability); found {
-		return nil
-	}
-	capabilities, err := c.Capabilities(ctx)
-	if err != nil {
-		return err
-	}
-	if !capabilities.Supports(capability) {
-		return unsupportedError(capability, feature)
-	}
-	c.supported.Store(capability, nil)
-	return nil
-}
-
-func unsupportedError(capability, feature string) *Error {
-	return newError(ErrUnsupported, "%s needs the capability %q, which the cluster lacks; upgrade all members", feature, capability)
 }

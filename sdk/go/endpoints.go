@@ -44,6 +44,9 @@ type endpoint struct {
 	dialer  dialer
 	pools   [laneCount]*http.Transport
 	failure error // the last one, or nil after a success; guarded by endpoints.mu
+	// checkingFloor makes concurrent calls share a check. Each endpoint has its own, so that a hung
+	// one does not delay the calls that have failed over.
+	checkingFloor semaphore
 }
 
 func (e *endpoint) closeIdle() {
@@ -112,6 +115,7 @@ func newPreference(order EndpointOrder) func(a, b string) int {
 
 func (e *endpoints) newEndpoint(base string) *endpoint {
 	member := &endpoint{url: base, dialer: dialer{timeout: e.dialTimeout, compare: e.compare}}
+	member.checkingFloor = make(semaphore, 1)
 	for lane, idle := range [laneCount]int{laneShort: shortCallsMax, laneRenewal: 1, laneLong: 2} {
 		// A custom dialer also disables HTTP/2, under which all calls would share one connection.
 		member.pools[lane] = &http.Transport{

@@ -24,7 +24,7 @@ var (
 	ErrUnavailable = errors.New("unavailable")
 	// ErrOutcomeUnknown means that a write may or may not have taken effect.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
-	// ErrUnsupported means that the cluster runs a release without this feature.
+	// ErrUnsupported means that the cluster is older than this client supports, or is not Baton.
 	ErrUnsupported = errors.New("unsupported")
 	// ErrInvalid means that an option or argument is invalid.
 	ErrInvalid = errors.New("invalid")

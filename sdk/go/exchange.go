@@ -21,9 +21,7 @@ var errNoResponse = errors.New("no response in time")
 type request struct {
 	path string
 	body object
-	// trailer has further messages of a bidirectional stream.
-	trailer string
-	lane    lane
+	lane lane
 	// id deduplicates a write. Empty for reads and for calls that are idempotent by themselves.
 	id string
 	// fencingToken satisfies write guards.

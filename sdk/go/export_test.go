@@ -16,6 +16,9 @@ func (c *Client) Patient() *Client {
 	return c
 }
 
+// SkipFloorCheck makes a new client act as if it had already reached the cluster.
+func (c *Client) SkipFloorCheck() { c.t.meetsFloor.Store(true) }
+
 // DialLike makes a new client with one endpoint use the in-memory network of another client.
 func (c *Client) DialLike(other *http.Client) {
 	for _, pool := range c.t.endpoints.current().pools {

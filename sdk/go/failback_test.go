@@ -8,7 +8,7 @@ import (
 
 func TestClientsSpreadOverTheEndpointsByDefault(t *testing.T) {
 	t.Parallel()
-	endpoints := []string{mock(t, respond(200, `{"value": "1"}`)), mock(t, respond(200, `{"value": "2"}`))}
+	endpoints := []string{mockMember(t, respond(200, `{"value": "1"}`)), mockMember(t, respond(200, `{"value": "2"}`))}
 	seen := map[int64]bool{}
 	eventually(t, "both endpoints are used", func() bool {
 		c := must(baton.New(baton.Options{Endpoints: endpoints, IgnoreEnvironment: true}))(t)

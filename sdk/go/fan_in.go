@@ -42,9 +42,6 @@ func (j *Job[T]) ThenPushBatch(
 	if c == nil {
 		return "", nil
 	}
-	if !c.hasJobPipelines {
-		return "", unsupportedError(capabilityJobPipelines, "ThenPushBatch")
-	}
 	queue = cmp.Or(queue, c.id.Queue)
 	set, jobs, err := c.source.c.encodeBatch(ctx, queue, parts, then)
 	if err == nil {

@@ -94,13 +94,6 @@ func TestPushBatch(t *testing.T) {
 		a.result <- nil
 		awaitStats(ctx, t, q.Queue, baton.QueueStats{IdleWorkers: 1})
 	})
-	run("batches need the capability", func(ctx context.Context, t *testing.T, q queueFixture) {
-		old := proxyWithout(t, q.server, "job-pipelines").client(t, baton.Options{}).Queue(q.name)
-		is(t, errorOf(old.PushBatch(ctx, parts, then)), baton.ErrUnsupported)
-		must(q.Push(ctx, "job"))(t)
-		a := receive(t, startWorker[string](ctx, t, old).attempts)
-		is(t, errorOf(a.ThenPushBatch(ctx, "", parts, then)), baton.ErrUnsupported)
-	})
 }
 
 func TestJobFilters(t *testing.T) {
@@ -125,14 +118,6 @@ func TestJobFilters(t *testing.T) {
 	run("an empty name is invalid", func(ctx context.Context, t *testing.T, q queueFixture) {
 		is(t, errorOf(q.PurgeTenant(ctx, "")), baton.ErrInvalid)
 		is(t, errorOf(q.PurgeSet(ctx, "")), baton.ErrInvalid)
-	})
-	run("filters need the capability", func(ctx context.Context, t *testing.T, q queueFixture) {
-		old := proxyWithout(t, q.server, "job-pipelines").client(t, baton.Options{}).Queue(q.name)
-		is(t, errorOf(old.PurgeSet(ctx, "s")), baton.ErrUnsupported)
-		var err error
-		for _, err = range old.Jobs(ctx, baton.JobFilter{Tenant: "t"}) {
-		}
-		is(t, err, baton.ErrUnsupported)
 	})
 }
 

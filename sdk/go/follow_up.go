@@ -35,9 +35,6 @@ func (j *Job[T]) ThenPush(ctx context.Context, queue string, payload any, option
 	if c == nil {
 		return nil
 	}
-	if !c.hasJobOptions {
-		return unsupportedError(capabilityJobOptions, "ThenPush")
-	}
 	queue = cmp.Or(queue, c.id.Queue)
 	job, err := c.source.c.encodeJob(ctx, queue, NewJob{payload, options})
 	if err != nil {

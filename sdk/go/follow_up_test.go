@@ -61,9 +61,4 @@ func TestFollowUps(t *testing.T) {
 		a.result <- nil
 		awaitStats(ctx, t, q.server.Client.Queue(next), baton.QueueStats{Available: 1000})
 	})
-	run("an old cluster gets no follow-ups", func(ctx context.Context, t *testing.T, q queueFixture) {
-		must(q.Push(ctx, "job"))(t)
-		a := receive(t, startWorker[string](ctx, t, withoutJobOptions(t, q.server).Queue(q.name)).attempts)
-		is(t, a.ThenPush(ctx, "", "next"), baton.ErrUnsupported)
-	})
 }

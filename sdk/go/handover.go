@@ -7,7 +7,7 @@ import (
 )
 
 // CandidatePriority ranks a candidate in an election, from 0 (elected first) to 65535. Candidates without a priority are
-// elected before all others, and no candidate displaces a leader. An older server fails with [ErrUnsupported].
+// elected before all others, and no candidate displaces a leader.
 func CandidatePriority(priority int) AcquireOption {
 	return func(a *acquisition) {
 		a.fields["priority"] = priority

@@ -9,12 +9,14 @@ import (
 	"iter"
 	"log"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -271,6 +273,13 @@ func (p *proxy) count(path string) int {
 	return p.calls[path]
 }
 
+// paths returns the paths that have been requested, in order of name.
+func (p *proxy) paths() []string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Sorted(maps.Keys(p.calls))
+}
+
 func bodyContains(r *http.Request, part string) bool {
 	body, _ := io.ReadAll(r.Body)
 	r.Body = io.NopCloser(bytes.NewReader(body))
@@ -298,6 +307,19 @@ func mock(t *testing.T, handler http.HandlerFunc) string {
 		server.Close()
 	})
 	return server.URL
+}
+
+// mockMember is like mock, but passes the client's check of the floor.
+func mockMember(t *testing.T, handler http.HandlerFunc) string {
+	routes := memberRoutes()
+	routes.Handle("/", handler)
+	return mock(t, routes.ServeHTTP)
+}
+
+func memberRoutes() *http.ServeMux {
+	routes := http.NewServeMux()
+	routes.Handle(capabilitiesPath, respond(200, `{"version": "0.2.0", "feature_level": 22}`))
+	return routes
 }
 
 func respond(status int, body string) http.HandlerFunc {

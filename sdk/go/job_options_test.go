@@ -3,8 +3,6 @@ package baton_test
 import (
 	"context"
 	"errors"
-	"net/http"
-	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
@@ -29,25 +27,6 @@ type queueFixture struct {
 	*baton.Queue
 	name   string
 	server *batontest.Server
-}
-
-// withoutJobOptions returns a client to which the server reports that it lacks the capability.
-func withoutJobOptions(t *testing.T, s *batontest.Server) *baton.Client {
-	return proxyWithout(t, s, "job-options").client(t, baton.Options{})
-}
-
-// proxyWithout returns a proxy that hides a capability, as in a cluster with older members.
-func proxyWithout(t *testing.T, s *batontest.Server, capability string) *proxy {
-	p, flag := newProxy(t, s), "has_"+strings.ReplaceAll(capability, "-", "_")
-	replacer := strings.NewReplacer(capability, "other", flag, "other")
-	hide := func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		response := httptest.NewRecorder()
-		forward.ServeHTTP(response, r)
-		respond(response.Code, replacer.Replace(response.Body.String()))(w, r)
-	}
-	p.set("/v1/capabilities", hide)
-	p.set("/v1/queue/next", hide)
-	return p
 }
 
 func TestJobOptions(t *testing.T) {
@@ -110,16 +89,6 @@ func TestJobOptions(t *testing.T) {
 	run("negative limits are rejected", func(ctx context.Context, t *testing.T, q queueFixture) {
 		contains(t, details(t, errorOf(q.Push(ctx, "job", baton.JobAttempts(-1)))).Message, "JobAttempts is -1")
 		contains(t, details(t, errorOf(q.Push(ctx, "job", baton.JobTimeLimit(-time.Second)))).Message, "JobTimeLimit is -1s")
-	})
-	run("an old cluster gets no options", func(ctx context.Context, t *testing.T, q queueFixture) {
-		old := withoutJobOptions(t, q.server).Queue(q.name)
-		is(t, errorOf(old.Push(ctx, "job", baton.JobAttempts(2))), baton.ErrUnsupported)
-		is(t, errorOf(old.SetPolicy(ctx, baton.QueuePolicy{RateLimit: 1})), baton.ErrUnsupported)
-		must(old.Push(ctx, "job", baton.JobAttempts(0)))(t)
-		w := startWorker[string](ctx, t, old)
-		receive(t, w.attempts).result <- baton.Postpone(0)
-		is(t, receive(t, w.errors), baton.ErrUnsupported)
-		contains(t, receive(t, w.attempts).LastError, "Postpone needs the capability")
 	})
 }
 

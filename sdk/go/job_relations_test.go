@@ -2,7 +2,6 @@ package baton_test
 
 import (
 	"context"
-	"net/http"
 	"testing"
 
 	"baton.example/baton"
@@ -50,27 +49,4 @@ func TestJobRelations(t *testing.T) {
 		awaitStats(ctx, t, q.Queue, baton.QueueStats{Dead: 1, IdleWorkers: 1})
 		equal(t, []int{must(q.Revive(ctx, id))(t), must(q.ForceRevive(ctx, id))(t)}, []int{0, 1})
 	})
-	run("pushes and policies need the capability", func(ctx context.Context, t *testing.T, q queueFixture) {
-		endpoint := mock(t, respond(http.StatusOK, `{"features": ["job-options"]}`))
-		old := newClient(t, baton.Options{Endpoints: []string{endpoint}}).Queue(q.name)
-		must(old.Push(ctx, "job", baton.JobAttempts(1), baton.Tenant("")))(t)
-		for _, option := range []baton.PushOption{baton.Tenant("a"), baton.PartOf("a"), baton.After("a")} {
-			is(t, errorOf(old.Push(ctx, "job", baton.JobAttempts(1), option)), baton.ErrUnsupported)
-		}
-		is(t, errorOf(old.SetPolicy(ctx, baton.QueuePolicy{TenantConcurrency: 1})), baton.ErrUnsupported)
-	})
-	for _, reason := range []string{"INVALID_ARGUMENT", "UNSUPPORTED"} {
-		run("a follow-up is unsupported after "+reason, func(ctx context.Context, t *testing.T, q queueFixture) {
-			id, p := must(q.Push(ctx, "job", baton.JobAttempts(1)))(t).ID, newProxy(t, q.server)
-			p.set("/v1/queue/acknowledge", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
-				respond(http.StatusBadRequest, `{"code": 3, "message": "unknown field", "reason": "`+reason+`"}`)(w, r)
-			})
-			w := startWorker[string](ctx, t, p.client(t, baton.Options{}).Queue(q.name))
-			a := receive(t, w.attempts)
-			ok(t, a.ThenPush(ctx, "", "next", baton.Tenant("t")))
-			a.result <- nil
-			is(t, receive(t, w.errors), baton.ErrUnsupported)
-			is(t, q.Wait(ctx, id, nil), baton.ErrJobDead)
-		})
-	}
 }

@@ -128,16 +128,11 @@ type JobFilter struct {
 func (q *Queue) Jobs(ctx context.Context, filter JobFilter) iter.Seq2[JobInfo, error] {
 	return func(yield func(JobInfo, error) bool) {
 		state := cmp.Or(filter.State, JobAvailable)
-		body, err := object{"queue": q.name, "state": state}, q.checkState(ctx, state)
-		if err == nil && filter.Error != "" {
-			body["error"], err = filter.Error, q.c.require(ctx, capabilityJobOptions, "JobFilter.Error")
+		body := object{
+			"queue": q.name, "state": state,
+			"error": filter.Error, "tenant": filter.Tenant, "set": filter.Set,
 		}
-		if err == nil && filter.Tenant != "" {
-			err = q.addFilter(ctx, body, "tenant", filter.Tenant)
-		}
-		if err == nil && filter.Set != "" {
-			err = q.addFilter(ctx, body, "set", filter.Set)
-		}
+		err := checkState(state)
 		for err == nil && body["after"] != "" {
 			var page struct {
 				Jobs []wireJobInfo
@@ -167,13 +162,7 @@ func (q *Queue) Jobs(ctx context.Context, filter JobFilter) iter.Seq2[JobInfo, e
 func (q *Queue) Wait(ctx context.Context, id string, output any) error {
 	body := object{"queue": q.name, "id": id, "wait_ms": millis(longPoll)}
 	req := request{path: "/v1/queue/wait", body: body, lane: laneLong, wait: longPoll, persistent: true}
-	err := q.c.require(ctx, capabilityJobOptions, "Wait")
-	for isOutage(err) && sleep(ctx, backoff(0)) {
-		err = q.c.require(ctx, capabilityJobOptions, "Wait")
-	}
-	if isOutage(err) {
-		err = contextError(ctx)
-	}
+	var err error
 	for err == nil {
 		var info JobInfo
 		switch info, err = q.lookUp(ctx, id, req); {

@@ -77,16 +77,6 @@ func (q *Queue) ReplacePolicy(ctx context.Context, policy QueuePolicy) (QueuePol
 }
 
 func (q *Queue) storePolicy(ctx context.Context, policy QueuePolicy, reset bool) (QueuePolicy, error) {
-	if policy.CompletedRetention != 0 || policy.RateLimit != 0 || policy.RatePeriod != 0 {
-		if err := q.c.require(ctx, capabilityJobOptions, "a policy with CompletedRetention, RateLimit or RatePeriod"); err != nil {
-			return QueuePolicy{}, err
-		}
-	}
-	if policy.TenantConcurrency != 0 {
-		if err := q.c.require(ctx, capabilityJobRelations, "a policy with TenantConcurrency"); err != nil {
-			return QueuePolicy{}, err
-		}
-	}
 	var response struct{ Policy wirePolicy }
 	err := q.c.t.write(ctx, "/v1/queue/policy", object{"queue": q.name, "policy": policy.toWire(), "reset": reset}, &response)
 	return response.Policy.toPolicy(), err

@@ -27,7 +27,7 @@ type progressReport struct {
 // and truncates message to 1000 characters.
 func (j *Job[T]) ReportProgress(percent int, message string) {
 	c := j.claim
-	if c == nil || !c.hasJobOptions {
+	if c == nil {
 		return
 	}
 	c.s.lock()

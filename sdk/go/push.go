@@ -76,7 +76,7 @@ func JobAttempts(n int) PushOption { return optionalField("attempts", int64(n)) 
 // queue's policy.
 func JobTimeLimit(d time.Duration) PushOption { return optionalField("time_limit_ms", millis(d)) }
 
-// optionalField omits a zero value, so that the push does not need a capability for it.
+// optionalField omits a zero value, which means that the option is not set.
 func optionalField[T comparable](name string, value T) PushOption {
 	return func(job object) {
 		if job[name] = value; value == *new(T) {
@@ -163,41 +163,6 @@ func (q *Queue) Push(ctx context.Context, payload any, options ...PushOption) (p
 	return pushed, err
 }
 
-// gate is a field of a job that needs a capability.
-type gate struct{ field, option, capability string }
-
-// gates lists the newer capability first, because it implies the older one.
-var gates = []gate{
-	{"allow_empty_set", "PushBatch", capabilityJobPipelines},
-	{"tenant", "Tenant", capabilityJobRelations},
-	{"part_of", "PartOf", capabilityJobRelations},
-	{"after", "After", capabilityJobRelations},
-	{"attempts", "JobAttempts", capabilityJobOptions},
-	{"time_limit_ms", "JobTimeLimit", capabilityJobOptions},
-	{"start_ms", "StartAt", capabilityJobOptions},
-	{"on_duplicate", "OnDuplicate", capabilityJobOptions},
-	{"headers", "a job with headers", capabilityJobOptions},
-}
-
-// gatedOption returns the first of the gates that one of the jobs has, or nil.
-func gatedOption(jobs ...object) *gate {
-	for i := range gates {
-		for _, job := range jobs {
-			if job[gates[i].field] != nil {
-				return &gates[i]
-			}
-		}
-	}
-	return nil
-}
-
-func (q *Queue) requireOption(ctx context.Context, g *gate) error {
-	if g == nil {
-		return nil
-	}
-	return q.c.require(ctx, g.capability, g.option)
-}
-
 // orderName returns the name of a job's group or key in the callOrder, or "" if it has none.
 func (q *Queue) orderName(job object, field string) string {
 	if value, _ := job[field].(string); value != "" {
@@ -206,7 +171,7 @@ func (q *Queue) orderName(job object, field string) string {
 	return ""
 }
 
-// pushInOrder calls send after the earlier pushes that share a group or a key with jobs, if the cluster supports their options.
+// pushInOrder calls send after the earlier pushes that share a group or a key with jobs.
 func (q *Queue) pushInOrder(ctx context.Context, jobs []object, push *groupPush, send func() error) error {
 	var names []string
 	for _, job := range jobs {
@@ -216,10 +181,5 @@ func (q *Queue) pushInOrder(ctx context.Context, jobs []object, push *groupPush,
 			}
 		}
 	}
-	return q.c.pushOrder.run(ctx, names, push, q.c.t.timeout, func() error {
-		if err := q.requireOption(ctx, gatedOption(jobs...)); err != nil {
-			return err
-		}
-		return send()
-	})
+	return q.c.pushOrder.run(ctx, names, push, q.c.t.timeout, send)
 }

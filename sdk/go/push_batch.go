@@ -17,9 +17,7 @@ type groupPush struct {
 	name string
 	// job is a copy, because a batch can outlive the call, whose caller may then reuse the payload.
 	job json.RawMessage
-	// option is the result of gatedOption.
-	option *gate
-	out    *Pushed
+	out *Pushed
 
 	// batch and index are set by the first push of the batch, under the mutex of the callOrder.
 	batch *pushBatch
@@ -47,7 +45,7 @@ func (q *Queue) newGroupPush(job object, out *Pushed) *groupPush {
 	if err != nil || len(encoded) > batchedBytesMax {
 		return nil
 	}
-	return &groupPush{q: q, name: name, job: encoded, option: gatedOption(job), out: out}
+	return &groupPush{q: q, name: name, job: encoded, out: out}
 }
 
 func (p *groupPush) isBatched() bool { return p != nil && p.batch != nil }
@@ -91,7 +89,7 @@ func (o *callOrder) startBatch(ctx context.Context, name string) {
 		defer close(b.done)
 		b.pushed, b.err = pushes[0].q.pushTogether(ctx, pushes)
 		// These refusals have no effect, and may not apply to each job alone.
-		if kind := detailsOf(b.err).Kind; kind == ErrQueueFull || kind == ErrUnsupported || slices.Contains(beforeDeduplication, kind) {
+		if kind := detailsOf(b.err).Kind; kind == ErrQueueFull || slices.Contains(beforeDeduplication, kind) {
 			b.err = errPushAlone
 		}
 	}()
@@ -100,9 +98,6 @@ func (o *callOrder) startBatch(ctx context.Context, name string) {
 func (q *Queue) pushTogether(ctx context.Context, pushes []*groupPush) ([]Pushed, error) {
 	jobs := make([]json.RawMessage, len(pushes))
 	for i, p := range pushes {
-		if err := q.requireOption(ctx, p.option); err != nil {
-			return nil, err
-		}
 		jobs[i] = p.job
 	}
 	pushed, err := q.pushParts(ctx, jobs)

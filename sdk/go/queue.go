@@ -147,12 +147,10 @@ const (
 )
 
 // checkState rejects a state that the server does not know, and might therefore ignore.
-func (q *Queue) checkState(ctx context.Context, state JobState) error {
+func checkState(state JobState) error {
 	switch state {
-	case JobAvailable, JobClaimed, JobDelayed, JobBlocked, JobDead:
+	case JobAvailable, JobClaimed, JobDelayed, JobBlocked, JobDead, JobCompleted:
 		return nil
-	case JobCompleted:
-		return q.c.require(ctx, capabilityJobOptions, "JobCompleted")
 	}
 	return newError(ErrInvalid, "%q is not a valid JobState; use a constant such as JobDead", state)
 }
@@ -174,26 +172,17 @@ func (q *Queue) PurgeSet(ctx context.Context, set string, states ...JobState) (i
 	return q.purgeBy(ctx, "set", set, states)
 }
 
-// addFilter rejects an empty name and an older cluster, because either would select every job.
-func (q *Queue) addFilter(ctx context.Context, body object, field, name string) error {
-	if name == "" {
-		return newError(ErrInvalid, "%s must not be empty; use Purge to delete all jobs", field)
-	}
-	body[field] = name
-	return q.c.require(ctx, capabilityJobPipelines, "filtering jobs by "+field)
-}
-
+// purgeBy rejects an empty name, which would select every job.
 func (q *Queue) purgeBy(ctx context.Context, field, name string, states []JobState) (int64, error) {
-	body := object{"queue": q.name}
-	if err := q.addFilter(ctx, body, field, name); err != nil {
-		return 0, err
+	if name == "" {
+		return 0, newError(ErrInvalid, "%s must not be empty; use Purge to delete all jobs", field)
 	}
-	return q.purge(ctx, body, states)
+	return q.purge(ctx, object{"queue": q.name, field: name}, states)
 }
 
 func (q *Queue) purge(ctx context.Context, body object, states []JobState) (int64, error) {
 	for _, state := range states {
-		if err := q.checkState(ctx, state); err != nil {
+		if err := checkState(state); err != nil {
 			return 0, err
 		}
 		body["states"] = states

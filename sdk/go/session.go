@@ -94,6 +94,7 @@ func (c *Client) openSession() (*session, error) {
 		t:           t,
 		background:  &c.background,
 		grace:       c.sessionGrace,
+		incarnation: response.Incarnation,
 		id:          strconv.FormatInt(response.Session, 10),
 		hexID:       strconv.FormatInt(response.Session, 16),
 		ttl:         fromMillis(response.TTL),
@@ -102,10 +103,6 @@ func (c *Client) openSession() (*session, error) {
 		polls:       map[chan struct{}]bool{},
 		holds:       map[uint64]*Hold{},
 		claims:      map[claimID]*claim{},
-	}
-	if s.incarnation = response.Incarnation; s.grace > 0 && s.incarnation == 0 {
-		t.log.Warn("baton: ignoring SessionGrace, because the server does not support it; upgrade the cluster")
-		s.grace = 0
 	}
 	safe := fromMillis(response.Safe)
 	s.stopMargin = max(c.stopMargin, s.ttl-safe)
@@ -284,8 +281,8 @@ func (s *session) renewOnce(ctx context.Context, timeout time.Duration) (sent in
 	var response renewal
 	sent, err = s.t.call(ctx, req, &response)
 	s.endIfExpired(err)
-	// A backup can contain the session without its later holds. An older member reports 0.
-	if theirs := response.Incarnation; s.incarnation != 0 && theirs != 0 && theirs != s.incarnation {
+	// A backup can contain the session without its later holds. A failed call leaves 0.
+	if theirs := response.Incarnation; theirs != 0 && theirs != s.incarnation {
 		loss := lostError(LossSessionExpired, "the cluster was reset or restored")
 		s.end(loss)
 		err = loss

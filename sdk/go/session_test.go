@@ -162,7 +162,7 @@ func TestALossNamesTheLockAndTheLogHasTheSessionInHexadecimal(t *testing.T) {
 }
 
 func TestADeniedSessionNamesTheLock(t *testing.T) {
-	denying := mock(t, respond(http.StatusForbidden, `{"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}`))
+	denying := mockMember(t, respond(http.StatusForbidden, `{"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}`))
 	err := errorOf(newClient(t, baton.Options{Endpoints: []string{denying}}).Lock(testContext(t), "deploy"))
 	is(t, err, baton.ErrDenied)
 	contains(t, err.Error(), `lock "deploy"`)
@@ -194,7 +194,7 @@ func (f writerFunc) Write(line []byte) (int, error) { return f(line) }
 // crashingClient returns a client whose watch task logs a failure on each attempt, and whose logger then calls crash.
 func crashingClient(t *testing.T, p *proxy, crash func()) *baton.Client {
 	p.set("/v1/session/watch", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
-		respond(http.StatusForbidden, `{"code": 7, "message": "denied"}`)(w, r)
+		respond(http.StatusForbidden, `{"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}`)(w, r)
 	})
 	output := writerFunc(func(line []byte) (int, error) {
 		if bytes.Contains(line, []byte("cannot watch")) {

@@ -10,12 +10,6 @@ import (
 // handlerWait is how long a shard waits for a handler that has lost its ownership, before the worker gives the shard up.
 const handlerWait = 2 * time.Second
 
-// The backoff before the release of a failed shard, if the server has none.
-const (
-	restartDelayMin = 500 * time.Millisecond
-	restartDelayMax = 30 * time.Second
-)
-
 // own runs the handler of an ownership, once that of every earlier ownership of the shard has returned. It then
 // releases the shard.
 func (t *shardTerm) own(shard *Shard) {
@@ -69,16 +63,12 @@ func (t *shardTerm) handle(shard *Shard, failure *string) {
 		return
 	}
 	defer w.g.c.activities.end(work)
-	began := now()
 	err := errors.New("the handler has exited its goroutine")
 	defer func() {
 		if value := recover(); value != nil {
 			err = crashError(value)
 		}
 		*failure = w.judge(shard, printable(err))
-		if !t.tracksFailures.Load() {
-			sleep(shard.ctx, w.restartDelay(shard.ID(), *failure == "", time.Duration(now()-began)))
-		}
 	}()
 	defer t.watchForHang(shard)()
 	w.g.c.tag.run(func() { err = w.handler(shard.ctx, shard) })
@@ -127,18 +117,4 @@ func (w *shardRunner) judge(shard *Shard, err error) (failure string) {
 	}
 	failure, _ = splitStackTrace(err)
 	return cmp.Or(failure, errNoReason.Error())
-}
-
-// restartDelay doubles while the handler of a shard keeps ending early.
-func (w *shardRunner) restartDelay(shard string, asked bool, ran time.Duration) time.Duration {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if asked || ran >= restartDelayMax {
-		delete(w.restartDelays, shard)
-	}
-	if asked {
-		return 0
-	}
-	w.restartDelays[shard] = min(max(2*w.restartDelays[shard], restartDelayMin), restartDelayMax)
-	return w.restartDelays[shard]
 }

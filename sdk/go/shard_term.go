@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"sync"
-	"sync/atomic"
 )
 
 // shardReleaseBatch is the maximum number of shards that one call releases.
@@ -28,8 +27,6 @@ type shardTerm struct {
 	extended chan struct{}
 	// releasing makes concurrent releases share a call.
 	releasing sync.Mutex
-	// tracksFailures is set if the server records failures, and backs off before it grants a failed shard again.
-	tracksFailures atomic.Bool
 
 	// The session's mutex guards these fields.
 	// listed includes finished ownerships, which must not start again while the server lists them.
@@ -45,12 +42,11 @@ type shardTerm struct {
 }
 
 type shardSyncResponse struct {
-	Shards        []listedShard
-	Version       uint64 `json:",string"`
-	Unchanged     bool
-	IsMember      bool  `json:"is_member"`
-	Safe          int64 `json:"safe_ms"`
-	HasJobOptions bool  `json:"has_job_options"`
+	Shards    []listedShard
+	Version   uint64 `json:",string"`
+	Unchanged bool
+	IsMember  bool  `json:"is_member"`
+	Safe      int64 `json:"safe_ms"`
 }
 
 // serveTerm returns once the worker has left or the session has ended, and all handlers have returned.
@@ -148,7 +144,6 @@ func (t *shardTerm) sync() error {
 			return nil
 		case err == nil:
 			body["version"], failures = response.Version, 0
-			t.tracksFailures.Store(response.HasJobOptions)
 			t.apply(response, sent.add(fromMillis(response.Safe)))
 		case isShardErrorFinal(err):
 			return err
@@ -213,10 +208,7 @@ func (t *shardTerm) finish() {
 func (t *shardTerm) release(shard *Shard, failure string) {
 	shard.released.Do(func() {
 		_ = shard.hold.finish(lostError(LossReleased, "the shard has been released"))
-		if failure = cmp.Or(failure, shard.ownFault()); !t.tracksFailures.Load() {
-			failure = ""
-		}
-		t.sendRelease(shard, failure)
+		t.sendRelease(shard, cmp.Or(failure, shard.ownFault()))
 	})
 }
 

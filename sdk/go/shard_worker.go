@@ -40,8 +40,7 @@ type shardRunner struct {
 	mu  sync.Mutex
 	err error
 	// running has a channel for each shard whose handler runs, which is closed when that handler returns.
-	running       map[string]chan struct{}
-	restartDelays map[string]time.Duration
+	running map[string]chan struct{}
 }
 
 // Run joins the group and calls handler in a goroutine for each shard that the worker owns. The handler's context is
@@ -72,7 +71,7 @@ func (g *ShardGroup) Run(ctx context.Context, worker ShardWorker, handler func(c
 	}
 	defer shardWorkers.Delete(identity)
 
-	w := &shardRunner{g: g, worker: worker, handler: handler, running: map[string]chan struct{}{}, restartDelays: map[string]time.Duration{}}
+	w := &shardRunner{g: g, worker: worker, handler: handler, running: map[string]chan struct{}{}}
 	w.enclosing = enclosureOf(ctx)
 	w.log = g.c.t.log.With("shard_group", g.name, "worker", worker.ID)
 	w.ctx, w.cancel = context.WithCancel(ctx)

@@ -27,6 +27,7 @@ func mockTransport(t *testing.T, o Options, handle func(w http.ResponseWriter, r
 	if err != nil {
 		t.Fatal(err)
 	}
+	c.SkipFloorCheck()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	t.Cleanup(func() {
 		cancel()

@@ -12,15 +12,10 @@ const extensionTimeout = time.Second
 // enforceTimeLimit starts the job's time limit. At the limit, it loses the claim and calls onOverdue in a goroutine. The
 // caller must call stop.
 func (c *claim) enforceTimeLimit(onOverdue func()) (stop func()) {
-	var slack time.Duration
-	if c.serverEnforces {
-		slack = extensionTimeout
-	}
-	// The min guards against an overflow.
-	expiry := now().add(min(c.timeLimit, 1<<62))
+	expiry := now().add(c.timeLimit)
 	c.s.lock()
 	c.expiry, c.expireLocked = expiry, func() {
-		if c.expiry.add(slack).remaining() <= 0 {
+		if c.expiry.add(extensionTimeout).remaining() <= 0 {
 			c.timeOutLocked()
 		}
 	}
@@ -46,9 +41,6 @@ func (c *claim) enforceTimeLimit(onOverdue func()) (stop func()) {
 
 // extendedExpiry returns the end of a time limit that an operator has extended, or 0.
 func (c *claim) extendedExpiry() instant {
-	if !c.serverEnforces {
-		return 0
-	}
 	ctx, cancel := context.WithTimeout(c.forfeited(), extensionTimeout)
 	defer cancel()
 	var info struct {

@@ -28,6 +28,7 @@ type transport struct {
 	timeout    time.Duration
 	log        *slog.Logger
 	shortCalls semaphore
+	meetsFloor atomic.Bool  // set once checkFloor has passed
 	served     atomic.Bool  // see request.served
 	renewals   atomic.Int32 // calls in progress in laneRenewal
 	responded  atomic.Int64 // the uptime at the latest final response in laneShort
@@ -120,7 +121,7 @@ func (t *transport) retry(ctx context.Context, req request, out any, receive fun
 	if err != nil {
 		return nil, err
 	}
-	r := retrier{transport: t, req: req, payload: append(payload, req.trailer...), receive: receive, out: out}
+	r := retrier{transport: t, req: req, payload: payload, receive: receive, out: out}
 	r.timer.responded = &t.responded
 	if req.lane == laneRenewal {
 		t.renewals.Add(1)
@@ -225,9 +226,12 @@ func (r *retrier) attempt(ctx, limit context.Context, timeout time.Duration) del
 	return r.send(ctx, limit, r.req, r.payload, timeout, r.receive)
 }
 
-// send logs in if necessary, and sends one request to the current endpoint.
+// send checks the floor and logs in if necessary, and sends one request to the current endpoint.
 func (t *transport) send(ctx, limit context.Context, req request, payload []byte, timeout time.Duration, receive func(*exchange) error) delivery {
 	route := t.endpoints.current()
+	if address, err := t.checkFloor(limit, req, route, timeout); err != nil {
+		return delivery{route: route, address: address, err: err}
+	}
 	token, err := t.auth.current(limit, req, route, timeout)
 	if err != nil {
 		return delivery{route: route, err: err}
@@ -291,7 +295,7 @@ var errTokenRejected = errors.New("the server has rejected the auth token")
 // isRetriable reports whether another attempt can succeed. Every failure that is not a response of Baton is retriable.
 func isRetriable(err error) bool {
 	e, isResponse := err.(*Error)
-	return !isResponse || e.Kind == ErrUnavailable || e.Kind == ErrOutcomeUnknown || e.Kind == ErrUnsupported
+	return !isResponse || e.Kind == ErrUnavailable || e.Kind == ErrOutcomeUnknown || e.Reason == reasonUnsupported
 }
 
 // isFinal reports whether an attempt has succeeded, or was refused for good.

@@ -25,17 +25,19 @@ import (
 func TestCallsFailOverFromEveryKindOfBadEndpoint(t *testing.T) {
 	ctx, s := start(t)
 	redirected := mock(t, func(http.ResponseWriter, *http.Request) { t.Error("the client followed a redirect") })
-	for name, bad := range map[string]string{
-		"refusing":    refusingEndpoint(t),
-		"silent":      silentEndpoint(t),
-		"proxy error": mock(t, respond(502, "<html>Bad Gateway</html>")),
-		"proxy JSON":  mock(t, respond(503, `{"code": 503, "message": "no upstream"}`)),
-		"not JSON":    mock(t, respond(200, "<html>Welcome</html>")),
-		"no leader":   mock(t, respond(503, `{"code": 14, "message": "no leader", "reason": "UNAVAILABLE"}`)),
-		"old release": mock(t, respond(404, `{"code": 5, "message": "Not Found"}`)),
-		"new reason":  mock(t, respond(500, `{"code": 13, "message": "?", "reason": "SOMETHING_NEW"}`)),
-		"redirect":    mock(t, http.RedirectHandler(redirected, http.StatusTemporaryRedirect).ServeHTTP),
+	endpoints := map[string]string{"refusing": refusingEndpoint(t), "silent": silentEndpoint(t)}
+	for name, handler := range map[string]http.HandlerFunc{
+		"proxy error": respond(502, "<html>Bad Gateway</html>"),
+		"proxy JSON":  respond(503, `{"code": 503, "message": "no upstream"}`),
+		"not JSON":    respond(200, "<html>Welcome</html>"),
+		"no leader":   respond(503, `{"code": 14, "message": "no leader", "reason": "UNAVAILABLE"}`),
+		"no reason":   respond(404, `{"code": 5, "message": "Not Found"}`),
+		"new reason":  respond(500, `{"code": 13, "message": "?", "reason": "SOMETHING_NEW"}`),
+		"redirect":    http.RedirectHandler(redirected, http.StatusTemporaryRedirect).ServeHTTP,
 	} {
+		endpoints[name], endpoints[name+" after the check"] = mock(t, handler), mockMember(t, handler)
+	}
+	for name, bad := range endpoints {
 		t.Run(name, func(t *testing.T) {
 			c := newClient(t, baton.Options{Endpoints: []string{bad, s.Endpoint}})
 			equal(t, must(c.Counter(name).Add(ctx, 1))(t), 1)
@@ -55,7 +57,7 @@ func TestCallsWithShortDeadlinesLeaveASilentEndpoint(t *testing.T) {
 
 func TestASlowServerGetsMoreTime(t *testing.T) {
 	t.Parallel()
-	slow := mock(t, func(w http.ResponseWriter, r *http.Request) {
+	slow := mockMember(t, func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(2 * time.Second)
 		respond(200, `{"value": "7"}`)(w, r)
 	})
@@ -110,7 +112,7 @@ func TestAServerWithoutTheRouteIsUnsupported(t *testing.T) {
 	c := newClient(t, baton.Options{Endpoints: []string{mock(t, http.NotFound)}})
 	err := errorOf(c.Lock(t.Context(), "a"))
 	is(t, err, baton.ErrUnsupported)
-	contains(t, err.Error(), "/v1/session/open")
+	contains(t, err.Error(), capabilitiesPath)
 }
 
 // inTurn responds with each handler once, and then repeats the last.
@@ -121,31 +123,30 @@ func inTurn(handlers ...http.HandlerFunc) http.HandlerFunc {
 
 func TestAProxys404IsRetriedOnceTheClusterHasServedACall(t *testing.T) {
 	t.Parallel()
-	seven, older := respond(200, `{"value": "7"}`), respond(404, `{"code": 5, "message": "Not Found"}`)
-	counter := newClient(t, baton.Options{Endpoints: []string{mock(t, inTurn(seven, http.NotFound, seven, older))}}).Counter("c")
+	seven := respond(200, `{"value": "7"}`)
+	counter := newClient(t, baton.Options{Endpoints: []string{mockMember(t, inTurn(seven, http.NotFound, seven))}}).Counter("c")
 	equal(t, must(counter.Get(t.Context()))(t), 7)
 	equal(t, must(counter.Get(t.Context()))(t), 7)
-	is(t, errorOf(counter.Get(t.Context())), baton.ErrUnsupported)
 }
 
-func TestAnOlderMemberDoesNotEndACallWhileAnotherIsDown(t *testing.T) {
+func TestAForeignEndpointDoesNotEndACallWhileAnotherIsDown(t *testing.T) {
 	t.Parallel()
-	older := mock(t, respond(404, `{"code": 5, "message": "Not Found"}`))
-	restarting := mock(t, inTurn(respond(502, "<html>Bad Gateway</html>"), respond(200, `{"value": "7"}`)))
-	c := newClient(t, baton.Options{Endpoints: []string{older, restarting}})
+	foreign := mock(t, http.NotFound)
+	restarting := mockMember(t, inTurn(respond(502, "<html>Bad Gateway</html>"), respond(200, `{"value": "7"}`)))
+	c := newClient(t, baton.Options{Endpoints: []string{foreign, restarting}})
 	equal(t, must(c.Counter("c").Get(t.Context()))(t), 7)
 }
 
 func TestAnEmptyResponseOpensNoSession(t *testing.T) {
 	t.Parallel()
-	c := newClient(t, baton.Options{Endpoints: []string{mock(t, respond(200, "{}"))}})
+	c := newClient(t, baton.Options{Endpoints: []string{mockMember(t, respond(200, "{}"))}})
 	is(t, errorOf(c.Lock(t.Context(), "a")), baton.ErrUnavailable)
 }
 
 func TestOverloadIsRetriedOnTheSameEndpoint(t *testing.T) {
 	t.Parallel()
 	var calls atomic.Int32
-	overloaded := mock(t, func(w http.ResponseWriter, r *http.Request) {
+	overloaded := mockMember(t, func(w http.ResponseWriter, r *http.Request) {
 		if calls.Add(1) < 3 {
 			respond(429, `{"code": 8, "message": "too many requests", "reason": "OVERLOADED"}`)(w, r)
 		} else {
@@ -158,7 +159,7 @@ func TestOverloadIsRetriedOnTheSameEndpoint(t *testing.T) {
 
 func TestAStreamFollowsAFailover(t *testing.T) {
 	ctx, s := start(t)
-	frozen := mock(t, func(w http.ResponseWriter, r *http.Request) {
+	frozen := mockMember(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v1/follow" {
 			w.WriteHeader(http.StatusBadGateway)
 			return
@@ -183,7 +184,7 @@ func TestStreamsSkipRepeatedStatesAndAcceptALowerRevision(t *testing.T) {
 		return fmt.Sprintf(`{"result": {"revision": "%d", "values": {"k": %q}, "leader": {"fencing_token": "1", "value": %[2]q}}}`, revision, value)
 	}
 	denied := `{"error": {"code": 7, "message": "denied", "reason": "PERMISSION_DENIED"}}`
-	endpoint := mock(t, respond(200, state(5, "a")+state(6, "a")+state(2, "reset")+state(7, "b")+denied))
+	endpoint := mockMember(t, respond(200, state(5, "a")+state(6, "a")+state(2, "reset")+state(7, "b")+denied))
 	c := newClient(t, baton.Options{Endpoints: []string{endpoint}})
 
 	var seen []string
@@ -228,7 +229,7 @@ func TestTheClientLogsInOnceWhenItsTokenIsRejected(t *testing.T) {
 func TestAFirstLockUsesOneConnection(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	paths := []string{"/v3/auth/authenticate", "/v1/session/open", "/v1/session/acquire"}
+	paths := []string{capabilitiesPath, "/v3/auth/authenticate", "/v1/session/open", "/v1/session/acquire"}
 	peers := make(chan string, len(paths))
 	for _, path := range paths {
 		p.once(path, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {

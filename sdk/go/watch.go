@@ -15,9 +15,9 @@ import (
 
 const (
 	// watchSilenceMax is the silence after which a watch reopens its stream. A member sends a progress notification about every
-	// 2 s. One of an earlier release responds only to the progress request that opens each stream.
+	// 2 s.
 	watchSilenceMax = 6 * time.Second
-	// watchKeepalive keeps the transport from taking the silence of such a member for its failure.
+	// watchKeepalive leaves the detection of silence to the watch, whose timeout grows.
 	watchKeepalive = 10 * time.Minute
 )
 
@@ -77,9 +77,8 @@ type keyWatch struct {
 	keys object
 	next nextRevision
 	// reached is the highest revision that the cluster is known to have reached.
-	reached int64
-	cluster string
-	// incarnation is empty if the cluster's release does not report one.
+	reached     int64
+	cluster     string
 	incarnation string
 	silenceMax  time.Duration
 }
@@ -116,7 +115,7 @@ func (w *keyWatch) start(ctx context.Context, from int64) error {
 func (w *keyWatch) stream(ctx context.Context) iter.Seq2[watchResponse, error] {
 	create := object{"start_revision": &w.next, "progress_notify": true}
 	maps.Copy(create, w.keys)
-	req := request{path: "/v3/watch", body: object{"create_request": create}, trailer: "\n" + `{"progress_request": {}}`, persistent: true}
+	req := request{path: "/v3/watch", body: object{"create_request": create}, persistent: true}
 	return stream[watchResponse](ctx, w.t, req, watchKeepalive)
 }
 
@@ -198,24 +197,23 @@ func (w *keyWatch) verify(ctx context.Context) error {
 	}
 	var current rangeResponse
 	hasStarted := w.reached > 0
-	_, err := w.t.call(ctx, request{path: "/v1/capabilities", body: object{}, persistent: hasStarted}, &capabilities)
+	_, err := w.t.call(ctx, request{path: capabilitiesPath, body: object{}, persistent: hasStarted}, &capabilities)
 	if err == nil {
 		body := object{"key": w.keys["key"], "count_only": true}
 		_, err = w.t.call(ctx, request{path: "/v3/kv/range", body: body, persistent: hasStarted}, &current)
 	}
 	const reset = "the cluster was reset or restored: "
-	incarnation := cmp.Or(capabilities.Incarnation, w.incarnation)
 	switch {
 	case err != nil:
 		return err
-	case w.incarnation != "" && incarnation != w.incarnation:
+	case hasStarted && capabilities.Incarnation != w.incarnation:
 		return w.gap(ErrClusterReset, reset+"its incarnation has changed")
 	case hasStarted && current.Header.Cluster != w.cluster:
 		return w.gap(ErrClusterReset, reset+"its ID has changed")
 	case current.Header.Revision < w.reached:
 		return w.gap(ErrClusterReset, reset+"its revision went back from %d to %d", w.reached, current.Header.Revision)
 	}
-	w.cluster, w.incarnation, w.reached = current.Header.Cluster, incarnation, current.Header.Revision
+	w.cluster, w.incarnation, w.reached = current.Header.Cluster, capabilities.Incarnation, current.Header.Revision
 	return nil
 }
 

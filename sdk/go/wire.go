@@ -91,18 +91,6 @@ var kindOfReason = map[string]error{
 	reasonUnsupported:     ErrUnsupported,
 }
 
-// reasonOfCode interprets the gRPC status code of a member that runs a release without reasons.
-var reasonOfCode = map[int]string{
-	3:  "INVALID_ARGUMENT",
-	5:  "NOT_FOUND",
-	7:  "PERMISSION_DENIED",
-	8:  "QUOTA_EXCEEDED",
-	9:  "CONFLICT",
-	11: "CONFLICT",
-	12: reasonUnsupported,
-	16: reasonUnauthenticated,
-}
-
 type wireError struct {
 	Code    int
 	Message string
@@ -110,7 +98,7 @@ type wireError struct {
 }
 
 func (w wireError) toError() *Error {
-	e := &Error{Kind: ErrOutcomeUnknown, Message: w.Message, Reason: cmp.Or(w.Reason, reasonOfCode[w.Code], "INTERNAL")}
+	e := &Error{Kind: ErrOutcomeUnknown, Message: w.Message, Reason: cmp.Or(w.Reason, "INTERNAL")}
 	if kind, known := kindOfReason[e.Reason]; known {
 		e.Kind = kind
 	}
@@ -135,12 +123,12 @@ func parseFailure(req request, status int, body []byte) error {
 		failure = stream.Error
 	}
 	const lastGRPCCode = 16
-	isBaton := failure.Code >= 1 && failure.Code <= lastGRPCCode
 	switch {
-	case failure.Reason == "" && status == http.StatusNotFound && req.isNative() && (isBaton || !req.served):
-		return wireError{Reason: reasonUnsupported, Message: "the server does not serve " + req.path + "; upgrade it"}.toError()
-	case isBaton:
+	case failure.Reason != "" && failure.Code >= 1 && failure.Code <= lastGRPCCode:
 		return failure.toError()
+	case status == http.StatusNotFound && req.isNative() && !req.served:
+		message := "the server does not serve " + req.path + "; check that it is a Baton member"
+		return wireError{Reason: reasonUnsupported, Message: message}.toError()
 	case status == http.StatusRequestEntityTooLarge:
 		// A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
 		const advice = " (HTTP status 413); send less data, or raise the proxy's limit, such as nginx's client_max_body_size"

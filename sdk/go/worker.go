@@ -150,8 +150,6 @@ type worker struct {
 	// Only claimJobs uses the remaining fields.
 	// misses counts the consecutive polls that found the selected queue empty.
 	misses int
-	// hasJobOptions comes from the last response.
-	hasJobOptions bool
 	// hasBacklog is whether the last claim got all the jobs that it asked for, so that the next one probably need not wait.
 	hasBacklog bool
 	// suspect is the isolated attempt that the last poll has started, or nil.

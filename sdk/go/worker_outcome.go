@@ -13,9 +13,6 @@ import (
 // stackTraceMax only keeps the request small. The server stores less.
 const stackTraceMax = 16_000
 
-// queueFullDelay keeps a job whose follow-ups an older cluster has refused out of a tight loop.
-const queueFullDelay = time.Second
-
 // conclude acknowledges, fails, postpones or returns a job, given the handler's result and the signal that the handler got.
 func (a *attempt) conclude(result, signal error) (Outcome, error) {
 	override, overdue := overrideOf(result), a.overdueError()
@@ -29,7 +26,8 @@ func (a *attempt) conclude(result, signal error) (Outcome, error) {
 		a.reportRefusal(a.send("fail", a.failure(overdue)))
 		return OutcomeLost, overdue
 	case result == nil:
-		return a.succeed(signal)
+		err := a.acknowledge(signal)
+		return outcomeOf(err), err
 	case isLoss(signal):
 		a.reportRefusal(signal)
 		// The server may still know the claim, and would count an attempt when the session ends.
@@ -54,22 +52,7 @@ func (a *attempt) conclude(result, signal error) (Outcome, error) {
 // isLoss reports whether a handler's signal is more than a [dismissal].
 func isLoss(signal error) bool { return signal != nil && detailsOf(signal).Code != LossClaimEnded }
 
-// succeed acknowledges a job, or returns it if an older cluster has no room for its follow-ups.
-func (a *attempt) succeed(signal error) (Outcome, error) {
-	err := a.acknowledge(signal)
-	if !errors.Is(err, ErrQueueFull) {
-		return outcomeOf(err), err
-	}
-	a.report(fmt.Errorf("the follow-ups were refused, so the job will run again: %w", err))
-	// Unlike postpone, this never fails the job, because its handler has succeeded.
-	a.reportRefusal(a.send("return", object{"delay_ms": millis(queueFullDelay)}))
-	if isLoss(signal) {
-		return outcomeOf(signal), signal
-	}
-	return OutcomeCancelled, err
-}
-
-// acknowledge handles every refusal except [ErrQueueFull], after which the job stays claimed.
+// acknowledge acknowledges a job, and fails it if the server refuses its effects.
 func (a *attempt) acknowledge(signal error) error {
 	// The server can refuse effects, which would fail the other acknowledgements of the same call.
 	if signal == nil && !a.hasEffects() {
@@ -80,15 +63,6 @@ func (a *attempt) acknowledge(signal error) error {
 	}
 	body, writes := a.acknowledgement()
 	refusal := a.send("acknowledge", body)
-	switch e := detailsOf(refusal); {
-	case e.Kind == ErrQueueFull:
-		return refusal
-	case e.Kind == ErrInvalid && body["follow_ups"] != nil && strings.Contains(e.Message, "unknown field"):
-		// ThenPush does no IO, so it cannot check the capability.
-		missing := unsupportedError(capabilityJobRelations, "a follow-up with a tenant or a set")
-		missing.Reason = "UNSUPPORTED"
-		refusal = missing
-	}
 	err, gone := refusal, errors.Is(refusal, ErrLost)
 	if isLoss(signal) && (gone || errors.Is(refusal, ErrClosed)) {
 		// The signal has the cause.
@@ -103,16 +77,11 @@ func (a *attempt) acknowledge(signal error) error {
 }
 
 func (a *attempt) postpone(delay time.Duration) (Outcome, error) {
-	var err error = unsupportedError(capabilityJobOptions, "Postpone")
-	if a.hasJobOptions {
-		err = a.send("return", object{"delay_ms": millis(delay)})
-	}
+	err := a.send("return", object{"delay_ms": millis(delay)})
 	a.reportRefusal(err)
 	switch {
 	case err == nil:
 		return OutcomePostponed, nil
-	case !a.hasJobOptions:
-		a.failRefused(RetryIn(delay, err))
 	case isRefusal(err) && !errors.Is(err, ErrLost):
 		a.failRefused(err)
 	}
@@ -126,7 +95,7 @@ func (a *attempt) failRefused(refusal error) { a.reportUnlessLost(a.send("fail",
 func (a *attempt) failure(cause error) object {
 	// A worker's limit of 1 would dead-letter the job in spite of its own limit.
 	body := object{"reason": displayText(cause), "attempts": cmp.Or(a.ownAttempts, a.w.attemptLimit(a.source))}
-	if reason, trace := splitStackTrace(cause); trace != "" && a.hasJobOptions {
+	if reason, trace := splitStackTrace(cause); trace != "" {
 		if len(trace) > stackTraceMax {
 			trace = trace[:stackTraceMax/2] + "\n...\n" + trace[len(trace)-stackTraceMax/2:]
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 )
@@ -35,11 +34,7 @@ func (w *worker) addSource(route Route) error {
 	return nil
 }
 
-func (src *source) setPolicy(stored wirePolicy) QueuePolicy {
-	policy := stored.toPolicy()
-	src.policy.Store(&policy)
-	return policy
-}
+func (src *source) setPolicy(stored wirePolicy) { src.policy.Store(new(stored.toPolicy())) }
 
 // claimJobs polls until ctx ends, or until an error that retrying does not fix.
 func (w *worker) claimJobs(ctx context.Context) error {
@@ -56,9 +51,6 @@ func (w *worker) claimJobs(ctx context.Context) error {
 		switch kind := detailsOf(err).Kind; {
 		case err == nil, ctx.Err() != nil:
 			failures = 0
-		case kind == ErrInvalid && w.hasJobOptions && strings.Contains(err.Error(), "unknown field"):
-			// An older server has taken over the endpoint.
-			w.hasJobOptions = false
 		case kind == ErrDenied, kind == ErrInvalid, kind == ErrUnsupported:
 			return err
 		default:
@@ -120,20 +112,15 @@ func (w *worker) pollOnly(ctx context.Context, src *source) (err error) {
 
 // selectSource waits until one of the queues has a job. It returns nil if none has one in time.
 func (w *worker) selectSource(ctx context.Context) (*source, error) {
-	if err := w.c.require(ctx, capabilityJobOptions, "a worker with several queues"); err != nil {
-		return nil, err
-	}
 	var response struct {
-		Queue         string
-		Policy        wirePolicy
-		HasJobOptions bool `json:"has_job_options"`
+		Queue  string
+		Policy wirePolicy
 	}
 	body := object{"queues": w.weights, "wait_ms": millis(longPoll)}
 	req := request{path: "/v1/queue/select", body: body, lane: laneLong, wait: longPoll, persistent: true}
 	if _, err := w.c.t.call(ctx, req, &response); err != nil {
 		return nil, err
 	}
-	w.hasJobOptions = response.HasJobOptions
 	src := w.sources[response.Queue]
 	if src != nil {
 		src.setPolicy(response.Policy)
@@ -142,11 +129,9 @@ func (w *worker) selectSource(ctx context.Context) (*source, error) {
 }
 
 type pollResponse struct {
-	Jobs            []wireJob
-	Lost            []string
-	Policy          wirePolicy
-	HasJobOptions   bool `json:"has_job_options"`
-	HasJobPipelines bool `json:"has_job_pipelines"`
+	Jobs   []wireJob
+	Lost   []string
+	Policy wirePolicy
 }
 
 // claimFrom claims up to most jobs for the free slots, and starts their handlers.
@@ -228,25 +213,22 @@ func (w *worker) claimRequest(s *session, src *source, most int, wait time.Durat
 	if src.policy.Load() != nil {
 		body["most"], body["wait_ms"], body["attempts"] = most, millis(wait), w.attemptLimit(src)
 		req.id, req.lane, req.wait, req.persistent = newRequestID(), laneLong, wait, true
-		if w.hasJobOptions {
-			body["enforce_time_limit"], body["time_limit_ms"], body["isolate"] = true, min(millis(w.timeLimit), math.MaxUint32), true
-		}
+		body["enforce_time_limit"], body["isolate"] = true, true
+		body["time_limit_ms"] = min(millis(w.timeLimit), math.MaxUint32)
 	}
 	return req
 }
 
 // startJobs applies the response to a claim of up to most jobs.
 func (w *worker) startJobs(ctx context.Context, s *session, src *source, most int, response pollResponse) {
-	policy := src.setPolicy(response.Policy)
-	w.hasJobOptions, w.hasBacklog = response.HasJobOptions, len(response.Jobs) == most
+	src.setPolicy(response.Policy)
+	w.hasBacklog = len(response.Jobs) == most
 	if len(w.sources) == 1 {
 		w.outbox.open()
 	}
 	for _, job := range response.Jobs {
 		c := s.newClaim(context.WithoutCancel(ctx), claimID{src.name, job.ID, job.Token}, claimTerms{
-			source: src, ownAttempts: job.MaxAttempts,
-			hasJobOptions: response.HasJobOptions, hasJobPipelines: response.HasJobPipelines,
-			timeLimit: cmp.Or(fromMillis(job.TimeLimit), w.timeLimit, policy.TimeLimit), serverEnforces: job.TimeLimit > 0,
+			source: src, ownAttempts: job.MaxAttempts, timeLimit: fromMillis(job.TimeLimit),
 		})
 		if a := w.start(ctx, job, c); job.Isolated {
 			w.suspect = a

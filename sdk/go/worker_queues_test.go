@@ -60,9 +60,4 @@ func TestWorkQueues(t *testing.T) {
 			is(t, q.server.Client.WorkQueues(ctx, routes), baton.ErrInvalid)
 		}
 	})
-	run("an old cluster is reported", func(ctx context.Context, t *testing.T, q queueFixture) {
-		handler := baton.NewHandler(acknowledge)
-		routes := []baton.Route{{Queue: "a", Handler: handler}, {Queue: "b", Handler: handler}}
-		is(t, withoutJobOptions(t, q.server).WorkQueues(ctx, routes), baton.ErrUnsupported)
-	})
 }
