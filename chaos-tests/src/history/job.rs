@@ -25,8 +25,6 @@ pub enum JobEvent {
     Overdue,
     /// The queue was empty after the last push. The event belongs to no job.
     Drained,
-    /// The cluster had the capability `job-relations` at the start. The event belongs to no job.
-    HasRelations,
 }
 
 /// A claim, as the response described it.

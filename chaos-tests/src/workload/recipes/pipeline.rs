@@ -1,5 +1,5 @@
-//! The pipeline queue of the `jobs` workload, which uses the capability `job-options`: follow-ups, retained results, enforced time
-//! limits, postponement, isolation, deduplication modes and a rate limit. A cluster without the capability gets none of this load.
+//! The pipeline queue of the `jobs` workload: follow-ups, retained results, enforced time limits,
+//! postponement, isolation, deduplication modes and a rate limit.
 //!
 //! No operator cancels a job here, so every job must end as acknowledged, dead-lettered or replaced.
 
@@ -37,7 +37,7 @@ const BACKLOG: u64 = 6;
 const RETENTION_MS: u64 = 30 * 86_400_000;
 /// The deduplication keys, of which the empty one means none.
 const KEYS: [&str; 3] = ["", "a", "b"];
-/// Interval at which clients poll for the capability, and a hung worker for its claim.
+/// Interval at which clients retry the policy, and a hung worker polls for its claim.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The payload of a job, as JSON. It repeats the job's options for the checker.
@@ -84,7 +84,7 @@ fn json(value: &impl Serialize) -> String {
 }
 
 impl Actor {
-    /// Stores the policy once the cluster has the capability. Returns false if the load ends first.
+    /// Stores the policy. Returns false if the load ends first.
     pub(super) async fn set_up_pipeline(&mut self) -> bool {
         while !self.context.stopped() {
             if let Some(life) = self.begin().await
@@ -98,10 +98,6 @@ impl Actor {
     }
 
     async fn try_set_up_pipeline(&mut self, life: &Incarnation) -> Option<()> {
-        let request = rpc::GetCapabilitiesRequest {};
-        let capabilities = self.call_with_retries(life, QUEUE, request, method!(get_capabilities));
-        let features = capabilities.await.ok()?.features;
-        features.iter().find(|it| *it == "job-options")?;
         let request = rpc::SetQueuePolicyRequest {
             queue: QUEUE.to_owned(),
             policy: Some(QueuePolicy {
@@ -116,11 +112,7 @@ impl Actor {
             ..rpc::SetQueuePolicyRequest::default()
         };
         let stored = self.call_with_retries(life, QUEUE, request, method!(set_queue_policy));
-        stored.await.ok()?;
-        if features.iter().any(|it| it == "job-relations") {
-            self.record(QUEUE, self.now(), RecipeEvent::Job(JobEvent::HasRelations));
-        }
-        Some(())
+        stored.await.ok().map(drop)
     }
 
     /// Pushes and processes jobs until the load ends. The worker crashes, which ends its session, whenever a step returns `None`.

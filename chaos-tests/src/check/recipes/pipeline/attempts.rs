@@ -50,7 +50,7 @@ impl Attempts {
         }
         for (id, change) in &step.changes {
             let job = self.jobs.entry(id.clone()).or_default();
-            let is_obsolete = job.is_superseded && calls.deletes_superseded;
+            let is_obsolete = job.is_superseded;
             let broken = match change {
                 Change::Claimed if is_obsolete => Some("ran after it was replaced".to_owned()),
                 Change::Dead if is_obsolete => Some("was replaced, but dead-lettered".to_owned()),

@@ -121,8 +121,6 @@ struct Calls<'a> {
     reports: BTreeMap<(&'a str, i64, Report), (&'a RecipeOp, bool)>,
     /// When the first clock fault began. Time limits and the rate limit follow the wall clock.
     clocks_fail: Option<Nanos>,
-    /// Whether the cluster deletes a superseded job. Earlier releases dead-letter it.
-    deletes_superseded: bool,
 }
 
 impl<'a> Calls<'a> {
@@ -147,7 +145,6 @@ impl<'a> Calls<'a> {
                     let call = (op.name.as_str(), token, report);
                     calls.reports.insert(call, (op, is_confirmed));
                 }
-                JobEvent::HasRelations => calls.deletes_superseded = true,
                 _ => {}
             }
         }

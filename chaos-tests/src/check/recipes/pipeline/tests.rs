@@ -61,11 +61,9 @@ impl Run {
         self.ops.push(planted::recipe_op("0/a", times, delivered));
     }
 
-    /// Returns a run of this release in which the job `0/a` has the key `k`, and is running.
+    /// Returns a run in which the job `0/a` has the key `k`, and is running.
     fn with_running_job() -> Self {
         let mut run = Self::with_job(r#"{"key":"k","attempts":1,"time_limit_ms":200}"#);
-        let event = RecipeEvent::Job(JobEvent::HasRelations);
-        run.ops.push(planted::recipe_op(QUEUE, [0; 3], event));
         run.deliver(1, false);
         run
     }
