@@ -47,17 +47,6 @@ pub fn is_tombstone(key: &[u8]) -> bool {
         && keys::session_lease(key).is_some_and(|lease| tombstones(lease).as_bytes() == directory)
 }
 
-/// Whether any branch of a transaction writes or deletes a tombstone.
-pub fn changes_tombstones(txn: &TxnRequest) -> bool {
-    let mut ops = txn.success.iter().chain(&txn.failure);
-    ops.any(|op| match &op.request {
-        Some(Request::RequestPut(put)) => is_tombstone(&put.key),
-        Some(Request::RequestDeleteRange(delete)) => is_tombstone(&delete.key),
-        Some(Request::RequestTxn(nested)) => changes_tombstones(nested),
-        Some(Request::RequestRange(_)) | None => false,
-    })
-}
-
 /// Parses the value of [`ended_key`]. A malformed value counts as 0.
 pub fn parse_watermark(value: &[u8]) -> u64 {
     let digits = str::from_utf8(value).unwrap_or_default();
@@ -86,7 +75,7 @@ pub(crate) fn if_usable(lease: i64, id: u64) -> [Compare; 2] {
 }
 
 /// Returns the operation that retires `id` and all lower IDs.
-pub fn retire_up_to(lease: i64, id: u64) -> RequestOp {
+fn retire_up_to(lease: i64, id: u64) -> RequestOp {
     let is_forward = if_above_watermark(lease, id);
     nested(when(vec![is_forward], vec![set_watermark(lease, id)]))
 }

@@ -1,82 +1,26 @@
 //! Cluster feature levels, which gate new kinds of log entries during a rolling upgrade.
 //!
-//! All members must apply an entry identically, even if they run different releases. Each member publishes the level of its release,
-//! and the cluster's level is the minimum. A new kind of entry, or a field that changes an entry's effect, belongs to a new level and
-//! is proposed only once the cluster has reached it. A member that meets an entry above its own level stops, because skipping the
-//! entry would make it diverge.
+//! All members must apply an entry identically, even if they run different releases. Each member
+//! publishes the level of its release, and the cluster's level is the minimum. Each entry is
+//! stamped with the cluster's level, which selects the rules by which it is applied. A member stops
+//! at an entry above its own level, because skipping the entry would make it diverge.
 //!
-//! Level 0 stands for releases that publish no level and skip unknown entries.
+//! A new kind of entry, or a field that changes an entry's effect, is proposed only once the
+//! cluster has reached [`LEVEL`]. Below [`FLOOR`], the cluster accepts no writes.
 
 use std::io;
 
 use baton_proto::log::Command;
-use baton_proto::log::command::Op;
-use baton_recipes_core::hold_ids;
-use baton_state_machine::{State, v2};
+use baton_state_machine::State;
 use bytes::Bytes;
 use prost::Message;
 
+use crate::config::BATON_VERSION;
+
 /// Feature level of this release.
-pub const LEVEL: u32 = 21;
-/// First feature level that supports authentication.
-pub const WITH_USERS: u32 = 2;
-/// First feature level that supports membership changes.
-pub const WITH_MEMBERS: u32 = 3;
-/// First feature level that identifies a diverged member, and records the auth revision at which a caller was authenticated.
-pub const WITH_DATA_CHECKS: u32 = 4;
-/// First feature level that supports etcd's v2 keyspace.
-pub const WITH_V2: u32 = 5;
-/// First feature level that supports v2 authentication. Older releases would list v2 users as keys and serve any client.
-pub const WITH_V2_USERS: u32 = 6;
-/// First feature level that supports write guards, request deduplication, sub-second leases and hold history.
-pub const WITH_GUARDS: u32 = 7;
-/// First feature level that deduplicates calls whose writes depend on their reads.
-pub const WITH_CALLS: u32 = 8;
-/// First feature level that revokes a call's lease when the call ends.
-pub const WITH_ENDED_LEASES: u32 = 9;
-/// First feature level that supports automatic divergence detection and revision bumps.
-pub const WITH_DIVERGENCE_CHECKS: u32 = 10;
-/// First feature level at which keys that the server attaches to a lease need no permission from the lease's owner.
-pub const WITH_SERVER_KEYS: u32 = 10;
-/// First feature level that supports quotas and the storage reserve.
-pub const WITH_QUOTAS: u32 = 11;
-/// First feature level at which the state machine chooses the jobs to claim.
-pub const WITH_QUEUE_STEPS: u32 = 12;
-/// First feature level that supports client-renewed sessions. Older releases would report deadlocks between their independent holds.
-pub const WITH_SESSIONS: u32 = baton_state_machine::NUMBERED_WRITERS_LEVEL;
-/// First feature level at which a session is bound to its user and auth token.
-pub const WITH_SESSION_BINDINGS: u32 = 14;
-/// First feature level at which a session's hold can be a candidate with a priority. Older releases would report it as the leader.
-pub const WITH_SESSION_PRIORITIES: u32 = 14;
-/// First feature level at which each user has its own request IDs, and a late retry fails instead of taking effect again.
-pub const WITH_SCOPED_REQUEST_IDS: u32 = baton_state_machine::SCOPED_REQUEST_IDS_LEVEL;
-/// First feature level at which job metadata counts toward a byte quota.
-pub const WITH_QUOTA_METADATA: u32 = baton_state_machine::QUOTA_METADATA_LEVEL;
-/// First feature level that supports the options of jobs and policies, follow-ups, enforced time limits and shard failures.
-pub const WITH_JOB_OPTIONS: u32 = 14;
-/// First feature level at which the state machine adds to a counter.
-pub const WITH_COUNTER_ADDITIONS: u32 = 15;
-/// First feature level that supports permanent non-voting members.
-pub const WITH_OBSERVERS: u32 = 15;
-/// First feature level at which the membership has an expected size, and learners that autopilot promotes.
-pub const WITH_AUTOPILOT: u32 = 16;
-/// First feature level at which queue steps name the version of their rules.
-pub const WITH_QUEUE_RULES: u32 = 17;
-/// First feature level at which several commands can share a log entry.
-pub const WITH_BATCHES: u32 = 17;
-/// First feature level at which a hold ID can have a tombstone. Older releases would accept the ID.
-pub const WITH_HOLD_TOMBSTONES: u32 = baton_state_machine::HOLD_TOMBSTONES_LEVEL;
-/// First feature level at which taken-over markers are deleted. Older releases could miss one.
-pub const WITH_MARKER_EXPIRY: u32 = 18;
-/// First feature level at which autopilot promotes only up to the expected size.
-pub const WITH_STANDBYS: u32 = 18;
-/// First feature level with commands that open a session, and that acquire and release its holds.
-pub const WITH_SESSION_COMMANDS: u32 = 19;
-/// First feature level with tenants, sets, supersession and an isolation budget.
-pub const WITH_JOB_RELATIONS: u32 = 20;
-/// First feature level at which an overfilled queue withholds its sources' claims, and a batch can
-/// be empty.
-pub const WITH_JOB_PIPELINES: u32 = baton_recipes_core::job_queue::step::RULES_LEVEL;
+pub const LEVEL: u32 = 22;
+/// Feature level of the previous release, which is the oldest that may run beside this one.
+pub const FLOOR: u32 = 21;
 
 /// Precedes the level in a member's published version.
 const MARK: &str = "+level.";
@@ -87,7 +31,16 @@ pub fn published(version: &str) -> String {
     format!("{version}{MARK}{level}")
 }
 
-/// Parses the level from a published version.
+/// Names the release that has `level`, for messages.
+pub fn release(level: u32) -> &'static str {
+    match level {
+        LEVEL.. => BATON_VERSION,
+        FLOOR => "0.1.5",
+        _ => "a release before 0.1.5",
+    }
+}
+
+/// Parses the level from a published version. The first release published none.
 fn of(version: &str) -> u32 {
     let level = version
         .rfind('+')
@@ -100,65 +53,11 @@ pub fn of_member(state: &State, id: u64) -> Option<u32> {
     state.member_version(id).map(of)
 }
 
-/// Returns the cluster's feature level, the minimum over all members. A member that has not started yet counts as level 0, unless
-/// the started members support membership changes: then it is assumed to match them. With authentication enabled the level is at
-/// least [`WITH_USERS`], because an older member would have stopped at the entry that enabled it.
+/// Returns the cluster's feature level: the minimum over the members that have started. A member
+/// that is down counts with the level that it published last. A new cluster starts at the floor.
 pub fn of_cluster(state: &State) -> u32 {
-    let mut versions = state.members().keys().map(|id| state.member_version(*id));
-    let lowest = versions.clone().flatten().map(of).min().unwrap_or(0);
-    let lowest = match lowest >= WITH_MEMBERS || versions.all(|it| it.is_some()) {
-        true => lowest,
-        false => 0,
-    };
-    if state.auth().is_enabled() {
-        lowest.max(WITH_USERS)
-    } else {
-        lowest
-    }
-}
-
-/// Returns the minimum level that can apply `op`.
-pub fn needed_by(op: &Op) -> u32 {
-    match op {
-        Op::Txn(txn) if hold_ids::changes_tombstones(txn) => WITH_HOLD_TOMBSTONES,
-        Op::Put(_)
-        | Op::DeleteRange(_)
-        | Op::Txn(_)
-        | Op::Compact(_)
-        | Op::LeaseGrant(_)
-        | Op::LeaseRevoke(_)
-        | Op::Alarm(_)
-        | Op::Publish(_)
-        | Op::Expire(_)
-        | Op::BeginStateHash(_) => 0,
-        Op::AuthEnable(_)
-        | Op::AuthDisable(_)
-        | Op::UserAdd(_)
-        | Op::UserDelete(_)
-        | Op::UserChangePassword(_)
-        | Op::UserGrantRole(_)
-        | Op::UserRevokeRole(_)
-        | Op::RoleAdd(_)
-        | Op::RoleDelete(_)
-        | Op::RoleGrantPermission(_)
-        | Op::RoleRevokePermission(_)
-        | Op::AssignToken(_) => WITH_USERS,
-        Op::DataDiffers(found) if found.bump_revision_by == 0 => WITH_DATA_CHECKS,
-        Op::DataDiffers(_) | Op::BumpRevision(_) | Op::Invalidate(_) => WITH_DIVERGENCE_CHECKS,
-        Op::V2Change(change) if v2::is_private(&change.key) => WITH_V2_USERS,
-        Op::V2Change(_) | Op::V2Expire(_) => WITH_V2,
-        Op::AddGuard(_) | Op::RemoveGuard(_) | Op::GrantLease(_) | Op::KeepHistory(_) => {
-            WITH_GUARDS
-        }
-        Op::EndLeases(_) => WITH_ENDED_LEASES,
-        Op::SetQuota(_) | Op::RemoveQuota(_) => WITH_QUOTAS,
-        Op::QueueStep(step) if step.rules > 0 => step.rules,
-        Op::QueueStep(step) if step.has_job_options => WITH_JOB_OPTIONS,
-        Op::QueueStep(_) => WITH_QUEUE_STEPS,
-        Op::BindSession(_) => WITH_SESSION_BINDINGS,
-        Op::AddToCounter(_) => WITH_COUNTER_ADDITIONS,
-        Op::OpenSession(_) | Op::AcquireHold(_) | Op::ReleaseHold(_) => WITH_SESSION_COMMANDS,
-    }
+    let levels = crate::new_cluster::versions(state).map(of);
+    levels.min().unwrap_or(FLOOR).min(LEVEL)
 }
 
 /// Returns the commands that share an entry, or else the entry's only command.
@@ -203,6 +102,7 @@ pub fn decode(index: u64, command: Bytes) -> io::Result<Command> {
 #[cfg(test)]
 mod tests {
     use baton_proto::etcdserverpb::PutRequest;
+    use baton_proto::log::command::Op;
     use baton_proto::log::{Membership, Node, Publish};
 
     use super::*;
@@ -210,7 +110,7 @@ mod tests {
     #[test]
     fn a_cluster_has_the_level_of_its_oldest_member() {
         let mut state = State::new();
-        assert_eq!(of_cluster(&state), 0);
+        assert_eq!(of_cluster(&state), FLOOR);
         let nodes = (1..=2).map(|id| (id, Node::default())).collect();
         state.set_membership(&Membership {
             nodes,
@@ -233,11 +133,6 @@ mod tests {
             );
             of_cluster(&state)
         };
-        assert_eq!(
-            publish(1, "3.6.14+level.2"),
-            0,
-            "member 2 has not published a version"
-        );
         assert_eq!(
             publish(1, &published("3.6.14")),
             LEVEL,

@@ -4,10 +4,8 @@ use baton_proto::log::{AddToCounter, Caller};
 use baton_proto::v1 as pb;
 use baton_recipes_core::counter;
 use baton_recipes_core::priority::Priority;
-use batond_base::feature_level::WITH_COUNTER_ADDITIONS;
 use batond_replication::core::admission::pair_cost;
 
-use super::common::dedup::with_note;
 use super::{Coordinator, check_segment, read};
 use crate::rpc::error::RpcError;
 
@@ -31,33 +29,13 @@ pub async fn count(
             before: value,
         });
     }
-    if coordinator.has_level(WITH_COUNTER_ADDITIONS) {
-        let cost = pair_cost(key.len() + VALUE_BYTES_MAX);
-        let add = AddToCounter {
-            key,
-            delta: request.add,
-        };
-        let written = coordinator
-            .rpc
-            .write_planned(caller, add, Priority::Bulk, cost);
-        return Ok(written.await?.response);
-    }
-    // Concurrent additions on this member would only make each other's compare-and-swap fail.
-    let _turn = coordinator.wait_queues.turn(&key).await;
-    loop {
-        let stored = read(coordinator, caller, &key).await?;
-        let (value, txn) = counter::add(&key, stored.as_ref(), request.add)?;
-        let response = pb::CountResponse {
-            value,
-            before: value - request.add,
-        };
-        if coordinator
-            .rpc
-            .write(&with_note(caller, &response), txn)
-            .await?
-            .succeeded
-        {
-            return Ok(response);
-        }
-    }
+    let cost = pair_cost(key.len() + VALUE_BYTES_MAX);
+    let add = AddToCounter {
+        key,
+        delta: request.add,
+    };
+    let written = coordinator
+        .rpc
+        .write_planned(caller, add, Priority::Bulk, cost);
+    Ok(written.await?.response)
 }

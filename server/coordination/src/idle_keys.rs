@@ -12,7 +12,6 @@ use baton_recipes_core::rate_limiter;
 use baton_recipes_core::txn::{self, delete, if_modified, nested, response, when};
 use baton_recipes_core::wait_queue::keys::{RELEASE_REQUESTS, TAKEN_OVER, waiter_directory};
 use batond_base::background::join_loops;
-use batond_base::feature_level::WITH_MARKER_EXPIRY;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use batond_replication::core::{Core, scan};
 use bytes::Bytes;
@@ -66,7 +65,6 @@ fn is_obsolete_takeover(coordinator: &Coordinator, marker: &KeyValue) -> bool {
     let key = &marker.key[TAKEN_OVER.len()..];
     let created = coordinator.core().state().read().create_revision(key);
     created.is_none_or(|created| created > marker.mod_revision)
-        && coordinator.has_level(WITH_MARKER_EXPIRY)
 }
 
 /// A release request reaches only the holds that its session had when the request was written.

@@ -29,7 +29,6 @@ use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_recipes_core::name::{self, Interface, Recipe};
 use batond_base::background::join_loops;
-use batond_base::feature_level;
 use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -85,11 +84,6 @@ impl Coordinator {
     /// Returns this member's handle on the cluster.
     pub fn core(&self) -> &Core {
         &self.rpc.core
-    }
-
-    /// Whether all members have this feature level, as far as this member knows.
-    pub(crate) fn has_level(&self, level: u32) -> bool {
-        feature_level::of_cluster(&self.core().state().read()) >= level
     }
 }
 

@@ -19,7 +19,6 @@ use baton_snapshot::{
 };
 use baton_state_machine::{InitialState, RowChange, Table};
 use batond_base::config::Bootstrap;
-use batond_base::feature_level;
 use bytes::Bytes;
 use prost::Message;
 use tokio::sync::oneshot;
@@ -159,10 +158,10 @@ pub async fn begin_log(log: &Log, safeguards: Safeguards) -> io::Result<()> {
     Ok(())
 }
 
-/// Encodes an operation that no client proposed. `time` is in milliseconds since 1970.
+/// Encodes an operation that no client proposed. `time` is in milliseconds since 1970. It has no
+/// feature level, so that members which restore with different releases apply it alike.
 pub fn command(op: Op, time: u64) -> Payload {
     let command = log::Command {
-        level: feature_level::needed_by(&op),
         time,
         op: Some(op),
         ..log::Command::default()

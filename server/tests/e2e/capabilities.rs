@@ -1,5 +1,6 @@
 //! The GetCapabilities RPC.
 
+use batond_base::feature_level::LEVEL;
 use serde_json::{Value, json};
 
 use crate::baton;
@@ -20,6 +21,7 @@ async fn a_member_reports_its_features_and_limits_even_without_quorum() {
     let page = post(&fixture.cluster.members[0], "/v1/capabilities", "", "").await;
     let found: Value = serde_json::from_str(&page.body).expect("JSON");
     assert_eq!(found["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(found["feature_level"], LEVEL);
     assert_eq!(found["min_ttl_ms"], 450);
     assert_eq!(found["max_request_bytes"], "2000000");
     let has = |list: &str, item| found[list].as_array().expect(list).contains(&json!(item));

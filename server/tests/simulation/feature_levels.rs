@@ -1,12 +1,19 @@
-//! Features that need a cluster feature level, during a rolling upgrade.
+//! The cluster's feature level during an upgrade, and the gate below the floor.
 
-use baton_proto::v1::acquire_request::What;
+use std::time::Duration;
+
+use baton_proto::etcdserverpb::auth_client::AuthClient;
+use baton_proto::etcdserverpb::cluster_client::ClusterClient;
+use baton_proto::etcdserverpb::kv_client::KvClient;
+use baton_proto::etcdserverpb::{self as pb, LeaseGrantRequest};
+use baton_proto::v1::GetCapabilitiesRequest;
 use baton_proto::v1::baton_client::BatonClient;
-use baton_proto::v1::{AcquireRequest, OpenSessionRequest, ReleaseHoldRequest};
-use batond_base::feature_level::{LEVEL, WITH_HOLD_TOMBSTONES, WITH_SESSIONS};
+use batond_base::feature_level::{FLOOR, LEVEL};
+use batond_replication::core::proposal::INTERNAL_CALLER;
+use tokio::time::sleep;
 use tonic::Code;
 
-use crate::sim_cluster::{Cluster, MEMBERS, serve, with_cluster};
+use crate::sim_cluster::{Cluster, MEMBERS, all_keys, put_request, services, with_cluster};
 
 async fn publish_level(cluster: &Cluster, id: u64, level: u32) {
     let mut options = cluster.options(id, 1);
@@ -14,40 +21,122 @@ async fn publish_level(cluster: &Cluster, id: u64, level: u32) {
     cluster.publish(&options).await;
 }
 
+/// Puts the cluster below the floor, and returns the member that is too old.
+async fn skip_a_release(cluster: &Cluster) -> u64 {
+    cluster.publish_all().await;
+    let old = cluster.leader() % MEMBERS + 1;
+    publish_level(cluster, old, FLOOR - 1).await;
+    old
+}
+
 #[test]
-fn sessions_are_unsupported_until_the_last_member_is_upgraded() {
+fn a_write_below_the_floor_fails_with_the_remedy_and_changes_nothing() {
     with_cluster(1, async |cluster| {
-        for id in 1..=MEMBERS {
-            publish_level(&cluster, id, WITH_SESSIONS - 1).await;
-        }
-        for id in 1..=MEMBERS {
-            publish_level(&cluster, id, LEVEL).await;
-            let mut client = BatonClient::new(serve(&cluster, id));
-            let opened = client.open_session(OpenSessionRequest::default()).await;
-            let expected = (id < MEMBERS).then_some(Code::Unimplemented);
-            assert_eq!(opened.err().map(|status| status.code()), expected);
-        }
+        let old = skip_a_release(&cluster).await;
+        let mut kv = KvClient::new(services(&cluster, old));
+        let refusal = kv.put(put_request("k")).await.unwrap_err();
+        assert_eq!(refusal.code(), Code::FailedPrecondition);
+        assert!(refusal.message().contains("batonctl member remove"));
+        publish_level(&cluster, old, FLOOR).await;
+        assert!(all_keys(&cluster.core(old).unwrap()).is_empty());
     });
 }
 
 #[test]
-fn a_release_retires_all_lower_ids_while_a_member_would_ignore_its_tombstone() {
+fn a_write_waits_for_a_member_that_is_about_to_publish() {
     with_cluster(1, async |cluster| {
-        publish_level(&cluster, 1, WITH_HOLD_TOMBSTONES - 1).await;
-        let mut client = BatonClient::new(serve(&cluster, 1));
-        let opened = client.open_session(OpenSessionRequest::default()).await;
-        let session = opened.unwrap().into_inner().session;
-        let release = ReleaseHoldRequest { session, id: 2 };
-        client.release_hold(release).await.unwrap();
-        let acquire = AcquireRequest {
-            session,
-            id: 1,
-            what: Some(What::Lock("a".into())),
-            ..AcquireRequest::default()
+        let old = skip_a_release(&cluster).await;
+        let mut kv = KvClient::new(services(&cluster, old));
+        let upgrade = async {
+            sleep(Duration::from_millis(100)).await;
+            publish_level(&cluster, old, LEVEL).await;
         };
+        let (written, ()) = tokio::join!(kv.put(put_request("k")), upgrade);
+        written.unwrap();
+    });
+}
+
+#[test]
+fn no_member_is_added_below_the_floor() {
+    with_cluster(1, async |cluster| {
+        let old = skip_a_release(&cluster).await;
+        let add = pb::MemberAddRequest {
+            peer_ur_ls: vec!["http://new:2380".into()],
+            is_learner: true,
+        };
+        let mut members = ClusterClient::new(services(&cluster, old));
+        let refusal = members.member_add(add).await.unwrap_err();
+        assert!(refusal.message().contains("feature level"), "{refusal}");
+    });
+}
+
+#[test]
+fn an_operator_can_log_in_below_the_floor() {
+    with_cluster(1, async |cluster| {
+        let mut auth = AuthClient::new(services(&cluster, cluster.leader()));
+        let root = || "root".to_owned();
+        let user = pb::AuthUserAddRequest {
+            name: root(),
+            password: root(),
+            ..Default::default()
+        };
+        auth.user_add(user).await.unwrap();
+        let grant = pb::AuthUserGrantRoleRequest {
+            user: root(),
+            role: root(),
+        };
+        auth.user_grant_role(grant).await.unwrap();
+        auth.auth_enable(pb::AuthEnableRequest {}).await.unwrap();
+        let old = skip_a_release(&cluster).await;
+        let login = pb::AuthenticateRequest {
+            name: root(),
+            password: root(),
+        };
+        let mut auth = AuthClient::new(services(&cluster, old));
+        auth.authenticate(login).await.unwrap();
+    });
+}
+
+#[test]
+fn a_lease_expires_below_the_floor() {
+    with_cluster(1, async |cluster| {
+        let core = cluster.core(cluster.leader()).unwrap();
+        let grant = LeaseGrantRequest { id: 7, ttl: 10 };
+        core.propose(INTERNAL_CALLER, grant).await.unwrap();
+        skip_a_release(&cluster).await;
+        assert!(core.lease_view().ttl(7).is_some());
+        sleep(Duration::from_secs(20)).await;
+        assert!(core.lease_view().ttl(7).is_none());
+    });
+}
+
+#[test]
+fn the_capabilities_name_the_release_of_the_oldest_member() {
+    with_cluster(1, async |cluster| {
+        cluster.publish_all().await;
+        publish_level(&cluster, 2, FLOOR).await;
+        let mut client = BatonClient::new(services(&cluster, 2));
+        let found = client.get_capabilities(GetCapabilitiesRequest {}).await;
+        let found = found.unwrap().into_inner();
         assert_eq!(
-            client.acquire(acquire).await.unwrap_err().code(),
-            Code::Aborted
+            (found.feature_level, &*found.cluster_version),
+            (21, "0.1.5")
         );
+    });
+}
+
+#[test]
+fn a_member_that_missed_the_upgrade_does_not_report_the_older_level() {
+    with_cluster(1, async |cluster| {
+        cluster.publish_all().await;
+        let (leader, follower) = (cluster.leader(), cluster.leader() % MEMBERS + 1);
+        publish_level(&cluster, leader, FLOOR).await;
+        let lagging = cluster.core(follower).unwrap();
+        lagging.read_barrier().await.unwrap();
+        cluster.isolate(follower);
+        publish_level(&cluster, leader, LEVEL).await;
+        let mut client = BatonClient::new(services(&cluster, follower));
+        let found = client.get_capabilities(GetCapabilitiesRequest {}).await;
+        assert_eq!(found.unwrap_err().code(), Code::Unavailable);
     });
 }

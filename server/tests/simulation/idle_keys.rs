@@ -7,7 +7,6 @@ use baton_proto::v1::TakeJobsRequest;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_recipes_core::rate_limiter::{self, IDLE};
 use baton_recipes_core::wait_queue::keys::{TAKEN_OVER, release_request, taken_over};
-use batond_base::feature_level::WITH_MARKER_EXPIRY;
 use batond_replication::core::Core;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
@@ -88,19 +87,6 @@ fn markers_last_as_long_as_the_hold_that_they_refer_to() {
         put(&core, &key, "the next hold".into(), LEASE).await;
         sleep(ROUND).await;
         assert!(!markers.iter().any(|marker| exists(&core, marker)));
-    });
-}
-
-#[test]
-fn a_marker_stays_while_an_older_member_could_miss_it() {
-    with_simulated_clock(1, async |cluster| {
-        let (core, marker) = (start(&cluster).await, taken_over(b"calls/7/a"));
-        let mut options = cluster.options(1, 1);
-        options.version = format!("3.7.1+level.{}", WITH_MARKER_EXPIRY - 1);
-        cluster.publish(&options).await;
-        put(&core, &marker, String::new(), LEASE).await;
-        sleep(ROUND).await;
-        assert!(exists(&core, &marker));
     });
 }
 

@@ -44,7 +44,7 @@ impl Queue {
         match self.apply(Op::QueueStep(QueueStep {
             queue: "q".into(),
             has_job_options: true,
-            rules: batond_base::feature_level::WITH_JOB_RELATIONS,
+            rules: 20,
             ..step
         })) {
             Response::QueueStep(outcome) => *outcome,

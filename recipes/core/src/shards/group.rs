@@ -49,7 +49,6 @@ pub struct Group {
     needs_assignment: bool,
     /// When a failure, or the end of an avoidance, needs the next assignment.
     reassign_at: Option<Duration>,
-    records_failures: bool,
     due: Option<Duration>,
 }
 
@@ -123,14 +122,8 @@ impl Group {
             unowned: 0,
             needs_assignment: false,
             reassign_at: None,
-            records_failures: false,
             due: None,
         }
-    }
-
-    /// Sets whether a revocation stores a failure. Every member of the cluster must know that key.
-    pub fn set_records_failures(&mut self, records_failures: bool) {
-        self.records_failures = records_failures;
     }
 
     /// Applies the write of `pair`, or with `is_deleted` its deletion. A malformed value counts as a deletion, except that a
@@ -443,7 +436,7 @@ impl Group {
                 .workers
                 .get(worker)
                 .is_some_and(|it| it.lease == ownership.lease);
-            let failure = (self.records_failures && is_member && next == Some(State::Revoked))
+            let failure = (is_member && next == Some(State::Revoked))
                 .then(|| writes::failure(&self.keys, name, worker, REVOKED));
             let next = next.map(|state| ShardOwner {
                 state: state.into(),

@@ -9,11 +9,9 @@ use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
 use batond_base::clock::millis;
 use batond_base::cluster_clock::SKEW_MAX_MS;
-use batond_base::feature_level;
 use batond_base::incarnation::Incarnation;
 use batond_base::telemetry::metrics::Text;
 use batond_replication::core::Core;
-use batond_replication::peer::CallError;
 use futures_util::future::join_all;
 use tokio::time::timeout;
 
@@ -22,9 +20,6 @@ use super::resource;
 
 /// How long a call waits for a quorum and for each member. With the default timeouts, this outlasts an election.
 pub(super) const PROBE_TIMEOUT: Duration = Duration::from_millis(2500);
-
-/// First feature level at which every member reports its health.
-const WITH_HEALTH_REPORTS: u32 = 14;
 
 /// The cluster as the responding member sees it.
 pub(super) struct Cluster<'a> {
@@ -80,10 +75,7 @@ impl<'a> Cluster<'a> {
         member.reachable = true;
         member.leader = id == leader.unwrap_or(core.membership().raft_status().leader);
         member.healthy = report.problem.is_empty() && !is_corrupt && self.has_leader(id, report);
-        // The report of an earlier release is empty.
-        member.lag = newest
-            .filter(|_| report.clock_ms != 0)
-            .map(|newest| newest - report.applied);
+        member.lag = newest.map(|newest| newest - report.applied);
         member.last_contact_ms = self.contact_ms(id).or(Some(0));
         member.resources = report.details.as_ref().and_then(|it| it.resources);
     }
@@ -99,7 +91,7 @@ impl<'a> Cluster<'a> {
         Some(contacts.find(|it| it.member == id)?.elapsed_ms)
     }
 
-    /// Whether a member and the leader hear from each other, as far as their releases report it.
+    /// Whether a member and the leader hear from each other.
     fn has_leader(&self, id: u64, report: &HealthReport) -> bool {
         let silence_max = millis(self.core.health().stall_threshold());
         report.details.as_ref().is_none_or(|it| it.leader != 0)
@@ -256,14 +248,8 @@ fn listed_members(core: &Core) -> Vec<pb::ClusterMember> {
 
 /// Returns a member's health, or `None` if the member is unreachable.
 async fn health_of(core: &Core, member: u64) -> Option<HealthReport> {
-    let is_mixed = feature_level::of_cluster(&core.state().read()) < WITH_HEALTH_REPORTS;
     let reply = timeout(PROBE_TIMEOUT, core.health().detailed_report_of(member)).await;
-    match reply.ok()? {
-        Ok(report) => Some(report),
-        // An earlier release reports nothing, but a refusal is a response too.
-        Err(CallError::Refused(_)) if is_mixed => Some(HealthReport::default()),
-        Err(_) => None,
-    }
+    reply.ok()?.ok()
 }
 
 /// Returns the problems in the periodic part of a member's report.

@@ -90,7 +90,6 @@ impl Queue {
                 Some(step) => step.push.push(job.into()),
                 None => steps.push(QueueStep {
                     push: vec![job.into()],
-                    has_job_options: true,
                     ..queue.empty_step(coordinator)
                 }),
             }

@@ -15,7 +15,6 @@ use tokio::time::{Instant, sleep_until};
 
 use super::queue::{Queue, now, random, read_state};
 use super::selectors::Selector;
-use super::step::has_job_options;
 use crate::Coordinator;
 use crate::rpc::error::RpcError;
 
@@ -50,7 +49,7 @@ pub async fn select(
         };
     }
     let mut response = pb::SelectQueueResponse {
-        has_job_options: has_job_options(coordinator),
+        has_job_options: true,
         ..pb::SelectQueueResponse::default()
     };
     if let Some(queue) = chosen.map(|index| &queues[index]) {

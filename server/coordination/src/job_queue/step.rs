@@ -2,13 +2,10 @@
 
 use baton_proto::log::queue_finish::Action;
 use baton_proto::log::{Caller, QueueFinish, QueueStep};
-use baton_recipes_core::job_queue::step::{
-    needs_job_options, needs_pipelines, needs_relations, stored_bytes,
-};
+use baton_recipes_core::job_queue::step::{RULES_LEVEL, stored_bytes};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::QueueStepOutcome;
 use batond_base::core_thread;
-use batond_base::feature_level::{self, WITH_JOB_PIPELINES, WITH_JOB_RELATIONS, WITH_QUEUE_RULES};
 use batond_replication::core::admission::pair_cost;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use prost::Message;
@@ -28,19 +25,6 @@ const ENTRY_OVERHEAD_BYTES: usize = 96;
 const ITEM_OVERHEAD_BYTES: usize = 5;
 /// Time limit of a claim whose acknowledgement was refused by a full queue. It covers a failover.
 const BLOCKED_MS: u64 = 20_000;
-
-/// Whether all members apply the options of jobs and policies.
-pub(crate) fn has_job_options(coordinator: &Coordinator) -> bool {
-    coordinator.has_level(feature_level::WITH_JOB_OPTIONS)
-}
-
-/// Makes a step follow the newest rules that all members know.
-pub(crate) fn select_rules(coordinator: &Coordinator, step: &mut QueueStep) {
-    let level = feature_level::of_cluster(&coordinator.core().state().read());
-    step.has_job_options = level >= feature_level::WITH_JOB_OPTIONS;
-    let mut versions = [WITH_JOB_PIPELINES, WITH_JOB_RELATIONS, WITH_QUEUE_RULES].into_iter();
-    step.rules = versions.find(|it| *it <= level).unwrap_or(0);
-}
 
 /// The room that is left in a step.
 #[derive(Clone, Copy)]
@@ -69,6 +53,8 @@ impl Queue {
             queue: self.keys.name().to_owned(),
             now: now(coordinator),
             seed: random(coordinator),
+            has_job_options: true,
+            rules: RULES_LEVEL,
             ..QueueStep::default()
         }
     }
@@ -88,22 +74,9 @@ impl Queue {
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
-        mut step: QueueStep,
+        step: QueueStep,
         note: &impl Message,
     ) -> Result<QueueStepOutcome, RpcError> {
-        select_rules(coordinator, &mut step);
-        let lacks_rules = |step: &QueueStep| {
-            step.rules < WITH_JOB_RELATIONS && needs_relations(step)
-                || step.rules < WITH_JOB_PIPELINES && needs_pipelines(step)
-        };
-        if !step.has_job_options || lacks_rules(&step) {
-            // A member that has not applied the latest versions would refuse the step, or drop the options of its jobs.
-            Box::pin(coordinator.core().read_barrier()).await?;
-            select_rules(coordinator, &mut step);
-        }
-        if !step.has_job_options && needs_job_options(&step) || lacks_rules(&step) {
-            return Err(RpcError::MembersTooOld);
-        }
         let (priority, cost) = (Priority::of_step(&step), stored_bytes(&step, pair_cost(0)));
         let caller = with_note(caller, note);
         let producers = step.finish.iter().filter(|it| !it.follow_ups.is_empty());
@@ -145,7 +118,6 @@ impl Queue {
             }
         }
         if !step.finish.is_empty() {
-            select_rules(coordinator, &mut step);
             let _ = coordinator.core().propose(INTERNAL_CALLER, step).await;
         }
     }

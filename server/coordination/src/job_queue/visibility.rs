@@ -18,7 +18,6 @@ use batond_base::clock::uptime;
 use parking_lot::Mutex;
 
 use super::queue::{Queue, read_state};
-use super::step::has_job_options;
 use crate::Coordinator;
 use crate::common::lease::{Session, millis};
 use crate::rpc::error::RpcError;
@@ -247,7 +246,7 @@ pub async fn extend_job(
         queue.finish_one(coordinator, caller, extension)
     };
     // Such a worker would take a claim that leaves its lease for lost.
-    if (is_session || run.client_renews) && has_job_options(coordinator) {
+    if is_session || run.client_renews {
         if request.time_limit_ms > 0 {
             coordinator
                 .rpc

@@ -134,8 +134,6 @@ pub enum RpcError {
     FollowUpQueueFull(Arc<str>),
     /// A later part of a PushJobs call failed, with this code and description.
     PartlyPushed(Code, Arc<str>),
-    SessionsUnsupported,
-    SessionPrioritiesUnsupported,
     ShardGroupNotFound(Arc<str>),
     ShardNotFound(Arc<str>),
     ShardGroupInUse,
@@ -385,7 +383,6 @@ impl RpcError {
             Self::ElectionExpired => (Unknown, "election: session is expired"),
             Self::ElectionNotLeader => (Unknown, "election: not leader"),
             Self::ElectionNoLeader => (Unknown, "election: no leader"),
-            // Programs written for 0.1.0 have only the text to tell these two and `Deadlock` apart.
             Self::AlreadyHeld => (Aborted, "baton: somebody else holds it"),
             Self::NoAvailableJob => (Aborted, "baton: no job is free"),
             Self::SupersededByRetry => (
@@ -504,14 +501,6 @@ impl RpcError {
                 "baton: the shard group still has workers or owners; stop its workers first",
             ),
             Self::TooManyWorkers => (FailedPrecondition, "baton: too many workers"),
-            Self::SessionsUnsupported => (
-                Unimplemented,
-                "baton: client-renewed sessions are unavailable until all members are upgraded",
-            ),
-            Self::SessionPrioritiesUnsupported => (
-                Unimplemented,
-                "baton: election priorities in sessions are unavailable until all members are upgraded",
-            ),
             Self::AlreadyCandidate => (
                 FailedPrecondition,
                 "baton: the session is already a candidate in this election with this priority; release that hold first",
@@ -604,8 +593,9 @@ impl RpcError {
             ),
             Self::MembersTooOld => (
                 FailedPrecondition,
-                "baton: the cluster's feature level is too low for this request: a member has not started yet or runs an older \
-                 release. Start and upgrade all members first",
+                "baton: the cluster's feature level is too low for writes, because a member last \
+                 ran a release before 0.1.5. Start every member on 0.1.5 or later, or remove those \
+                 that are gone with `batonctl member remove`",
             ),
             Self::ClusterVersionUnknown => (
                 FailedPrecondition,
@@ -808,8 +798,6 @@ impl RpcError {
             Self::RangeStreamSorted
             | Self::RangeStreamFiltered
             | Self::UnknownMethod
-            | Self::SessionsUnsupported
-            | Self::SessionPrioritiesUnsupported
             | Self::MembersTooOld
             | Self::DowngradeNotEnabled => Reason::Unsupported,
             Self::SupersededByRetry => Reason::Superseded,

@@ -10,9 +10,8 @@ use baton_proto::log::{Caller, GrantLease};
 use baton_proto::peer::{LeaseRemainingRequest, LeaseRenewRequest, call, reply};
 use baton_state_machine::Access;
 use batond_base::core_thread;
-use batond_replication::core::ProposeError;
 use batond_replication::core::admission::lease_cost;
-use futures_util::future::{join_all, select};
+use futures_util::future::select;
 use tonic::Status;
 
 use super::error::RpcError;
@@ -127,15 +126,9 @@ impl Context {
         if !ttl_ms.is_multiple_of(1000) || seconds < self.limits.min_lease_ttl {
             let id = self.lease_ids.draw();
             let ticket = self.admit_acquisition(caller, lease_cost()).await?;
-            match self
-                .core
-                .propose(ticket.by(caller), GrantLease { id, ttl_ms })
-                .await
-            {
-                // Fall back to whole seconds, which every release supports.
-                Err(ProposeError::MembersTooOld) => {}
-                granted => return Ok(granted.map(|_| (id, ttl))?),
-            }
+            let grant = GrantLease { id, ttl_ms };
+            self.core.propose(ticket.by(caller), grant).await?;
+            return Ok((id, ttl));
         }
         let grant = pb::LeaseGrantRequest {
             id: 0,
@@ -205,27 +198,19 @@ impl Context {
 
     async fn renew_at_leader(&self, ids: &[i64]) -> Option<Vec<i64>> {
         let term = self.core.membership().term().await;
-        let forward = |id: i64, more_ids: Vec<i64>| async move {
-            let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term, more_ids });
-            match self.core.leases().forward_to_leader(question).await {
-                Ok(reply::Answer::LeaseRenew(reply)) => Some(reply),
-                _ => None,
-            }
+        let (&id, rest) = ids.split_first()?;
+        let more_ids = rest.to_vec();
+        let question = call::Question::LeaseRenew(LeaseRenewRequest { id, term, more_ids });
+        let answer = self.core.leases().forward_to_leader(question).await;
+        let Ok(reply::Answer::LeaseRenew(reply)) = answer else {
+            return None;
         };
-        let (first, rest) = ids.split_first()?;
-        let reply = forward(*first, rest.to_vec()).await?;
         if reply.is_congested {
             self.lessor.congestion().adopt();
         }
         let mut ttls = reply.more_ttls;
-        if ttls.len() != rest.len() {
-            // A leader of an earlier release renews only the first lease of a request.
-            let responses = join_all(rest.iter().map(|id| forward(*id, Vec::new()))).await;
-            let each = responses.into_iter().map(|reply| Some(reply?.ttl));
-            ttls = each.collect::<Option<_>>()?;
-        }
         ttls.insert(0, reply.ttl);
-        Some(ttls)
+        (ttls.len() == ids.len()).then_some(ttls)
     }
 
     /// Returns the remaining TTL in seconds by the leader's clock, or `None` if the lease does not exist.

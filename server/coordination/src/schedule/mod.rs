@@ -10,7 +10,6 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::cron::schedule::{Keys, PER_QUEUE_MAX, Stored, specs};
 use baton_recipes_core::{cron, txn};
 use baton_state_machine::{Access, KeyRange, Remembered, Response};
-use batond_base::feature_level::{self, WITH_QUEUE_STEPS};
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use batond_replication::core::{Core, scan};
 use bytes::Bytes;
@@ -62,10 +61,6 @@ pub async fn set(
 
 fn check_new(core: &Core, keys: &Keys) -> Result<(), RpcError> {
     let state = core.state().read();
-    // An older leader would not run the schedule.
-    if feature_level::of_cluster(&state) < WITH_QUEUE_STEPS {
-        return Err(RpcError::MembersTooOld);
-    }
     if state.count_keys(&under(specs(&keys.queue))) >= PER_QUEUE_MAX {
         let queue = keys.queue.name();
         return Err(invalid(format!(

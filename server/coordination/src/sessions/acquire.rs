@@ -14,7 +14,6 @@ use baton_recipes_core::session_holds::{Attempt, Entered, StoredHold, registrati
 use baton_recipes_core::txn::{if_modified, put};
 use baton_recipes_core::wait_queue::semaphore::Request;
 use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule, if_free};
-use batond_base::feature_level::{WITH_SESSION_COMMANDS, WITH_SESSION_PRIORITIES};
 use batond_replication::core::admission::{pair_cost, txn_cost};
 use batond_replication::core::scan;
 use bytes::Bytes;
@@ -22,7 +21,7 @@ use prost::Message;
 
 use super::status::Tracked;
 use super::target::{Options, Target};
-use super::{check_id, retire, supports};
+use super::{check_id, retire};
 use crate::common::lease::check_session;
 use crate::discovery::presence::Presence;
 use crate::locks::metrics::Waiting;
@@ -228,7 +227,7 @@ impl<'a> Acquisition<'a> {
             limit: positions[0].request().map_or(0, |request| request.limit),
         };
         let bytes = command.encoded_len();
-        if bytes > ACQUIRE_BYTES_MAX || !self.coordinator.has_level(WITH_SESSION_COMMANDS) {
+        if bytes > ACQUIRE_BYTES_MAX {
             return Box::pin(self.commit(self.join(&positions, self.no_wait))).await;
         }
         let key_cost = |position: &Position| pair_cost(position.key.len() + self.value.len());
@@ -264,9 +263,6 @@ impl<'a> Acquisition<'a> {
     /// Plans a campaign with a priority. The first attempt wins a free election as an ordinary leader, and the others join the
     /// candidates.
     async fn candidate(&self, conflicts: u32) -> Result<Attempt, RpcError> {
-        if !supports(self.coordinator, WITH_SESSION_PRIORITIES).await? {
-            return Err(RpcError::SessionPrioritiesUnsupported);
-        }
         let positions = self.target.positions(self.lease, 0);
         let candidate = &positions[0];
         if conflicts == 0

@@ -8,7 +8,6 @@ use baton_proto::log::{BindSession, Caller};
 use baton_state_machine::{ApplyError, ROOT};
 use batond_base::auth::{PresentedToken, Tokens};
 use batond_base::core_thread::pausable;
-use batond_base::feature_level::WITH_SESSION_BINDINGS;
 use batond_replication::core::ProposeError;
 use batond_replication::core::admission::lease_cost;
 use bytes::Bytes;
@@ -61,13 +60,13 @@ pub fn authorize<T>(
     Ok(())
 }
 
-/// Commits a binding, if authentication is enabled and all members support bindings.
-pub(super) async fn bind(
+/// Commits a binding, if authentication is enabled.
+async fn bind(
     coordinator: &Coordinator,
     caller: &Caller,
     request: BindSession,
 ) -> Result<(), RpcError> {
-    if caller.user.is_empty() || !coordinator.has_level(WITH_SESSION_BINDINGS) {
+    if caller.user.is_empty() {
         return Ok(());
     }
     let ticket = coordinator

@@ -16,21 +16,19 @@ mod watch;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::RequestOp;
-use baton_proto::log::{BindSession, Caller, OpenSession};
+use baton_proto::log::{Caller, OpenSession};
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
-use baton_recipes_core::hold_ids;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, LABEL_BYTES_MAX, ended_key};
 use baton_state_machine::Access;
 use batond_base::client_capacity::{self, Demand};
-use batond_base::feature_level::{WITH_HOLD_TOMBSTONES, WITH_SESSION_COMMANDS, WITH_SESSIONS};
 use batond_replication::core::admission::{lease_cost, txn_cost};
 use batond_replication::core::scan;
 use bytes::Bytes;
 
 use super::Coordinator;
-use super::common::lease::{Session, check_session, millis, safe_after_renewal, ttl_or_default};
+use super::common::lease::{check_session, millis, safe_after_renewal, ttl_or_default};
 use crate::rpc::error::RpcError;
 
 pub use acquire::acquire;
@@ -52,68 +50,27 @@ pub async fn open(
         return Err(RpcError::InvalidSessionRequest(why.into()));
     }
     client_capacity::admit(Demand::Session).map_err(|_| RpcError::MemberFull)?;
-    if !supports(coordinator, WITH_SESSIONS).await? {
-        return Err(RpcError::SessionsUnsupported);
-    }
+    let rpc = &coordinator.rpc;
+    let (lease, ttl_ms) = (rpc.lease_ids.draw(), ttl_or_default(request.ttl_ms));
+    rpc.check_hold_ttl("ttl_ms", ttl_ms)?;
     let open = OpenSession {
-        lease: coordinator.rpc.lease_ids.draw(),
-        ttl_ms: ttl_or_default(request.ttl_ms),
+        lease,
+        ttl_ms,
         label: request.label.into(),
         token_hash,
     };
-    let opened = match coordinator.has_level(WITH_SESSION_COMMANDS) {
-        true => open_at_once(coordinator, caller, open).await,
-        false => Box::pin(open_in_steps(coordinator, caller, open)).await,
-    };
-    let (session, ttl) = opened.map_err(|error| match error {
+    let cost = lease_cost() + txn_cost(&session_holds::open(lease, open.label.clone()));
+    let opened = rpc.write_planned(caller, open, Priority::Acquire, cost);
+    opened.await.map_err(|error| match error {
         RpcError::PermissionDenied => RpcError::SessionDenied(caller.user.as_str().into()),
         error => error,
     })?;
     Ok(pb::OpenSessionResponse {
-        session,
-        ttl_ms: millis(ttl),
-        safe_ms: millis(safe_after_renewal(ttl)),
+        session: lease,
+        ttl_ms,
+        safe_ms: millis(safe_after_renewal(Duration::from_millis(ttl_ms.into()))),
         cluster_incarnation: coordinator.core().session_incarnation(),
     })
-}
-
-/// Opens a session with one entry. Returns its lease and TTL.
-async fn open_at_once(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    open: OpenSession,
-) -> Result<(i64, Duration), RpcError> {
-    let (rpc, lease, ttl_ms) = (&coordinator.rpc, open.lease, open.ttl_ms);
-    rpc.check_hold_ttl("ttl_ms", ttl_ms)?;
-    let cost = lease_cost() + txn_cost(&session_holds::open(lease, open.label.clone()));
-    rpc.write_planned(caller, open, Priority::Acquire, cost)
-        .await?;
-    Ok((lease, Duration::from_millis(ttl_ms.into())))
-}
-
-/// Like [`open_at_once`], with entries that older members understand. The grant draws its own ID.
-async fn open_in_steps(
-    coordinator: &Coordinator,
-    caller: &Caller,
-    open: OpenSession,
-) -> Result<(i64, Duration), RpcError> {
-    let session = Session::open(coordinator, caller, 0, open.ttl_ms).await?;
-    let txn = session_holds::open(session.lease, open.label);
-    let cost = txn_cost(&txn);
-    let written = coordinator
-        .rpc
-        .write_planned(caller, txn, Priority::Acquire, cost);
-    let bind = BindSession {
-        lease: session.lease,
-        token_hash: open.token_hash,
-        opens: true,
-    };
-    let (written, bound) = tokio::join!(written, binding::bind(coordinator, caller, bind));
-    if let Err(error) = written.and(bound) {
-        coordinator.wait_queues.end_session(session.lease);
-        return Err(error);
-    }
-    Ok((session.lease, session.ttl))
 }
 
 /// Renews a session. Must not wait for the state's lock: see [`batond_base::core_thread`].
@@ -136,24 +93,12 @@ pub async fn renew(
     })
 }
 
-/// Whether the cluster has reached a feature level.
-async fn supports(coordinator: &Coordinator, level: u32) -> Result<bool, RpcError> {
-    if !coordinator.has_level(level) {
-        // This member may lag.
-        coordinator.core().read_barrier().await?;
-    }
-    Ok(coordinator.has_level(level))
-}
-
 /// Plans the retirement of a hold's ID from this member's state, which may be outdated.
 async fn retire(
     coordinator: &Coordinator,
     lease: i64,
     id: u64,
 ) -> Result<Vec<RequestOp>, RpcError> {
-    if !coordinator.has_level(WITH_HOLD_TOMBSTONES) {
-        return Ok(vec![hold_ids::retire_up_to(lease, id)]);
-    }
     let watermark = read(coordinator, &ended_key(lease)).await?;
     let state = coordinator.core().state().read();
     Ok(state.retirement(lease, id, &watermark.unwrap_or_default().value))

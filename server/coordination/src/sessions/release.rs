@@ -9,7 +9,6 @@ use baton_recipes_core::hold_commands;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{self, Ended, StoredHold, record_key};
 use baton_recipes_core::txn::delete;
-use batond_base::feature_level::WITH_SESSION_COMMANDS;
 use bytes::Bytes;
 
 use super::status::{Tracked, session_expired};
@@ -68,7 +67,6 @@ struct Release<'a> {
 impl Release<'_> {
     async fn end(&self, lease: i64, id: u64, record: Option<&KeyValue>) -> Result<Ended, RpcError> {
         if self.fulfilled.is_empty()
-            && self.coordinator.has_level(WITH_SESSION_COMMANDS)
             && let Some(command) = self.hold.and_then(hold_commands::release_of)
         {
             let rpc = &self.coordinator.rpc;

@@ -12,7 +12,6 @@ use baton_proto::v1::shard_owner::State;
 use baton_recipes_core::shards::{self, Group, Keys};
 use baton_recipes_core::txn;
 use batond_base::clock::uptime;
-use batond_base::feature_level::{self, WITH_JOB_OPTIONS};
 use batond_base::log_throttle::LogThrottle;
 use batond_replication::core::Core;
 use batond_replication::core::proposal::INTERNAL_CALLER;
@@ -139,11 +138,9 @@ impl Controller<'_> {
         let (core, now) = (self.core, uptime());
         // A lease that no longer exists has lost its keys too.
         let ttl_of = |lease| core.lease_view().ttl(lease).unwrap_or_default();
-        let records_failures = feature_level::of_cluster(&core.state().read()) >= WITH_JOB_OPTIONS;
         let mut writes: Vec<(String, TxnRequest)> = Vec::new();
         for (name, group) in &mut self.groups {
             if group.due().is_some_and(|due| due <= now) {
-                group.set_records_failures(records_failures);
                 let txns = group.step(now, ttl_of).into_iter();
                 writes.extend(txns.map(|txn| (name.clone(), txn)));
                 yield_now().await;

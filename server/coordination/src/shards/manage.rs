@@ -8,7 +8,6 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::shards::{self, Key, Keys};
 use baton_recipes_core::txn::{self, compare_and_swap};
-use batond_base::feature_level::WITH_SESSIONS;
 use batond_replication::core::scan;
 use prost::Message;
 use tokio::task::consume_budget;
@@ -38,10 +37,6 @@ pub async fn set(
         shards::check_config(&change)?;
     }
     coordinator.core().read_barrier().await?;
-    // An older leader would assign nothing.
-    if !coordinator.has_level(WITH_SESSIONS) {
-        return Err(RpcError::SessionsUnsupported);
-    }
     loop {
         let stored = read(coordinator, caller, &keys.config()).await?;
         let before = stored.as_ref().map(config_of).unwrap_or_default();

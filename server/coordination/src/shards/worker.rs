@@ -24,7 +24,6 @@ use crate::Coordinator;
 use crate::common::ChangeListener;
 use crate::common::lease::{RENEWALS_PER_TTL, check_session, millis, safe_after_renewal};
 use crate::discovery::presence::Presence;
-use crate::job_queue::step::has_job_options;
 use crate::locks::wait_queue::keys_under;
 use crate::rpc::error::RpcError;
 
@@ -131,7 +130,7 @@ pub async fn sync(
         unchanged: snapshot.version == request.version,
         is_member: snapshot.is_member,
         safe_ms: millis(safe),
-        has_job_options: has_job_options(coordinator),
+        has_job_options: true,
     };
     if response.unchanged {
         return Ok(response);
@@ -196,9 +195,6 @@ async fn failures(
     released: &[pb::OwnedShard],
     error: &str,
 ) -> Result<Vec<RequestOp>, RpcError> {
-    if !has_job_options(coordinator) {
-        return Ok(Vec::new());
-    }
     // By shard, because a transaction must not write a key twice.
     let (core, mut writes) = (coordinator.core(), BTreeMap::new());
     for shard in released {

@@ -149,8 +149,8 @@ impl Core {
             .ok()
     }
 
-    /// Commits an operation of feature level 0 if this member leads `term`, without waiting for the apply loop or reading the
-    /// state. On false, the outcome is unknown.
+    /// Commits an operation that all releases apply alike, if this member leads `term`. Neither
+    /// waits for the apply loop nor reads the state. On false, the outcome is unknown.
     pub(crate) async fn commit_in_term(&self, term: u64, op: Op) -> bool {
         let command = Command {
             origin: self.member_id(),

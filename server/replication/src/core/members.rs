@@ -13,7 +13,7 @@ use baton_proto::peer::{
     ChangeMembersRequest, ChangeMembersResponse, MemberChange, MemberRefusal, Purpose, call, reply,
 };
 use batond_base::config::MemberRules;
-use batond_base::feature_level;
+use batond_base::feature_level::FLOOR;
 use batond_startup::Position;
 use tokio::sync::watch;
 
@@ -113,12 +113,14 @@ impl Membership<'_> {
 }
 
 impl Core {
+    /// Whether all members understand every kind of membership change. Below the floor, only an
+    /// expected size proves that. Autopilot must then go on, or an upgrade could not finish.
+    pub(super) fn knows_all_changes(&self) -> bool {
+        self.feature_level() >= FLOOR || self.membership().expected_size().is_some()
+    }
+
     async fn change_until_known(&self, change: &Kind) -> Result<(), MembersError> {
-        // A leader of an earlier release would misread the change, and for example add an observer as a learner.
-        let level = level_of(change);
-        if level > feature_level::WITH_MEMBERS
-            && feature_level::of_cluster(&self.state().read()) < level
-        {
+        if !matches!(change, Kind::Remove(_)) && !self.knows_all_changes() {
             return Err(MembersError::Refused(MemberRefusal::MembersTooOld));
         }
         loop {
@@ -265,12 +267,7 @@ impl Core {
                     connected: &|id| self.shared.peers.connected_for(id),
                     progress: &|id| self.shared.raft.progress(id),
                 };
-                let refusal = if feature_level::of_cluster(&state) < level_of(change) {
-                    Some(MemberRefusal::MembersTooOld)
-                } else {
-                    view.refusal(self.shared.identity.member_rules, change)
-                };
-                if let Some(refusal) = refusal {
+                if let Some(refusal) = view.refusal(self.shared.identity.member_rules, change) {
                     return Ok(ChangeMembersResponse {
                         refusal: refusal.into(),
                         index: 0,
@@ -299,15 +296,6 @@ impl Core {
                 Err(error) => return Err(error),
             }
         }
-    }
-}
-
-/// Returns the feature level that a change needs.
-fn level_of(change: &Kind) -> u32 {
-    match change {
-        Kind::Add(member) if member.is_observer => feature_level::WITH_OBSERVERS,
-        Kind::Stage(_) | Kind::Resize(_) | Kind::Leave(_) => feature_level::WITH_AUTOPILOT,
-        _ => feature_level::WITH_MEMBERS,
     }
 }
 

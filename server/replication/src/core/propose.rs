@@ -10,7 +10,7 @@ use baton_proto::peer::{ProposeRequest, Purpose, SettleRequest, SettleResponse, 
 use baton_state_machine::ApplyError;
 use batond_base::chaos::{Point, reach};
 use batond_base::core_thread;
-use batond_base::feature_level;
+use batond_base::feature_level::{self, FLOOR};
 use batond_storage::apply::pending_proposals::Outcome;
 use batond_storage::flusher::QUEUE_BYTES_MAX;
 use bytes::Bytes;
@@ -115,7 +115,13 @@ impl Core {
             let proposer = shared.waiters.enter();
             let id = proposer.id();
             let shared_cost = self.shared_cost(&op);
-            let mut command = self.encode(id, caller, op)?;
+            let level = match (&op, self.feature_level()) {
+                // A founder of the previous release may not have published its level yet.
+                (Op::Publish(_), _) => 0,
+                (op, level) if level >= FLOOR || works_below_floor(op) => level,
+                _ => Box::pin(self.wait_for_floor()).await?,
+            };
+            let mut command = self.encode(id, level, caller, op)?;
             self.propose_backpressure().await;
             let mut superseded = pin!(superseded);
             let mut pause = Backoff::default();
@@ -163,19 +169,50 @@ impl Core {
         }
     }
 
+    /// Returns the cluster's feature level, as far as this member has applied the log.
+    pub fn feature_level(&self) -> u32 {
+        feature_level::of_cluster(&self.state().read())
+    }
+
+    /// Returns the cluster's feature level once it has reached the floor. The wait covers members
+    /// that start together on old data, and ends before the request timeout, so that the caller
+    /// knows that nothing was proposed.
+    async fn wait_for_floor(&self) -> Result<u32, ProposeError> {
+        let mut applied = self.shared.applied.clone();
+        let deadline = Instant::now() + self.shared.identity.request_timeout / 4;
+        loop {
+            applied.mark_unchanged();
+            if let level @ FLOOR.. = self.feature_level() {
+                return Ok(level);
+            }
+            tokio::time::timeout_at(deadline, applied.changed())
+                .await
+                .map_err(|_| ProposeError::MembersTooOld)?
+                .map_err(|_| ProposeError::Stopped)?;
+        }
+    }
+
     /// Encodes `op` as the command of a log entry.
-    fn encode(&self, id: u64, caller: Option<&Caller>, op: Op) -> Result<Bytes, ProposeError> {
+    fn encode(
+        &self,
+        id: u64,
+        level: u32,
+        caller: Option<&Caller>,
+        op: Op,
+    ) -> Result<Bytes, ProposeError> {
         let identity = &self.shared.identity;
         let mut command = Command {
             origin: identity.member_id,
             request_id: id,
-            level: feature_level::needed_by(&op).max(self.rules_level(&op)),
+            level,
             caller: caller.cloned(),
             time: self.history_timestamp(&op),
             op: Some(op),
             ..Command::default()
         };
-        self.set_feature_level(&mut command)?;
+        if has_request_id(&command) {
+            command.time = self.clock().now_ms();
+        }
         let command = Bytes::from(command.encode_to_vec());
         match command.len() > identity.request_bytes_max {
             true => Err(ProposeError::TooLarge),
@@ -204,85 +241,6 @@ impl Core {
             true => self.clock().now_ms(),
             false => 0,
         }
-    }
-
-    /// Returns the feature level that selects the rules for quotas and lock holders, or 0 if neither affects `op`.
-    fn rules_level(&self, op: &Op) -> u32 {
-        let changes_keys = matches!(
-            op,
-            Op::Put(_)
-                | Op::DeleteRange(_)
-                | Op::Txn(_)
-                | Op::QueueStep(_)
-                | Op::LeaseRevoke(_)
-                | Op::Expire(_)
-        );
-        if !changes_keys {
-            return 0;
-        }
-        let state = self.state().read();
-        let may_grow = matches!(op, Op::Put(_) | Op::Txn(_) | Op::QueueStep(_));
-        let has_quotas = may_grow && !state.quotas().by_prefix().is_empty();
-        let rules = [
-            has_quotas.then_some(feature_level::WITH_QUOTA_METADATA),
-            state
-                .tracks_holders()
-                .then_some(feature_level::WITH_SESSIONS),
-        ];
-        let is_reached = |level: &u32| feature_level::of_cluster(&state) >= *level;
-        rules.into_iter().flatten().find(is_reached).unwrap_or(0)
-    }
-
-    /// Sets the feature level that a command needs. Fails if the cluster has not reached that level.
-    fn set_feature_level(&self, command: &mut Command) -> Result<(), ProposeError> {
-        let is_deduplicated = has_request_id(command);
-        let is_client = |c: &&mut Caller| {
-            !c.user.is_empty() || !c.fencing_tokens.is_empty() || !c.retry_id.is_empty()
-        };
-        let mut caller = command.caller.as_mut().filter(is_client);
-        if command.level == 0 && caller.is_none() {
-            return Ok(());
-        }
-        let level = feature_level::of_cluster(&self.state().read());
-        if command.level > level {
-            return Err(ProposeError::MembersTooOld);
-        }
-        if is_deduplicated && level >= feature_level::WITH_SCOPED_REQUEST_IDS {
-            command.level = command.level.max(feature_level::WITH_SCOPED_REQUEST_IDS);
-            command.time = self.clock().now_ms();
-        }
-        if let Some(caller) = &mut caller {
-            let needs_guards = !caller.fencing_tokens.is_empty() || !caller.retry_id.is_empty();
-            match level >= feature_level::WITH_GUARDS {
-                _ if caller.call.is_some() => {
-                    if level < feature_level::WITH_CALLS {
-                        return Err(ProposeError::MembersTooOld);
-                    }
-                    command.level = command.level.max(feature_level::WITH_CALLS);
-                }
-                true if needs_guards => {
-                    command.level = command.level.max(feature_level::WITH_GUARDS);
-                }
-                // Without deduplication, a retry could be applied twice.
-                false if !caller.retry_id.is_empty() => return Err(ProposeError::MembersTooOld),
-                // No write guards exist at this level, so the tokens are not needed.
-                false => caller.fencing_tokens.clear(),
-                true => {}
-            }
-        }
-        if let Some(caller) = caller.filter(|c| !c.user.is_empty()) {
-            // A release without authentication would apply the command without checking permissions.
-            let mut needed = feature_level::WITH_USERS;
-            match level >= feature_level::WITH_DATA_CHECKS {
-                true => needed = feature_level::WITH_DATA_CHECKS,
-                false => caller.auth_revision = 0,
-            }
-            if level >= feature_level::WITH_SERVER_KEYS {
-                needed = feature_level::WITH_SERVER_KEYS;
-            }
-            command.level = command.level.max(needed);
-        }
-        Ok(())
     }
 
     /// Updates the auth revision of a command that was rejected because users or roles changed after its caller authenticated.
@@ -432,6 +390,12 @@ impl Core {
     pub(crate) async fn propose_backpressure(&self) {
         self.shared.flusher.room(QUEUE_BYTES_MAX).await;
     }
+}
+
+/// Whether `op` may be proposed below the floor, because every release applies it. An operator must
+/// log in to remove a member, and the clients of older members still rely on expiry and alarms.
+fn works_below_floor(op: &Op) -> bool {
+    matches!(op, Op::AssignToken(_) | Op::Expire(_) | Op::Alarm(_))
 }
 
 /// Whether a command stores a response: for its caller, or for a waiter to which it hands jobs.

@@ -12,7 +12,6 @@ use baton_proto::log::command::Op;
 use baton_recipes_core::priority::SMALL_BYTES;
 use baton_state_machine::cost;
 use batond_base::core_thread::pausable;
-use batond_base::feature_level::{self, WITH_BATCHES};
 use batond_storage::apply::pending_proposals::Outcome;
 use bytes::Bytes;
 use prost::Message;
@@ -47,9 +46,6 @@ impl Core {
     /// Runs `calls`, and commits their simultaneous proposals in as few entries as possible.
     pub async fn sharing_entries<F: Future>(&self, calls: F) -> F::Output {
         let mut calls = pin!(calls);
-        if feature_level::of_cluster(&self.state().read()) < WITH_BATCHES {
-            return calls.await;
-        }
         let polls = poll_fn(|context| {
             let polled = calls.as_mut().poll(context);
             for entry in ENTRIES.with(RefCell::take) {
@@ -110,7 +106,6 @@ impl Core {
         let header = Command {
             origin: self.member_id(),
             request_id: id,
-            level: WITH_BATCHES,
             ..Command::default()
         };
         let mut encoded = Vec::with_capacity(entry.bytes);

@@ -23,10 +23,8 @@ pub enum ProposeError {
     /// The proposal timed out while no quorum was reachable. The outcome is unknown.
     #[error("request timed out, possibly due to connection lost")]
     TimeoutConnectionLost,
-    /// Not proposed: the cluster's feature level is too low for the command.
-    #[error(
-        "the cluster's feature level is too low for this request: a member has not started yet or runs an older release"
-    )]
+    /// Not proposed: the cluster's feature level is below the floor.
+    #[error("the cluster accepts no writes, because a member last ran a release before 0.1.5")]
     MembersTooOld,
     /// This member is stopping. The outcome is unknown.
     #[error("server stopped")]

@@ -10,7 +10,6 @@ use baton_proto::log::command::Op;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::rate_limiter;
 use baton_state_machine::State;
-use batond_base::feature_level::{self, WITH_QUOTAS};
 use bytes::Bytes;
 use metrics::counter;
 use prost::Message;
@@ -68,13 +67,12 @@ impl Core {
             matches!(&command.op, Some(Op::Txn(txn)) if rate_limiter::is_written_by(txn));
         let limit = quota.map(|quota| limit(quota, priority, is_limiter));
         let is_used_up = limit.is_some_and(|limit| state.size_bytes() >= limit);
-        if is_raised_by_operator || is_used_up || feature_level::of_cluster(&state) < WITH_QUOTAS {
+        if is_raised_by_operator || is_used_up {
             return None;
         }
         drop(state);
         counter!("baton_storage_reserve_writes_total").increment(1);
         command.uses_reserve = true;
-        command.level = command.level.max(WITH_QUOTAS);
         Some(command.encode_to_vec().into())
     }
 }

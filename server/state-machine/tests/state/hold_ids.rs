@@ -147,7 +147,6 @@ fn ids_that_end_in_order_write_only_the_watermark() {
     let mut session = Session::open();
     for id in 1..=3 {
         let txn = session.plan(Call::Try, id, session.watermark());
-        assert!(!hold_ids::changes_tombstones(&txn));
         assert_eq!(session.world.apply(txn).events[0].events.len(), 1);
     }
 }

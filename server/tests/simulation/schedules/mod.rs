@@ -8,13 +8,11 @@ use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, PutRequest};
-use baton_proto::log::Publish;
 use baton_proto::v1 as pb;
 use baton_proto::v1::schedule::{Missed, Overlap};
 use baton_proto::v1::schedule_run::Result as RunResult;
 use baton_recipes_core::cron::schedule::{Keys, Stored};
 use baton_recipes_core::job_queue::Policy;
-use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
 
 use self::scenario::{START, World, schedule, with_world};
@@ -65,29 +63,6 @@ fn each_tick_pushes_one_job_across_leader_changes() {
             "seed {seed}"
         );
     }
-}
-
-#[test]
-fn a_schedule_is_refused_while_an_older_member_could_lead() {
-    with_world(1, |world| async move {
-        let older = Publish {
-            member_id: 1,
-            version: "3.6.14+level.11".to_owned(),
-            ..Publish::default()
-        };
-        world
-            .cluster
-            .core(1)
-            .unwrap()
-            .propose(INTERNAL_CALLER, older)
-            .await
-            .unwrap();
-        let request = pb::SetScheduleRequest {
-            schedule: Some(schedule("@daily")),
-        };
-        let refusal = world.client().set_schedule(request).await.unwrap_err();
-        assert!(refusal.message().contains("upgrade all members"));
-    });
 }
 
 #[test]

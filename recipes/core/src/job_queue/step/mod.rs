@@ -41,7 +41,7 @@ pub use run::run_of;
 pub use view::{View, len};
 
 use super::keys::Keys;
-use super::{JobEvent, Policy, Tags, id};
+use super::{JobEvent, Policy, id};
 use crate::txn::when;
 
 /// A step that no correct proposer builds.
@@ -237,33 +237,6 @@ fn is_valid_follow_up(step: &QueueStep) -> bool {
 /// Returns the follow-ups of all acknowledgements of a step.
 pub fn follow_ups(step: &QueueStep) -> impl Iterator<Item = &QueueStep> {
     step.finish.iter().flat_map(|finish| &finish.follow_ups)
-}
-
-/// Whether a step would lose part of its meaning without `has_job_options`. Stack traces, outputs and the options of claims do
-/// not count, because their callers work without them.
-pub fn needs_job_options(step: &QueueStep) -> bool {
-    let is_new = |finish: &QueueFinish| match finish.action() {
-        Action::Acknowledge => !finish.follow_ups.is_empty(),
-        Action::Fail => false,
-        Action::Return => finish.retry_ms.is_some(),
-        Action::Expire | Action::Start | Action::Progress | Action::Extend => true,
-    };
-    step.push.iter().any(push::has_options) || step.finish.iter().any(is_new)
-}
-
-/// Whether a step has a job with a tenant or a set, which earlier rules would ignore.
-pub fn needs_relations(step: &QueueStep) -> bool {
-    step.push
-        .iter()
-        .any(|job| push::tags(job) != Tags::default())
-        || follow_ups(step).any(needs_relations)
-}
-
-/// Whether a step may exceed a capacity or wait for an empty set, which earlier rules would refuse.
-pub fn needs_pipelines(step: &QueueStep) -> bool {
-    step.push.iter().any(|job| job.allows_empty_set)
-        || step.finish.iter().any(|finish| finish.exceeds_capacity)
-        || follow_ups(step).any(needs_pipelines)
 }
 
 fn merge(result: &mut QueueStepResult, part: QueueStepResult) {

@@ -16,7 +16,6 @@ use super::names::queues;
 use crate::Coordinator;
 use crate::job_queue::Queue;
 use crate::job_queue::queue::now;
-use crate::job_queue::step::{has_job_options, select_rules};
 use crate::rpc::error::RpcError;
 
 /// Time after its deadline in which a worker can fail the job itself, with a stack trace.
@@ -37,10 +36,6 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
     let mut pause = ELECTION_GRACE;
     loop {
         sleep(pause).await;
-        if !has_job_options(coordinator) {
-            pause = PAUSE_MIN;
-            continue;
-        }
         let (started, mut found) = (Instant::now(), Vec::new());
         let cutoff = now(coordinator).saturating_sub(GRACE_MS);
         for keys in queues(core, None) {
@@ -87,11 +82,10 @@ async fn expire(
         action: Action::Expire.into(),
         ..QueueFinish::default()
     });
-    let mut step = QueueStep {
+    let step = QueueStep {
         finish: finish.collect(),
         ..queue.empty_step(coordinator)
     };
-    select_rules(coordinator, &mut step);
     let finished = core
         .propose(INTERNAL_CALLER, step)
         .await?

@@ -4,13 +4,11 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Policy, manage};
-use batond_base::feature_level::WITH_JOB_RELATIONS;
 
 use super::local::Local;
 use crate::Coordinator;
 use crate::common::dedup::with_note;
 use crate::job_queue::Queue;
-use crate::job_queue::step::has_job_options;
 use crate::rpc::error::RpcError;
 
 /// The SetQueuePolicy RPC: merges changes into the stored policy, and returns the result.
@@ -25,12 +23,6 @@ pub async fn set_policy(
         let why =
             "the request changes nothing: put the settings in `policy`, or pass `unset` or `reset`";
         return Err(RpcError::InvalidQueueRequest(why.into()));
-    }
-    if changes != changes.without_job_options() && !has_job_options(coordinator) {
-        return Err(RpcError::MembersTooOld);
-    }
-    if changes.tenant_concurrency.is_some() && !coordinator.has_level(WITH_JOB_RELATIONS) {
-        return Err(RpcError::MembersTooOld);
     }
     if let Some(limit) = changes.time_limit_ms {
         coordinator.rpc.check_hold_ttl("time_limit_ms", limit)?;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use batond_base::feature_level::WITH_JOB_RELATIONS;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
@@ -11,7 +10,6 @@ use super::names::queues;
 use crate::Coordinator;
 use crate::job_queue::Queue;
 use crate::job_queue::queue::{now, read_state};
-use crate::job_queue::step::select_rules;
 
 /// Time after a due time in which an idle worker's claim saves the leader's step.
 const GRACE: Duration = Duration::from_millis(50);
@@ -29,9 +27,6 @@ pub(super) async fn sweep(coordinator: &Coordinator) {
     let mut pause = PAUSE;
     loop {
         sleep(pause).await;
-        if !coordinator.has_level(WITH_JOB_RELATIONS) {
-            continue;
-        }
         let (mut checked, mut found, mut next) = (0, Vec::new(), u64::MAX);
         for keys in queues(coordinator.core(), None) {
             tokio::task::consume_budget().await;
@@ -65,8 +60,7 @@ impl Queue {
     async fn keep_up(&self, coordinator: &Coordinator) -> u64 {
         let core = coordinator.core();
         for _ in 0..ROUND_STEPS {
-            let (mut step, started) = (self.empty_step(coordinator), Instant::now());
-            select_rules(coordinator, &mut step);
+            let (step, started) = (self.empty_step(coordinator), Instant::now());
             if let Err(error) = core.propose(INTERNAL_CALLER, step).await {
                 tracing::debug!(queue = self.keys.name(), %error, "cannot promote jobs; retrying");
                 return u64::MAX;

@@ -19,7 +19,6 @@ use baton_proto::log::{Caller, QueueClaim, QueueFinish};
 use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::Policy;
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
-use batond_base::feature_level::{self, WITH_JOB_OPTIONS, WITH_JOB_PIPELINES};
 use tonic::{Code, Response};
 
 use self::state::Poll;
@@ -69,10 +68,8 @@ pub async fn next(
     queue.authorize_worker(coordinator, &caller)?;
     let acks = std::mem::take(&mut request.acknowledge);
     let acks = queue.parse_acks(coordinator, &identified, acks).await?;
-    let level = feature_level::of_cluster(&coordinator.core().state().read());
-    let has_job_options = level >= WITH_JOB_OPTIONS;
     // Without `client_renews`, the time limit is the TTL of the lease.
-    let enforces = has_job_options && request.client_renews && request.enforce_time_limit;
+    let enforces = request.client_renews && request.enforce_time_limit;
     let mut poll = Poll {
         coordinator,
         queue: &queue,
@@ -83,11 +80,9 @@ pub async fn next(
             attempts: request.attempts,
             enforce_time_limit: enforces,
             time_limit_ms: if enforces { request.time_limit_ms } else { 0 },
-            isolate: has_job_options && request.isolate,
+            isolate: request.isolate,
             ..QueueClaim::default()
         },
-        has_job_options,
-        has_job_pipelines: level >= WITH_JOB_PIPELINES,
         wait: Duration::from_millis(request.wait_ms.into()),
         session: request.session,
         resumed: None,
@@ -167,8 +162,8 @@ impl Poll<'_> {
             lost: self.acknowledged.lost,
             policy: (policy != Policy::default()).then(|| policy.into()),
             revision: self.acknowledged.revision,
-            has_job_options: self.has_job_options,
-            has_job_pipelines: self.has_job_pipelines,
+            has_job_options: true,
+            has_job_pipelines: true,
         });
         if !claims.is_empty() {
             let receipt = Receipt::new(move || claims.iter().for_each(KeyRef::keep));

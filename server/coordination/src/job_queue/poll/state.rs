@@ -21,9 +21,6 @@ pub(super) struct Poll<'a> {
     pub visibility: Visibility<'a>,
     /// The claim, without its lease.
     pub claim: QueueClaim,
-    /// Whether the cluster had job options when `claim` was built.
-    pub has_job_options: bool,
-    pub has_job_pipelines: bool,
     pub wait: Duration,
     /// The session that the request names, or 0.
     pub session: i64,

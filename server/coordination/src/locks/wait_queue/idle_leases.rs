@@ -43,8 +43,6 @@ pub async fn run(core: Core, mut finished: mpsc::UnboundedReceiver<i64>) {
         {
             Ok(_) => {}
             Err(ProposeError::Stopped) => return,
-            // Leave the leases to expire.
-            Err(ProposeError::MembersTooOld) => leases.clear(),
             Err(error) => {
                 tracing::debug!(%error, "cannot revoke the leases of finished calls; retrying")
             }

@@ -42,7 +42,7 @@ use batond_replication::core::overload::Proposer;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use batond_replication::core::{Core, ProposeError};
 use bytes::Bytes;
-use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use deadlock::Searches;
 use enqueue::Enqueue;
@@ -314,13 +314,6 @@ impl WaitQueues {
             _ => state.ahead(&queue_of(position), waiter.create_revision),
         };
         waiter.positions.iter().map(ahead).max().unwrap_or_default()
-    }
-
-    /// Serializes this member's calls that write `key`. Dropping the result admits the next call.
-    pub async fn turn(&self, key: &Bytes) -> (OwnedMutexGuard<()>, KeyRef) {
-        let key_ref = self.refs.join(key.clone());
-        let turn = key_ref.turn().lock_owned().await;
-        (turn, key_ref)
     }
 
     /// Adopts a key that was created elsewhere: it is deleted when the result is dropped.

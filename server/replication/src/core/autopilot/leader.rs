@@ -6,7 +6,6 @@ use baton_proto::etcdserverpb::Member;
 use baton_proto::log::LogId;
 use baton_proto::peer::member_change::Kind;
 use batond_base::config::Autopilot;
-use batond_base::feature_level::{self, WITH_AUTOPILOT};
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -113,7 +112,7 @@ impl Core {
 
     /// Adopts a cluster that has neither set nor inherited an expected size.
     async fn set_initial_size(&self, base: Option<LogId>, settings: &Autopilot) {
-        if self.is_ready() && self.supports_autopilot() {
+        if self.is_ready() && self.knows_all_changes() {
             let resize = self.initial_size(settings.expected_size);
             self.commit_step(base, &resize, "autopilot was turned on")
                 .await;
@@ -124,10 +123,6 @@ impl Core {
     async fn confirms_quorum(&self) -> bool {
         let limit = self.identity().election_timeout;
         timeout(limit, self.read_barrier()).await == Ok(Ok(()))
-    }
-
-    fn supports_autopilot(&self) -> bool {
-        feature_level::of_cluster(&self.state().read()) >= WITH_AUTOPILOT
     }
 
     /// Adds a member without data, and returns its ID. Returns `None` if this member does not lead a quorum, or the joiner has to
@@ -161,8 +156,8 @@ impl Core {
                 "the leader runs without --autopilot",
             ),
             (
-                !self.supports_autopilot(),
-                "a member has not started yet or runs a release without autopilot",
+                !self.knows_all_changes(),
+                "a member has not started yet or last ran a release before 0.1.5",
             ),
             // The founder sets the size after it has enabled authentication.
             (roster.expected_size == 0, "the leader is still starting"),

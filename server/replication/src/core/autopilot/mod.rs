@@ -11,7 +11,7 @@ mod recovery;
 
 use baton_proto::log::StoredMembership;
 use baton_proto::peer::member_change::Kind;
-use batond_base::feature_level::{self, WITH_STANDBYS};
+use batond_base::feature_level;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Core, Membership};
@@ -63,10 +63,12 @@ impl Core {
     /// beyond the expected size, and each of its voters then leaves when it stops. This member
     /// counts unless it `is_new`: a host that is added to replace another is only a surplus.
     pub(crate) async fn keep_voters_in_upgrade(&self, is_new: bool) {
+        /// First feature level at which autopilot promotes only up to the expected size.
+        const STANDBYS_LEVEL: u32 = 18;
         while let Some(expected) = self.membership().expected_size() {
             let is_old = |id: &&u64| {
                 let level = feature_level::of_member(&self.state().read(), **id);
-                level.is_some_and(|it| it < WITH_STANDBYS)
+                level.is_some_and(|it| it < STANDBYS_LEVEL)
             };
             let old = self.membership().voters().iter().filter(is_old).count();
             let view = self.shared.raft.view();

@@ -40,7 +40,7 @@ impl Core {
     /// Requests a member's health report. The caller must apply a timeout.
     ///
     /// # Errors
-    /// The member is unreachable, or refuses the request because it runs an earlier release.
+    /// The member is unreachable or refuses the request.
     pub(crate) async fn health_of(&self, member: u64) -> Result<HealthReport, CallError> {
         if member == self.member_id() {
             return Ok(self.health().report());

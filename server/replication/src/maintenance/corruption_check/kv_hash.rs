@@ -1,6 +1,6 @@
 //! etcd's corruption checks, which compare the hash of all keys at one revision.
 //!
-//! They are off by default. Unlike the default checks, they cover the values cached in memory and work with earlier releases.
+//! They are off by default. Unlike the default checks, they cover the values cached in memory.
 
 use std::time::Duration;
 

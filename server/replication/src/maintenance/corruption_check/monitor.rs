@@ -6,7 +6,7 @@ use std::time::Duration;
 use baton_proto::log::{BeginStateHash, CompareState};
 use baton_proto::peer::{StateHashRequest, StateHashResponse, call, reply};
 use batond_base::config::DataChecks;
-use batond_base::feature_level;
+use batond_base::feature_level::FLOOR;
 use metrics::counter;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -96,9 +96,8 @@ async fn poll_running_hashes(core: &Core, polled: watch::Sender<Responses>) {
     loop {
         sleep(POLL_INTERVAL).await;
         let (members, voters) = verdict::members(core);
-        // An earlier release does not respond, and its absence could turn a majority into a tie.
-        let level = feature_level::of_cluster(&core.state().read());
-        if members.len() < 2 || level < feature_level::WITH_DIVERGENCE_CHECKS {
+        // Below the floor, a member may not respond, which could turn a majority into a tie.
+        if members.len() < 2 || core.feature_level() < FLOOR {
             continue;
         }
         let index = core.applied_index();

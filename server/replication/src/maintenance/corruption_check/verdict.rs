@@ -9,8 +9,8 @@ use baton_proto::log::DataDiffers;
 use futures_util::future::join_all;
 use tokio::time::{Instant, timeout};
 
+use crate::core::Core;
 use crate::core::proposal::INTERNAL_CALLER;
-use crate::core::{Core, ProposeError};
 
 /// Revisions to skip beyond a diverged member's lead. The lead can grow by one per log entry until the alarm is applied, which
 /// takes seconds.
@@ -152,18 +152,11 @@ pub(super) async fn evict(core: &Core, member_id: u64, lead: u64) {
         member,
         "found data inconsistency with peers: a member has diverged from the majority"
     );
-    let propose = |bump_revision_by| {
-        let found = DataDiffers {
-            member_id,
-            bump_revision_by,
-        };
-        core.propose(INTERNAL_CALLER, found)
+    let found = DataDiffers {
+        member_id,
+        bump_revision_by: lead + BUMP_MARGIN,
     };
-    let mut raised = propose(lead + BUMP_MARGIN).await;
-    if matches!(raised, Err(ProposeError::MembersTooOld)) {
-        raised = propose(0).await;
-    }
-    match raised {
+    match core.propose(INTERNAL_CALLER, found).await {
         Err(error) if !*core.health().divergence().borrow() => {
             tracing::warn!(member, %error, "cannot raise the CORRUPT alarm");
         }

@@ -12,7 +12,6 @@ use baton_recipes_core::job_queue::{
 use baton_recipes_core::txn::{delete, delete_prefix, put, when};
 use baton_recipes_core::wait_queue::{Position, keys, semaphore};
 use baton_state_machine::Rev;
-use batond_base::feature_level::WITH_QUEUE_RULES;
 use batond_base::telemetry::metrics::Text;
 use bytes::Bytes;
 
@@ -281,7 +280,7 @@ async fn every_outcome_of_a_step_is_counted_once() {
         (Action::Fail, 1, [1, 0, 1, 1, 0]),
         (Action::Return, 0, [1, 0, 0, 0, 0]),
     ] {
-        for rules in [0, WITH_QUEUE_RULES] {
+        for rules in [0, 17] {
             let mut member = Member::new();
             let job = member.claimed_job("00100/a", true);
             let finish = QueueFinish {

@@ -49,10 +49,7 @@ export function policySection(queue, policy) {
             // Send only the changes, so that a concurrent change of another setting survives.
             const changes = SETTINGS.map(({ name }) => name).filter(name => values[name] !== String(policy[name] ?? ""))
             const set = Object.fromEntries(changes.filter(name => values[name]).map(name => [name, values[name]]))
-            const saved = await call("/v1/queue/policy", { queue, policy: set, unset: changes.filter(name => !values[name]) })
-            // A load balancer can send the call to an older member than the one that served the page.
-            if (set.tenant_concurrency && !saved.policy?.tenant_concurrency)
-                throw new Error("an older member has ignored the tenant concurrency: upgrade all members")
+            await call("/v1/queue/policy", { queue, policy: set, unset: changes.filter(name => !values[name]) })
             return "Saved the policy."
         },
     })
