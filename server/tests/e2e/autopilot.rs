@@ -3,8 +3,11 @@
 mod recovery;
 
 use baton_proto::etcdserverpb as pb;
+use baton_proto::v1::ResizeClusterRequest;
+use baton_proto::v1::baton_client::BatonClient;
 use baton_test_cluster::process::{Cluster, free_port};
 use serde_json::json;
+use tonic::Code;
 
 use crate::baton;
 use crate::support::http::{post, send_to};
@@ -301,4 +304,14 @@ async fn an_existing_cluster_opts_in_and_moves_leadership_to_the_highest_priorit
         cluster.leader().await.unwrap() == 2
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_resize_needs_a_valid_size_and_autopilot() {
+    let cluster = start_cluster(&baton(), 1).await;
+    let mut client = BatonClient::new(cluster.members[0].client().channel());
+    for (size, code) in [(0, Code::InvalidArgument), (3, Code::FailedPrecondition)] {
+        let resized = client.resize_cluster(ResizeClusterRequest { size }).await;
+        assert_eq!(resized.expect_err("a refusal").code(), code);
+    }
 }

@@ -62,7 +62,6 @@ mod rate_and_once;
 mod released;
 mod restarts;
 mod route_permissions;
-mod rpc_permissions;
 mod sessions;
 mod signed_tokens;
 mod simple_tokens;

@@ -4,7 +4,7 @@ use baton_test_cluster::process::Member;
 use serde_json::{Value, json};
 
 use crate::baton;
-use crate::support::auth::{Caller, enable_auth};
+use crate::support::auth::{authenticate, enable_auth};
 use crate::support::http::{base64, metrics, post, value};
 use crate::support::{Fixture, acquire, grant, start_member};
 
@@ -75,14 +75,12 @@ async fn a_full_queue_refuses_pushes_after_a_restart_and_affects_nothing_else() 
 async fn a_rate_limit_spares_renewals_releases_and_other_users() {
     let fixture = Fixture::with(&baton().flag("--metrics-names=quota:both"), 1).await;
     let member = &fixture.cluster.members[0];
-    let tokens = enable_auth(&fixture.client().channel()).await;
-    let [root, both, reader] = [Caller::Root, Caller::User("both"), Caller::User("reader")]
-        .map(|caller| tokens.iter().find(|(of, _)| *of == caller))
-        .map(|found| {
-            found
-                .and_then(|(_, token)| token.as_deref())
-                .expect("a token")
-        });
+    let channel = fixture.client().channel();
+    enable_auth(&channel).await;
+    let root = authenticate(&channel, "root").await;
+    let both = authenticate(&channel, "both").await;
+    let reader = authenticate(&channel, "reader").await;
+    let [root, both, reader] = [&root, &both, &reader].map(String::as_str);
     let lease = ok(member, both, "/v3/lease/grant", json!({"TTL": 600})).await["ID"].take();
     let lock = json!({"name": base64("k/lock"), "lease": lease});
     let key = ok(member, both, "/v3/lock/lock", lock).await["key"].take();

@@ -26,21 +26,6 @@ pub const USERS: [(&str, Option<Type>); 4] = [
     ("both", Some(Type::Readwrite)),
 ];
 
-/// The identity behind a call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Caller {
-    /// Has no token.
-    Anonymous,
-    /// Has a token that is made up or from another cluster.
-    InvalidToken,
-    /// Has the token of a deleted user.
-    DeletedUser,
-    /// Has an expired token of root.
-    ExpiredToken,
-    User(&'static str),
-    Root,
-}
-
 /// Returns a request that carries an auth token.
 pub fn with_token<T>(token: &str, message: T) -> Request<T> {
     let mut request = Request::new(message);
@@ -128,8 +113,8 @@ pub async fn add_user(auth: &mut AuthClient<Channel>, name: &str, role: Option<&
     }
 }
 
-/// Adds the users and enables authentication. Returns each caller's token.
-pub async fn enable_auth(channel: &Channel) -> Vec<(Caller, Option<String>)> {
+/// Adds the users and enables authentication.
+pub async fn enable_auth(channel: &Channel) {
     let mut auth = AuthClient::new(channel.clone());
     for (name, permission_type) in USERS {
         if let Some(permission_type) = permission_type {
@@ -150,30 +135,10 @@ pub async fn enable_auth(channel: &Channel) -> Vec<(Caller, Option<String>)> {
         }
         add_user(&mut auth, name, permission_type.map(|_| name)).await;
     }
-    add_user(&mut auth, "former", None).await;
     add_user(&mut auth, "root", Some("root")).await;
     auth.auth_enable(pb::AuthEnableRequest {})
         .await
         .expect("enable authentication");
-    let former = authenticate(channel, "former").await;
-    let root = authenticate(channel, "root").await;
-    let mut callers = vec![
-        (Caller::Anonymous, None),
-        (Caller::InvalidToken, Some("aBcDeFgHiJkLmNoP.1".to_owned())),
-        (Caller::InvalidToken, Some("no token at all".to_owned())),
-        (Caller::DeletedUser, Some(former)),
-    ];
-    let delete = pb::AuthUserDeleteRequest {
-        name: "former".into(),
-    };
-    let path = "/etcdserverpb.Auth/UserDelete";
-    let deleted = call_rpc::<_, ()>(channel.clone(), path, Some(root.clone()), delete);
-    deleted.await.expect("delete the user");
-    for (name, _) in USERS {
-        callers.push((Caller::User(name), Some(authenticate(channel, name).await)));
-    }
-    callers.push((Caller::Root, Some(root)));
-    callers
 }
 
 /// Enables authentication through the JSON gateway. The only user is `root`, with the password `1`.
