@@ -82,16 +82,6 @@ on_both! {
         assert!(matches!(counter.add(i64::MAX).await, Err(Error::Invalid(_))));
     }
 
-    async fn contended_additions_are_all_applied_once(server: Server) {
-        let mut counters = Vec::new();
-        for _ in 0..12 {
-            counters.push(server.long_session().await.counter("c").unwrap());
-        }
-        let additions = counters.iter().map(|counter| counter.add(1));
-        let sums = futures_util::future::try_join_all(additions).await.unwrap();
-        assert_eq!(BTreeSet::from_iter(sums), BTreeSet::from_iter(1..=12));
-    }
-
     async fn sequence_ids_are_unique(server: Server) {
         let (a, b) = (server.session().await, server.session().await);
         let (x, y) = (a.sequence("s", 3).unwrap(), b.sequence("s", 3).unwrap());

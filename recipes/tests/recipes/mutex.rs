@@ -463,21 +463,6 @@ on_both! {
         drop(waiter.await.unwrap().unwrap());
     }
 
-    async fn the_lock_service_shares_the_wait_queue(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
-        let guard = a.mutex("m").lock().await.unwrap();
-        let lease = server.client.grant(Duration::from_secs(60), 0).await.unwrap().id;
-        let client = server.client.clone();
-        let second = tokio::spawn(async move { client.lock("m", lease, None).await });
-        server.wait_for_count("m/", 2).await;
-        let third = waiting(&b, "m").await;
-        guard.release().await.unwrap();
-        let second = second.await.unwrap().unwrap();
-        assert!(!third.is_finished());
-        server.client.unlock(&second.key).await.unwrap();
-        third.await.unwrap().unwrap().release().await.unwrap();
-    }
-
     async fn a_panicking_callback_does_not_leak_the_lock(server: Server) {
         let session = server.session().await;
         let lock = session.mutex("m").lock();

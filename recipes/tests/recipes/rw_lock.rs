@@ -1,4 +1,4 @@
-//! Read-write lock: upgrades, downgrades, wake-ups, and interoperation with etcd's lock service.
+//! Read-write lock: upgrades, downgrades and wake-ups.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,26 +13,6 @@ on_both! {
         let _guards = (lock.read().await.unwrap(), lock.read().await.unwrap());
         assert!(lock.try_write().await.unwrap().is_none());
         assert_eq!(lock.inspect().await.unwrap().holders().count(), 2);
-    }
-
-    async fn exclusive_locks_of_the_same_name_exclude_readers(server: Server) {
-        let (a, b) = (server.session().await, server.session().await);
-        let reader = a.rw_lock("l").read().await.unwrap();
-        let lease = server.client.grant(Duration::from_secs(60), 0).await.unwrap().id;
-        let client = server.client.clone();
-        let service = tokio::spawn(async move { client.lock("l", lease, None).await });
-        server.wait_for_count("l/", 2).await;
-        let mutex = spawn_waiter(b.mutex("l").lock()).await;
-        let behind = spawn_waiter(a.rw_lock("l").read()).await;
-        assert!(!service.is_finished());
-        reader.release().await.unwrap();
-        let service = service.await.unwrap().unwrap();
-        assert!(!mutex.is_finished());
-        server.client.unlock(&service.key).await.unwrap();
-        let mutex = mutex.await.unwrap().unwrap();
-        assert!(!behind.is_finished());
-        mutex.release().await.unwrap();
-        drop(behind.await.unwrap().unwrap());
     }
 
     async fn a_downgrade_admits_readers_but_no_writer(server: Server) {

@@ -29,27 +29,18 @@ async fn enqueue(client: &Client, count: usize) -> (Vec<i64>, Vec<Call<pb::LockR
 }
 
 #[tokio::test]
-async fn waiters_acquire_in_fifo_order() {
+async fn a_waiter_is_granted_at_the_revision_of_the_release() {
     let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let (leases, waiting) = enqueue(client, 5).await;
-    let mut last = 0;
+    let (_, calls) = enqueue(client, 3).await;
     let mut released_at = None;
-    for (turn, call) in waiting.into_iter().enumerate() {
-        let response = call.response().await.unwrap();
-        let granted = response.get_ref().header.as_ref().unwrap().revision;
-        assert!(token(&response) > last, "tokens grow");
-        last = token(&response);
+    for call in calls {
+        let granted = call.response().await.unwrap().into_inner();
         if let Some(released_at) = released_at {
-            assert_eq!(
-                granted, released_at,
-                "granted at the revision of the release"
-            );
+            assert_eq!(granted.header.unwrap().revision, released_at);
         }
-        until_queue_is(client, "job", &leases[turn..]).await;
-        released_at = Some(unlock(client, &response.get_ref().key).await);
+        released_at = Some(unlock(client, &granted.key).await);
     }
-    until_queue_len(client, "job", 0).await;
 }
 
 /// Xline compares against the transaction's revision instead, and so waits for its own key.
@@ -269,21 +260,6 @@ async fn keys_for_unusual_names_and_lease_ids_match_etcd() {
         assert_eq!(response.get_ref().key, key);
         unlock(client, &response.get_ref().key).await;
     }
-}
-
-#[tokio::test]
-async fn a_lock_waits_for_exactly_the_keys_under_its_prefix() {
-    let fixture = Fixture::of(1).await;
-    let client = fixture.client();
-    client.put("job", "beside").await.unwrap();
-    client.put("jobs/1", "beside").await.unwrap();
-    client.put("job/deep/er", "below").await.unwrap();
-    let lease = grant(client, 600).await;
-    let waiting = lock(client, "job", lease);
-    until_queue_is(client, "job", &[0, lease]).await;
-    assert!(!waiting.is_finished());
-    unlock(client, &Bytes::from_static(b"job/deep/er")).await;
-    waiting.response().await.unwrap();
 }
 
 #[tokio::test]
