@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use baton_client::{Put, Txn};
 use baton_proto::etcdserverpb::kv_client::KvClient;
 use baton_proto::etcdserverpb::{LeaseLeasesRequest, PutRequest};
 use baton_proto::v1::baton_client::BatonClient;
@@ -848,6 +849,30 @@ async fn follow_sends_all_text_values_under_the_prefix_on_each_change() {
     let error = BatonClient::new(client.channel()).follow(all).await;
     let error = error.expect("a stream").into_inner().message().await;
     assert_eq!(error.unwrap_err().code(), Code::InvalidArgument);
+}
+
+#[tokio::test]
+async fn follow_sends_the_writes_of_each_transaction_together_and_in_order() {
+    let fixture = Fixture::of(1).await;
+    let request = FollowRequest {
+        prefix: "config/".to_owned(),
+    };
+    let mut baton = BatonClient::new(fixture.client().channel());
+    let mut responses = baton.follow(request).await.expect("a stream").into_inner();
+    assert!(next_message(&mut responses).await.values.is_empty());
+    let writer = baton_client::Client::new(fixture.cluster.urls()).expect("a client");
+    for number in 1..=9 {
+        let put = |key: &str| Put::new(key, number.to_string());
+        let txn = Txn::new().then(put("config/a")).then(put("config/b"));
+        writer.txn(txn).await.expect("write");
+    }
+    let mut last = String::new();
+    while last != "9" {
+        let values = next_message(&mut responses).await.values;
+        assert_eq!(values["a"], values["b"]);
+        assert!(values["a"] >= last, "{values:?} after {last}");
+        last = values["a"].clone();
+    }
 }
 
 #[tokio::test]

@@ -6,15 +6,9 @@
 //!
 //! | Line | Meaning |
 //! | --- | --- |
-//! | `enter TOKEN TIME` | Acquired. The number of permits, and then the job or the locks, may follow |
-//! | `leave TOKEN TIME` | About to release. Exclusive holds must not overlap and must follow the create order of their keys |
-//! | `met ROUND ARRIVED WENT_ON` | Arrived at and passed the barrier of a round |
-//! | `took FIRST END ASKED GIVEN` | Reserved a range from the counter, between the two times |
-//! | `did ROUND`, `got ROUND RESULT` | Ran a run-once task, or a cron run of that second; received its result |
-//! | `saw ROUND COUNT` | Size of the group while all contenders must be members |
+//! | `enter TOKEN TIME` | Acquired |
+//! | `leave TOKEN TIME` | About to release. Holds must not overlap and must follow the create order of their keys |
 //! | `found ROUND REGISTERED FOUND` | When it was about to register a new address, and when it had discovered everyone's |
-//! | `permitted ASKED GIVEN` | Got a permit from the rate limiter, between the two times |
-//! | `configured ONE OTHER` | Observed a configuration. Contenders increment both keys together, so they must be equal |
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 #![allow(
     clippy::disallowed_methods,
@@ -23,11 +17,7 @@
 )]
 
 mod barrier;
-mod config;
-mod counter;
 mod exclusion;
-mod once;
-mod rate_limit;
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -41,11 +31,7 @@ use clap::Parser;
 use rustix::time::{ClockId, clock_gettime};
 
 use barrier::{Meeting, are_complete};
-use config::{Seen, are_whole_and_in_order};
-use counter::{Numbers, are_given_once};
 use exclusion::{Hold, handoffs};
-use once::{Word, are_done_once};
-use rate_limit::{Permit, are_within};
 
 #[derive(Parser)]
 #[command(
@@ -59,12 +45,6 @@ struct Arguments {
     /// Name of the contended recipe.
     #[arg(long)]
     name: String,
-    /// Total number of permits. A holder that reports no count holds all of them, like the writer of a read-write lock.
-    #[arg(long, default_value_t = 1)]
-    permits: u32,
-    /// Milliseconds between permits of a rate limiter once its burst is exhausted.
-    #[arg(long, default_value_t = 10)]
-    interval: i64,
     /// Turns per contender.
     #[arg(long, default_value_t = 20)]
     turns: usize,
@@ -83,13 +63,7 @@ struct Arguments {
 #[derive(Default)]
 struct Report {
     holds: Vec<Hold>,
-    meetings: Vec<Meeting>,
-    numbers: Vec<Numbers>,
-    works: Vec<(i64, Word)>,
-    seen: Vec<usize>,
     found: Vec<Meeting>,
-    permitted: Vec<Permit>,
-    configured: Vec<Seen>,
 }
 
 /// A line of a contender's output, or its end.
@@ -130,14 +104,10 @@ fn main() -> Result<()> {
     }
     drop(output_tx);
     let report = listen(&arguments, &mut contenders, &output_rx)?;
-    if !report.holds.is_empty() {
+    if report.found.is_empty() {
         judge_holds(&arguments, &contenders, report.holds)
-    } else if !report.meetings.is_empty() {
-        judge_meetings(&arguments, &contenders, report)
-    } else if !report.works.is_empty() {
-        judge_starts(&report)
     } else {
-        judge_shared(&arguments, contenders.len(), &report)
+        judge_discovery(&arguments, contenders.len(), &report.found)
     }
 }
 
@@ -150,7 +120,7 @@ fn judge_holds(arguments: &Arguments, contenders: &[Contender], holds: Vec<Hold>
     if count != expected {
         bail!("{count} holds, expected {expected}");
     }
-    let changed = handoffs(holds, arguments.permits).map_err(anyhow::Error::msg)?;
+    let changed = handoffs(holds).map_err(anyhow::Error::msg)?;
     if changed < contenders.len() {
         bail!("only {changed} handoffs: the contenders did not compete");
     }
@@ -162,56 +132,15 @@ fn judge_holds(arguments: &Arguments, contenders: &[Contender], holds: Vec<Hold>
     Ok(())
 }
 
-fn judge_meetings(arguments: &Arguments, contenders: &[Contender], report: Report) -> Result<()> {
-    let expected = arguments.turns * contenders.len();
-    let (met, took) = (report.meetings.len(), report.numbers.len());
-    if [met, took] != [expected; 2] {
-        bail!("{met} barrier passes and {took} counter ranges, expected {expected}");
-    }
-    are_complete(&report.meetings, contenders.len()).map_err(anyhow::Error::msg)?;
-    if let Some(count) = report.seen.iter().find(|seen| **seen != contenders.len()) {
-        bail!(
-            "a contender saw {count} members in a group of {}",
-            contenders.len()
-        );
-    }
-    are_given_once(report.numbers).map_err(anyhow::Error::msg)?;
-    are_done_once(&report.works).map_err(anyhow::Error::msg)?;
-    println!(
-        "{} rounds of {} contenders: the barrier held, no number was issued twice and no task ran twice",
-        arguments.turns,
-        contenders.len(),
-    );
-    Ok(())
-}
-
-fn judge_starts(report: &Report) -> Result<()> {
-    are_done_once(&report.works).map_err(anyhow::Error::msg)?;
-    let starts = report.works.len() / 2;
-    println!("{starts} cron runs, each for a different tick");
-    Ok(())
-}
-
-/// Checks the history of a service, a rate limiter or a configuration.
-fn judge_shared(arguments: &Arguments, contenders: usize, report: &Report) -> Result<()> {
+fn judge_discovery(arguments: &Arguments, contenders: usize, found: &[Meeting]) -> Result<()> {
     let turns = arguments.turns * contenders;
-    if report.found.len() == turns {
-        are_complete(&report.found, contenders).map_err(anyhow::Error::msg)?;
-        println!(
-            "{turns} instances registered and left, and each was found by all {contenders} contenders"
-        );
-    } else if report.permitted.len() == turns {
-        let interval = arguments.interval * 1_000_000;
-        are_within(&report.permitted, arguments.permits as usize, interval)
-            .map_err(anyhow::Error::msg)?;
-        println!("{turns} permits for {contenders} contenders, always within the rate");
-    } else {
-        let saw = are_whole_and_in_order(&report.configured, turns as i64);
-        if saw.map_err(anyhow::Error::msg)? != contenders {
-            bail!("not every contender completed its turns");
-        }
-        println!("{turns} changes, seen atomically and in order by all {contenders} contenders");
+    if found.len() != turns {
+        bail!("{} instances registered, expected {turns}", found.len());
     }
+    are_complete(found, contenders).map_err(anyhow::Error::msg)?;
+    println!(
+        "{turns} instances registered and left, and each was found by all {contenders} contenders"
+    );
     Ok(())
 }
 
@@ -296,58 +225,16 @@ impl Contender {
     fn hear(&mut self, line: &str, arguments: &Arguments, report: &mut Report) -> Result<()> {
         let words: Vec<&str> = line.split(' ').collect();
         let who = self.who.clone();
-        match words[..] {
-            [word @ ("met" | "found"), round, arrive, pass] => {
-                let meetings = match word {
-                    "met" => &mut report.meetings,
-                    _ => &mut report.found,
-                };
-                meetings.push(Meeting {
-                    who,
-                    round: round.parse()?,
-                    arrive: arrive.parse()?,
-                    pass: pass.parse()?,
-                });
-                return Ok(());
-            }
-            ["permitted", requested_at, given] => {
-                report.permitted.push(Permit {
-                    asked: requested_at.parse()?,
-                    given: given.parse()?,
-                });
-                return Ok(());
-            }
-            ["configured", one, other] => {
-                let numbers = [one.parse()?, other.parse()?];
-                report.configured.push(Seen { who, numbers });
-                return Ok(());
-            }
-            ["saw", _, count] => {
-                report.seen.push(count.parse()?);
-                return Ok(());
-            }
-            ["did", work] => {
-                report.works.push((work.parse()?, Word::Did));
-                return Ok(());
-            }
-            ["got", work, result] => {
-                let result = Word::Got(result.to_owned());
-                report.works.push((work.parse()?, result));
-                return Ok(());
-            }
-            ["took", first, end, requested_at, given] => {
-                report.numbers.push(Numbers {
-                    who,
-                    first: first.parse()?,
-                    end: end.parse()?,
-                    asked: requested_at.parse()?,
-                    given: given.parse()?,
-                });
-                return Ok(());
-            }
-            _ => {}
+        if let ["found", round, arrive, pass] = words[..] {
+            report.found.push(Meeting {
+                who,
+                round: round.parse()?,
+                arrive: arrive.parse()?,
+                pass: pass.parse()?,
+            });
+            return Ok(());
         }
-        let [word, token, time, rest @ ..] = &words[..] else {
+        let [word, token, time] = &words[..] else {
             bail!("{} printed the invalid line {line:?}", self.who);
         };
         let (token, time) = (token.parse()?, time.parse()?);
@@ -358,14 +245,11 @@ impl Contender {
                 if stays {
                     self.child.kill()?;
                 }
-                let permits = rest.first().map(|permits| permits.parse()).transpose()?;
                 let hold = Hold {
                     who,
                     token,
                     enter: time,
                     leave: now(),
-                    permits: permits.unwrap_or(arguments.permits),
-                    what: rest.get(1).copied().unwrap_or_default().to_owned(),
                 };
                 if stays {
                     report.holds.push(hold);

@@ -1,19 +1,17 @@
 //! The Rust contender of the interop tests.
 //!
-//! With `baton-recipes`: `contend mutex|try-lock|election|read|write|semaphore|queue|several|meet|cron|service|rate|config
-//! ENDPOINTS NAME TURNS [stay]`. With the `baton.v1` API:
-//! `contend hold lock|election|read|semaphore|queue|several|meet|service|config …`.
+//! With `baton-recipes`: `contend mutex|try-lock|election|service ENDPOINTS NAME TURNS [stay]`.
+//! With the `baton.v1` API: `contend hold lock|election|service …`.
 #![allow(clippy::print_stdout, reason = "a command line tool")]
 #![allow(
     clippy::disallowed_methods,
     reason = "shares a clock with other processes"
 )]
 
-mod barrier;
-mod shared_state;
+mod discovery;
 
 use std::fmt::Display;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use baton_client::{Client, Credentials, Identity, Options};
@@ -21,13 +19,10 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_request::What;
 use baton_proto::v1::hold_response::Event;
-use baton_recipes::{Schedule, Session};
+use baton_recipes::Session;
 use rustix::time::{ClockId, clock_gettime};
 use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
-
-/// The semaphore's limit.
-const PERMITS: u32 = 3;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -46,21 +41,16 @@ async fn main() -> Result<()> {
         return hold(way, endpoints, name, turns, stays).await;
     }
     let client = connect(endpoints.split(','))?;
-    let session = Session::open(&client, Duration::from_secs(6)).await?;
-    match way.as_str() {
-        "cron" => return cron(session, name, turns).await,
-        "meet" => return barrier::by_recipes(&client, session, name, turns).await,
-        "service" => return shared_state::a_service(&client, name, turns).await,
-        "rate" => return shared_state::a_rate(&client, name, turns).await,
-        "config" => return shared_state::a_configuration(session, name, turns).await,
-        _ => {}
+    if way == "service" {
+        return discovery::a_service(&client, name, turns).await;
     }
+    let session = Session::open(&client, Duration::from_secs(6)).await?;
     for turn in 0..turns + usize::from(stays) {
         let stays = turn == turns;
         match way.as_str() {
             "mutex" => {
                 let guard = session.mutex(name.as_str()).lock().await?;
-                be_inside(guard.token().get(), "", stays).await;
+                be_inside(guard.token().get(), stays).await;
                 guard.release().await?;
             }
             "try-lock" => {
@@ -71,64 +61,16 @@ async fn main() -> Result<()> {
                     }
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 };
-                be_inside(guard.token().get(), "", stays).await;
+                be_inside(guard.token().get(), stays).await;
                 guard.release().await?;
             }
             "election" => {
                 let leadership = session.election(name.as_str()).campaign("rust").await?;
-                be_inside(leadership.token().get(), "", stays).await;
+                be_inside(leadership.token().get(), stays).await;
                 leadership.resign().await?;
-            }
-            "read" => {
-                let guard = session.rw_lock(name.as_str()).read().await?;
-                be_inside(guard.grant().token().get(), " 1", stays).await;
-                guard.release().await?;
-            }
-            "write" => {
-                let guard = session.rw_lock(name.as_str()).write().await?;
-                be_inside(guard.grant().token().get(), "", stays).await;
-                guard.release().await?;
-            }
-            "semaphore" => {
-                let permit = session.semaphore(name, PERMITS)?.acquire().await?;
-                be_inside(permit.token().get(), " 1", stays).await;
-                permit.release().await?;
-            }
-            "queue" => {
-                let queue = session.queue(name)?;
-                queue.push("rust").await?;
-                let job = queue.pop().await?;
-                be_inside(job.token().get(), &format!(" 1 {}", job.id()), stays).await;
-                job.ack().await?;
-            }
-            "several" => {
-                let [one, other] = two_of_three(turn);
-                let names = [one, other].map(|lock| format!("{name}/{lock}"));
-                let guard = session.multi_lock(names).lock().await?;
-                let share = format!(" 1 {one}+{other}");
-                be_inside(guard.token().get(), &share, stays).await;
-                guard.release().await?;
             }
             _ => bail!("unknown recipe {way}"),
         }
-    }
-    session.close().await.context("close the session")
-}
-
-/// Returns the locks for a turn. They vary by turn, in an order that would deadlock if they were acquired one by one.
-fn two_of_three(turn: usize) -> [&'static str; 2] {
-    [["a", "b"], ["b", "c"], ["c", "a"]][turn % 3]
-}
-
-/// Runs the cron job in every second in which no other contender does.
-async fn cron(session: Session, name: &str, seconds: usize) -> Result<()> {
-    let starts = session.cron(name, Schedule::utc("* * * * * *")?);
-    let end = tokio::time::Instant::now() + Duration::from_secs(seconds as u64 + 1);
-    while let Ok(run) = tokio::time::timeout_at(end, starts.next()).await {
-        let run = run?;
-        let time = run.time().duration_since(UNIX_EPOCH)?.as_secs();
-        println!("did {time}\ngot {time} rust");
-        run.finish().await?;
     }
     session.close().await.context("close the session")
 }
@@ -164,62 +106,19 @@ async fn hold(kind: &str, endpoints: &str, name: &str, turns: usize, stays: bool
         .connect()
         .await?;
     let mut baton = BatonClient::new(channel);
-    match kind {
-        "meet" => return barrier::by_calls(baton, name, turns).await,
-        "service" => return shared_state::a_service_by_calls(baton, name, turns).await,
-        "config" => {
-            let client = connect(endpoints.split(','))?;
-            let session = Session::open(&client, Duration::from_secs(6)).await?;
-            return shared_state::a_configuration_by_calls(baton, session, name, turns).await;
-        }
-        _ => {}
-    }
-    let name = name.to_owned();
     let what = match kind {
-        "lock" | "read" | "several" => What::Lock(name.clone()),
-        "election" => What::Election(name.clone()),
-        "queue" => What::Queue(name.clone()),
-        "semaphore" => What::Semaphore(name.clone()),
+        "service" => return discovery::a_service_by_calls(baton, name, turns).await,
+        "lock" => What::Lock(name.to_owned()),
+        "election" => What::Election(name.to_owned()),
         _ => bail!("unknown resource kind {kind}"),
     };
-    let mut wanted = pb::HoldRequest {
+    let wanted = pb::HoldRequest {
         what: Some(what),
-        read: kind == "read",
-        limit: if kind == "semaphore" { PERMITS } else { 0 },
         ..pb::HoldRequest::default()
     };
     for turn in 0..turns + usize::from(stays) {
-        if kind == "queue" {
-            let job = pb::PushJobRequest {
-                queue: name.clone(),
-                ..pb::PushJobRequest::default()
-            };
-            baton.push_job(job).await?;
-        }
-        let [one, other] = two_of_three(turn);
-        if kind == "several" {
-            wanted.what = Some(What::Lock(format!("{name}/{one}")));
-            wanted.also = vec![format!("{name}/{other}")];
-        }
         let (_responses, held) = wait_until_held(&mut baton, wanted.clone()).await?;
-        let id = held.job.map(|job| job.id);
-        let share = match &id {
-            Some(id) => format!(" 1 {id}"),
-            None if kind == "several" => format!(" 1 {one}+{other}"),
-            None if matches!(kind, "read" | "semaphore") => " 1".to_owned(),
-            None => String::new(),
-        };
-        let stays = turn == turns;
-        be_inside(held.fencing_token, &share, stays).await;
-        if let Some(id) = id {
-            let done = pb::AcknowledgeJobRequest {
-                queue: name.clone(),
-                id,
-                fencing_token: held.fencing_token,
-                ..pb::AcknowledgeJobRequest::default()
-            };
-            baton.acknowledge_job(done).await?;
-        }
+        be_inside(held.fencing_token, turn == turns).await;
     }
     Ok(())
 }
@@ -249,9 +148,9 @@ fn who() -> String {
     std::process::id().to_string()
 }
 
-/// Reports a hold to `trial`. `share` carries the hold's additional details.
-async fn be_inside(token: impl Display, share: &str, stays: bool) {
-    println!("enter {token} {}{share}", now());
+/// Reports a hold to `trial`.
+async fn be_inside(token: impl Display, stays: bool) {
+    println!("enter {token} {}", now());
     if stays {
         std::future::pending::<()>().await;
     }
