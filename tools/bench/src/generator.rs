@@ -65,7 +65,7 @@ impl Generator {
     }
 
     /// Waits until a client returns, and propagates its error.
-    pub async fn join_next(&mut self) -> Result<()> {
+    async fn join_next(&mut self) -> Result<()> {
         self.clients.join_next().await.unwrap_or(Ok(Ok(())))?
     }
 

@@ -1,5 +1,5 @@
-//! Baton's benchmarks. `load`, `compare`, `locks` and `profile` run the workloads of `scenarios` on one load generator;
-//! `jobs` stress-tests the job queue, and `queues` compares it with Redis and PostgreSQL. `sessions`, `shards`, `mixed`,
+//! Baton's benchmarks. `load` and `compare` run the workloads of `scenarios` on one load generator.
+//! `jobs` stress-tests the job queue, and `queues` measures it. `sessions`, `shards`, `mixed`,
 //! `sparse-locks` and `soak` are the pass/fail measurements of `acceptance`.
 //!
 //! Machines are noisy, so quote ratios of alternating rounds, and CPU time per operation rather than throughput.
@@ -21,10 +21,8 @@ mod grpc;
 mod host;
 mod jobs;
 mod load;
-mod locks;
 mod metric;
 mod plot;
-mod profile;
 mod queues;
 mod report;
 mod results;
@@ -91,21 +89,12 @@ enum Command {
         /// The page to update. Tables go between its two markers, and plots into its directory.
         page: PathBuf,
     },
-    /// Profiles a server under load and reports its CPU time by subsystem. Requires Linux `perf`.
-    Profile(profile::Options),
-    /// Starts a cluster of each of two servers and benchmarks lock handoffs in alternating rounds.
-    Locks {
-        #[command(flatten)]
-        targets: Targets,
-        #[command(flatten)]
-        shape: locks::Options,
-    },
     /// Stress-tests the job queue: kills workers at random, then checks that each job completed once and in order.
     Jobs(jobs::Options),
     /// A worker process of `jobs`.
     #[command(hide = true)]
     Worker(jobs::Worker),
-    /// Compares job queues on Baton, Redis and PostgreSQL under the same workload.
+    /// Measures the job queue through the job RPCs and the Rust library.
     Queues(queues::Options),
     /// Checks that a job costs the server little more with many tenants, or in a large set.
     JobRelations(queues::relations::Options),
@@ -172,8 +161,6 @@ async fn run(command: Command) -> Result<()> {
             load::compare(&targets, &shape, secure).await
         }
         Command::Page { json, page } => report::write(&page, &Results::load(&json)?),
-        Command::Profile(options) => profile::run(&options).await,
-        Command::Locks { targets, shape } => locks::run(&targets, &shape).await,
         Command::Jobs(options) => jobs::run(&options).await,
         Command::JobRelations(options) => queues::relations::run(&options).await,
         Command::Queues(options) => queues::run(&options).await,

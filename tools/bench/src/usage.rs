@@ -64,31 +64,9 @@ pub fn precise_cpu_micros(pids: &[u32]) -> Result<f64> {
     Ok(nanos / 1000.0)
 }
 
-/// Returns the CPU time of `servers` and their children, including children that have exited.
-pub fn tree_cpu_micros(servers: &[u32]) -> Result<f64> {
-    let mut micros = 0.0;
-    for pid in servers {
-        let stat = Stat::read(*pid).context("a server exited")?;
-        micros += stat.cpu_micros + stat.reaped_cpu_micros;
-    }
-    for entry in std::fs::read_dir("/proc")? {
-        // Any process may exit during the scan.
-        if let Ok(pid) = entry?.file_name().to_string_lossy().parse()
-            && let Ok(stat) = Stat::read(pid)
-            && servers.contains(&stat.parent)
-        {
-            micros += stat.cpu_micros + stat.reaped_cpu_micros;
-        }
-    }
-    Ok(micros)
-}
-
 /// Fields of `/proc/<pid>/stat`.
 struct Stat {
-    parent: u32,
     cpu_micros: f64,
-    /// CPU time of the children that the process has waited for.
-    reaped_cpu_micros: f64,
     resident_bytes: u64,
 }
 
@@ -103,9 +81,7 @@ impl Stat {
             anyhow::Ok(ticks * 1e6 / rustix::param::clock_ticks_per_second() as f64)
         };
         Ok(Self {
-            parent: fields[1].parse()?,
             cpu_micros: micros(11)? + micros(12)?,
-            reaped_cpu_micros: micros(13)? + micros(14)?,
             resident_bytes: fields[21].parse::<u64>()? * rustix::param::page_size() as u64,
         })
     }

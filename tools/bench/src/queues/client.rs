@@ -1,4 +1,4 @@
-//! The client interface that every queue in the comparison implements.
+//! The interface that the job RPCs and the Rust library are measured through.
 
 use std::time::Duration;
 

@@ -1,14 +1,10 @@
-//! The `queues` command: compares job queues on Baton, Redis and PostgreSQL.
+//! The `queues` command: measures the job queue through the job RPCs and the Rust library.
 //!
-//! All give the same guarantees: a push is durable, a claimed job is redelivered after a visibility timeout, and only the
-//! current claim can acknowledge a job.
+//! `sdk/bench/throughput.py` compares the SDKs with the job libraries for Redis.
 
 mod baton;
 mod client;
 mod phases;
-mod postgres;
-mod process;
-mod redis;
 pub mod relations;
 
 use std::fmt::Write as _;
@@ -67,8 +63,6 @@ enum Kind {
     Worker1,
     /// The Rust library's worker loop, three members.
     Worker3,
-    Redis,
-    Postgres,
 }
 
 /// The results of one round.
@@ -117,7 +111,7 @@ pub async fn run(options: &Options) -> Result<()> {
             let round = kind.round(options).await?;
             println!(
                 "{:<48} {:>7.0} pushed/s {:>6.0} us CPU {:>7.0} completed/s {:>6.0} us CPU",
-                kind.name()?,
+                kind.name(),
                 round.pushed.per_second,
                 round.pushed.cpu_micros,
                 round.completed.per_second,
@@ -139,7 +133,7 @@ pub async fn run(options: &Options) -> Result<()> {
             let figures: Option<Vec<f64>> = rounds.iter().map(figure).collect();
             figures.map_or_else(String::new, |figures| report::digits(median(figures)))
         });
-        let _ = writeln!(text, "| {} | {} |", kind.name()?, cells.join(" | "));
+        let _ = writeln!(text, "| {} | {} |", kind.name(), cells.join(" | "));
     }
     println!("\n{text}");
     match &options.page {
@@ -149,43 +143,36 @@ pub async fn run(options: &Options) -> Result<()> {
 }
 
 impl Kind {
-    fn name(self) -> Result<String> {
-        Ok(match self {
-            Self::Calls1 => "Baton, one member".to_owned(),
-            Self::Calls3 => "Baton, three members".to_owned(),
-            Self::Library1 => "Baton, one member, Rust library".to_owned(),
-            Self::Library3 => "Baton, three members, Rust library".to_owned(),
-            Self::Worker1 => "Baton, one member, Rust worker loop".to_owned(),
-            Self::Worker3 => "Baton, three members, Rust worker loop".to_owned(),
-            Self::Redis => redis::version()?,
-            Self::Postgres => postgres::version()?,
-        })
+    fn name(self) -> &'static str {
+        match self {
+            Self::Calls1 => "One member",
+            Self::Calls3 => "Three members",
+            Self::Library1 => "One member, Rust library",
+            Self::Library3 => "Three members, Rust library",
+            Self::Worker1 => "One member, Rust worker loop",
+            Self::Worker3 => "Three members, Rust worker loop",
+        }
     }
 
     async fn round(self, options: &Options) -> Result<Round> {
         let count = options.workers;
         // One more for the idle worker of the wake-up phase.
         let connections = count + 1;
-        let start = async |members| {
-            Target::start(&target::batond(options.server.as_deref())?, members).await
-        };
         let members = match self {
             Self::Calls3 | Self::Library3 | Self::Worker3 => 3,
             _ => 1,
         };
+        let cluster = Target::start(&target::batond(options.server.as_deref())?, members).await?;
         match self {
             Self::Calls1 | Self::Calls3 => {
-                let cluster = start(members).await?;
                 let clients = baton::Calls::open_many(&cluster.urls(), connections).await?;
                 all_phases(clients, &cluster.pids(), options).await
             }
             Self::Library1 | Self::Library3 => {
-                let cluster = start(members).await?;
                 let clients = baton::Library::open_many(&cluster.urls(), connections).await?;
                 all_phases(clients, &cluster.pids(), options).await
             }
             Self::Worker1 | Self::Worker3 => {
-                let cluster = start(members).await?;
                 let (servers, jobs) = (cluster.pids(), options.jobs);
                 let client = baton::Library::open(&cluster.urls()).await?;
                 let pushing = phases::push(vec![client.clone(); count], jobs, 1);
@@ -198,16 +185,6 @@ impl Kind {
                     completed,
                     extra: None,
                 })
-            }
-            Self::Redis => {
-                let server = redis::start().await?;
-                let clients = redis::Redis::open_many(&server, connections).await?;
-                all_phases(clients, &[server.pid()], options).await
-            }
-            Self::Postgres => {
-                let server = postgres::start(connections).await?;
-                let clients = postgres::Postgres::open_many(&server, connections).await?;
-                all_phases(clients, &[server.pid()], options).await
             }
         }
     }

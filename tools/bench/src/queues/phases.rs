@@ -1,4 +1,4 @@
-//! The work that every queue is given: pushing, draining, and waking an idle worker.
+//! The work that every client is given: pushing, draining, and waking an idle worker.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::client::Client;
 use crate::stats::Latencies;
-use crate::usage::tree_cpu_micros;
+use crate::usage::Usage;
 
 /// Number of jobs with which the wake-up latency is measured.
 const WAKE_UPS: usize = 200;
@@ -34,11 +34,11 @@ pub async fn measure<T>(
     jobs: usize,
     work: impl Future<Output = Result<T>>,
 ) -> Result<(Cost, T)> {
-    let (before, started) = (tree_cpu_micros(servers)?, Instant::now());
+    let (before, started) = (Usage::of(servers)?.cpu_micros, Instant::now());
     let result = work.await?;
     let cost = Cost {
         per_second: jobs as f64 / started.elapsed().as_secs_f64(),
-        cpu_micros: (tree_cpu_micros(servers)? - before) / jobs as f64,
+        cpu_micros: (Usage::of(servers)?.cpu_micros - before) / jobs as f64,
     };
     Ok((cost, result))
 }

@@ -6,31 +6,28 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
-use tokio::sync::watch;
 
-use super::contender::{Contender, Endpoint, Method};
+use super::contender::{Contender, Method};
 use super::requests::Concurrency;
-use crate::generator::{Generator, Recorder, Sample};
+use crate::generator::{Generator, Recorder};
+use crate::grpc::Connection;
 use crate::metric::Metrics;
 use crate::target::Target;
-
-/// Contenders that enqueue concurrently. Servers shed load when too many requests are pending.
-const JOIN_BATCH: usize = 50;
 
 /// Measures clients that each acquire and release their own lock.
 pub async fn uncontended(
     target: &Target,
-    method: Method,
     concurrency: Concurrency,
     time: Duration,
-) -> Result<Sample> {
-    let endpoints = Endpoint::open_many(target, concurrency.connections).await?;
+) -> Result<Metrics> {
+    let connections = Connection::open_many(&target.urls(), concurrency.connections).await?;
     let mut generator = Generator::new(target.pids())?;
-    for (number, endpoint) in (0..concurrency.clients).zip(endpoints.into_iter().cycle()) {
+    for (number, connection) in (0..concurrency.clients).zip(connections.into_iter().cycle()) {
         generator.spawn(|recorder| async move {
-            let mut contender = Contender::new(&endpoint, method, &format!("own/{number}")).await?;
+            let name = format!("own/{number}");
+            let mut contender = Contender::new(connection, Method::Rpc, &name).await?;
             while !recorder.is_stopped() {
                 let sent = Instant::now();
                 contender.acquire().await?;
@@ -40,9 +37,7 @@ pub async fn uncontended(
             contender.close().await
         });
     }
-    let sample = generator.warm_sample(time).await?;
-    generator.stop().await?;
-    Ok(sample)
+    generator.measure(time).await
 }
 
 /// Measures one round of handoffs among `contenders` that release the lock immediately.
@@ -52,30 +47,47 @@ pub async fn handoffs(
     contenders: usize,
     time: Duration,
 ) -> Result<Metrics> {
-    let mut contention =
-        Contention::start(target, method, "handoff", contenders, Duration::ZERO).await?;
-    let sample = contention.sample(time).await?;
-    contention.finish().await?;
-    sample.metrics()
+    let mut generator = Generator::new(target.pids())?;
+    let history = Arc::new(Mutex::new(History::default()));
+    for connection in Connection::open_many(&target.urls(), contenders).await? {
+        let contender = Contender::new(connection, method, "handoff").await?;
+        let history = Arc::clone(&history);
+        let context = format!("a contender for a lock of {}", target.name);
+        generator.spawn(|recorder| async move {
+            let contended = contend(contender, &history, &recorder).await;
+            contended.context(context)
+        });
+    }
+    let metrics = generator.measure(time).await?;
+    let holds = std::mem::take(&mut history.lock().holds);
+    ensure!(
+        are_disjoint(holds),
+        "mutual exclusion violated: two holds overlapped"
+    );
+    Ok(metrics)
 }
 
-/// Contenders for one lock. Between samples the holder keeps the lock, so that two servers can alternate without
-/// rebuilding their wait queues.
-pub struct Contention {
-    generator: Generator,
-    lock: Arc<Lock>,
-    server: String,
+async fn contend(
+    mut contender: Contender,
+    history: &Mutex<History>,
+    recorder: &Recorder,
+) -> Result<()> {
+    while !recorder.is_stopped() {
+        let acquired = contender.acquire().await?;
+        if let Some(released) = history.lock().enter(acquired)? {
+            recorder.complete(released);
+        }
+        // Gives a second holder, if there is one, the chance to be noticed.
+        tokio::task::yield_now().await;
+        history.lock().leave();
+        if let Some(released) = contender.release().await? {
+            history.lock().holds.push([acquired, released]);
+        }
+    }
+    contender.close().await
 }
 
 /// State shared by the contenders.
-struct Lock {
-    name: String,
-    method: Method,
-    hold: Duration,
-    paused: watch::Sender<bool>,
-    history: Mutex<History>,
-}
-
 #[derive(Default)]
 struct History {
     is_held: bool,
@@ -87,114 +99,19 @@ struct History {
     holds: Vec<[i64; 2]>,
 }
 
-impl Contention {
-    /// Returns once the first of `count` contenders holds the lock `name` and the others wait for it.
-    pub async fn start(
-        target: &Target,
-        method: Method,
-        name: &str,
-        count: usize,
-        hold: Duration,
-    ) -> Result<Self> {
-        let endpoints = Endpoint::open_many(target, count).await?;
-        let mut generator = Generator::new(target.pids())?;
-        let lock = Arc::new(Lock {
-            name: name.to_owned(),
-            method,
-            hold,
-            paused: watch::Sender::new(true),
-            history: Mutex::default(),
-        });
-        for (joined, endpoint) in (1..=count).zip(endpoints.iter().cycle()) {
-            let (lock, endpoint) = (lock.clone(), endpoint.clone());
-            let context = format!("a contender for a lock of {}", target.name);
-            generator.spawn(|recorder| async move {
-                lock.contend(&endpoint, &recorder).await.context(context)
-            });
-            if joined.is_multiple_of(JOIN_BATCH) || joined == count {
-                tokio::select! {
-                    queued = endpoints[0].wait_for_queue(name, joined) => queued?,
-                    ended = generator.join_next() => {
-                        ended?;
-                        bail!("a contender stopped");
-                    }
-                }
-            }
-        }
-        Ok(Self {
-            generator,
-            lock,
-            server: target.name.clone(),
-        })
-    }
-
-    /// Lets the lock circulate for a warm-up and one sample.
-    pub async fn sample(&mut self, time: Duration) -> Result<Sample> {
-        self.lock.paused.send_replace(false);
-        let sample = self.generator.warm_sample(time).await?;
-        self.lock.paused.send_replace(true);
-        ensure!(
-            sample.completed > 0,
-            "{}: no lock handoff in {:?}",
-            self.server,
-            sample.time
-        );
-        Ok(sample)
-    }
-
-    /// Lets each contender take a last turn and leave, then checks that no holds overlapped.
-    pub async fn finish(self) -> Result<()> {
-        self.lock.paused.send_replace(false);
-        self.generator.stop().await?;
-        let holds = std::mem::take(&mut self.lock.history.lock().holds);
-        ensure!(
-            are_disjoint(holds),
-            "mutual exclusion violated: two holds overlapped"
-        );
-        Ok(())
-    }
-}
-
-impl Lock {
-    async fn contend(&self, endpoint: &Endpoint, recorder: &Recorder) -> Result<()> {
-        let mut contender = Contender::new(endpoint, self.method, &self.name).await?;
-        let mut paused = self.paused.subscribe();
-        while !recorder.is_stopped() {
-            let acquired = contender.acquire().await?;
-            if let Some(released) = self.history.lock().enter(acquired)? {
-                recorder.complete(released);
-            }
-            paused.wait_for(|paused| !paused).await?;
-            if self.hold.is_zero() {
-                // Gives a second holder, if there is one, the chance to be noticed.
-                tokio::task::yield_now().await;
-            } else {
-                tokio::time::sleep(self.hold).await;
-            }
-            self.history.lock().leave();
-            if let (Some(acquired), Some(released)) = (acquired, contender.release().await?) {
-                self.history.lock().holds.push([acquired, released]);
-            }
-        }
-        contender.close().await
-    }
-}
-
 impl History {
     /// Checks a new holder, and returns when its handoff started.
-    fn enter(&mut self, revision: Option<i64>) -> Result<Option<Instant>> {
+    fn enter(&mut self, revision: i64) -> Result<Option<Instant>> {
         ensure!(
             !self.is_held,
             "mutual exclusion violated: the lock has two holders"
         );
         self.is_held = true;
-        if let Some(revision) = revision {
-            let last = std::mem::replace(&mut self.revision, revision);
-            ensure!(
-                revision > last,
-                "holder revision {revision} is out of order after {last}"
-            );
-        }
+        let last = std::mem::replace(&mut self.revision, revision);
+        ensure!(
+            revision > last,
+            "holder revision {revision} is out of order after {last}"
+        );
         Ok(self.released)
     }
 

@@ -1,9 +1,8 @@
-//! The catalog of named scenarios that `compare` and `profile` run.
+//! The catalog of named scenarios that `compare` runs.
 
 mod contender;
-pub mod failover;
 mod leases;
-pub mod locks;
+mod locks;
 mod members;
 pub mod requests;
 mod watch;
@@ -14,7 +13,7 @@ use anyhow::{Context, Result};
 
 use crate::metric::Metrics;
 use crate::target::Target;
-pub use contender::Method;
+use contender::Method;
 use members::Shutdown;
 use requests::{Concurrency, Kind};
 
@@ -141,9 +140,7 @@ impl Scenario {
             Work::AtRate(kind, rate) => requests::open_loop(target, kind, MANY, rate, time).await,
             Work::Watch(watchers) => watch::fan_out(target, watchers, time).await,
             Work::Renewals(concurrency) => leases::renewals(target, concurrency, time).await,
-            Work::Locks(concurrency) => locks::uncontended(target, Method::Rpc, concurrency, time)
-                .await?
-                .metrics(),
+            Work::Locks(concurrency) => locks::uncontended(target, concurrency, time).await,
             Work::Handoffs(method, contenders) => {
                 locks::handoffs(target, method, contenders, time).await
             }
