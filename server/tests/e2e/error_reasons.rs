@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use crate::baton;
-use crate::hold::{Call, lock};
 use crate::support::auth::{AuthServer, call_rpc};
+use crate::support::hold::{Call, lock};
 use crate::support::http::{post, send};
 use crate::support::{Fixture, requests, until, until_queue_len};
 

@@ -1,7 +1,5 @@
 //! `keep_on_disconnect`: a closed connection does not end a hold before the time that the holder was promised.
 
-mod manual;
-
 use std::time::Duration;
 
 use baton_proto::v1::baton_client::BatonClient;
@@ -11,8 +9,10 @@ use baton_test_cluster::client::Client;
 use tokio::time::Instant;
 
 use crate::baton;
-use crate::hold::{Call, candidate, group_member, in_session, lock, push, resuming, with_ttl};
 use crate::hold_permissions::every_kind;
+use crate::support::hold::{
+    Call, candidate, group_member, in_session, lock, push, resuming, with_ttl,
+};
 use crate::support::{Fixture, requests, until_queue_len};
 
 /// A TTL that does not run out during a test.

@@ -10,10 +10,10 @@ use baton_proto::{v3electionpb, v3lockpb};
 use baton_test_cluster::process::poll_again;
 use tonic::{Code, Request, Status};
 
-use crate::hold::{
+use crate::support::auth::{AuthServer, authenticate, with_token};
+use crate::support::hold::{
     Call, candidate, group_member, job, lock, request_for, resuming, semaphore, with_ttl,
 };
-use crate::support::auth::{AuthServer, authenticate, with_token};
 use crate::support::{TIMEOUT, requests, until};
 
 /// May read and write `k/` and nothing else.

@@ -12,7 +12,7 @@ use baton_proto::v1::{
 use baton_test_cluster::client::Client;
 use bytes::Bytes;
 
-use crate::hold::{
+use crate::support::hold::{
     Call, candidate, group_member, in_session, job, lock, push, request_for, resuming, semaphore,
     with_ttl,
 };

@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use crate::hold::{Call, job};
 use crate::jobs_next::{HOUR_MS, WORKERS, call, claim, push, raft_index, texts, try_call};
+use crate::support::hold::{Call, job};
 use crate::support::{Fixture, until_queue_len};
 
 async fn with_policy(policy: Value) -> Fixture {

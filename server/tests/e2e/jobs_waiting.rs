@@ -8,8 +8,8 @@ use baton_proto::v1::job;
 use baton_test_cluster::client::Client;
 use serde_json::json;
 
-use crate::hold;
 use crate::idempotency::{post_ok, post_with_id};
+use crate::support::hold;
 use crate::support::{Call, Fixture, revoke, start_member, until_queue_len};
 
 const WORKER_QUEUE: &str = "baton.recipes/queue/mails/line";

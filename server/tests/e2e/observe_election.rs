@@ -11,8 +11,8 @@ use baton_proto::v1::{
 use baton_test_cluster::client::Client;
 use tonic::{Code, Streaming};
 
-use crate::hold::{Call, candidate, in_session, job};
 use crate::support::auth::{AuthServer, with_token};
+use crate::support::hold::{Call, candidate, in_session, job};
 use crate::support::{Fixture, TIMEOUT, next_message, requests, revoke};
 
 fn election(name: &str) -> ObserveElectionRequest {

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
 
-use crate::hold::{Call as Hold, request_for};
+use crate::support::hold::{Call as Hold, request_for};
 use crate::support::requests::get;
 use crate::support::{Call, Fixture, code_and_message, stable_leader, until, until_queue_len};
 

@@ -7,7 +7,7 @@ use baton_test_cluster::client::Client;
 use super::fixture::{
     LABEL, Session, baton, force_release, inside, instance, lock, permits, read_lock, reason,
 };
-use crate::hold::{self, Call};
+use crate::support::hold::{self, Call};
 use crate::support::{self, Fixture, acquire, grant, until_queue_len};
 
 pub async fn why(client: &Client, name: &str) -> pb::WhyResponse {

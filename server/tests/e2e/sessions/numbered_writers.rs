@@ -140,7 +140,8 @@ async fn a_numbered_leader_can_proclaim_and_hand_over() {
     );
 
     let mut successor =
-        crate::hold::Call::of(fixture.client(), crate::hold::candidate("e", 1)).await;
+        crate::support::hold::Call::of(fixture.client(), crate::support::hold::candidate("e", 1))
+            .await;
     let to = successor.response().await.expect("a position").session;
     let to = Some(pb::hand_over_request::To::Session(to));
     baton

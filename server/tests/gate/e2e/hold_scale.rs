@@ -11,7 +11,7 @@ use baton_test_cluster::client::Client;
 use futures_util::future::join_all;
 use tonic::Code;
 
-use crate::hold::{Call, candidate, in_session, lock, semaphore, with_ttl};
+use crate::support::hold::{Call, candidate, in_session, lock, semaphore, with_ttl};
 use crate::support::{Fixture, stable_leader};
 
 const TTL_MS: u32 = 600_000;

@@ -5,8 +5,8 @@ use baton_proto::mvccpb::KeyValue;
 use pb::request_op::Request as Op;
 use pb::response_op::Response as OpResponse;
 
-use crate::intended;
-use crate::request::{Outcome, Request, Response, truncated};
+use super::intended;
+use super::request::{Outcome, Request, Response, truncated};
 
 /// Returns an outcome in canonical form. See [`intended::NORMALISED`].
 pub fn canonical(request: &Request, outcome: &Outcome) -> Outcome {
@@ -126,7 +126,7 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::request::RpcError;
+    use crate::differential::request::RpcError;
 
     fn kv(key: &str, version: i64) -> KeyValue {
         KeyValue {

@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb as pb;
 use pb::request_op::Request as Op;
 use tonic::Code;
 
-use crate::request::{Outcome, Request, Response};
+use super::request::{Outcome, Request, Response};
 
 const KEY_NOT_FOUND: &str = "etcdserver: key not found";
 const LEASE_NOT_FOUND: &str = "etcdserver: requested lease not found";
@@ -224,7 +224,7 @@ pub fn normalize_fields(response: &mut Response) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request::RpcError;
+    use crate::differential::request::RpcError;
 
     /// Returns whether it is intended that the servers refuse a transaction with these errors.
     fn is_intended(put: pb::PutRequest, baton: &str, etcd: &str) -> bool {

@@ -10,11 +10,11 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use tonic::Code;
 
-use crate::compare;
-use crate::generate::{Generator, KnownState, STREAMS, Step};
-use crate::intended;
-use crate::request::{Caller, Outcome, Request, Response};
-use crate::streams::{Reader, revision_of};
+use super::compare;
+use super::generate::{Generator, KnownState, STREAMS, Step};
+use super::intended;
+use super::request::{Caller, Outcome, Request, Response};
+use super::streams::{Reader, revision_of};
 
 /// A difference injected into the responses of the server under test, to check that it is detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -13,8 +13,8 @@ use prost::Message;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::baton;
-use crate::hold::{lock, with_ttl};
 use crate::support::auth::{authenticate, call_rpc, enable_auth, with_token};
+use crate::support::hold::{lock, with_ttl};
 use crate::support::http::{http1, send};
 use crate::support::{next_message, requests, start_cluster};
 

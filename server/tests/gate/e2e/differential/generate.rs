@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use crate::request::Request;
+use super::request::Request;
 
 /// The state that the next request may refer to, learned from etcd's responses.
 #[derive(Debug, Default)]

@@ -10,8 +10,8 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 
-use crate::hold::{Call, push, request_for, until_leases_are, with_ttl};
 use crate::support::Fixture;
+use crate::support::hold::{Call, push, request_for, until_leases_are, with_ttl};
 use crate::wait_queue_stress::calls;
 
 const JOBS: usize = 20;

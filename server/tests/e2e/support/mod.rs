@@ -1,10 +1,10 @@
 //! Test fixtures: clusters, leases, pending lock and election calls, and wait queue inspection.
 
 pub mod auth;
+pub mod hold;
 pub mod http;
 pub mod requests;
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
@@ -314,9 +314,4 @@ pub async fn until_overwritten(client: &Client, name: &str) {
     let mut stream = watch_queue(client, name, 1).await;
     let is_again = |event: &Event| event.kv.as_ref().is_some_and(|kv| kv.version > 1);
     while !next_response(&mut stream).await.events.iter().any(is_again) {}
-}
-
-/// Returns the leases in the wait queue as a set.
-pub async fn queued_lease_set(client: &Client, name: &str) -> BTreeSet<i64> {
-    queued_leases(client, name).await.into_iter().collect()
 }

@@ -12,7 +12,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::hold::{Call, lock};
+use crate::support::hold::{Call, lock};
 use crate::support::{Fixture, TIMEOUT, queued_leases};
 
 const HOLD_PAGE: &str = "docs/recipes/hold.md";
@@ -70,7 +70,7 @@ async fn command_for(language: &Language, directory: &Path) -> Command {
 
 /// Returns the first code block of a page that is in this language and contains `text`.
 fn block(page: &str, language: &Language, text: &str) -> String {
-    let path = format!("{}/../{page}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../../../{page}", env!("CARGO_MANIFEST_DIR"));
     let page = fs::read_to_string(path).expect("the page exists");
     let opening = format!("```{}\n", language.tag);
     let blocks = page.split(&opening).skip(1);

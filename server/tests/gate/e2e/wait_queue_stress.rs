@@ -1,5 +1,6 @@
 //! Stress test: cancelled lock calls leave no waiter behind. `BATON_STORM_CALLS` sets the number of calls.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use baton_proto::v3electionpb::{CampaignResponse, LeaderKey, ResignRequest};
@@ -15,8 +16,8 @@ use tokio::time::Instant;
 use crate::baton;
 use crate::support::http::metrics;
 use crate::support::{
-    Call, Fixture, TIMEOUT, acquire, campaign, grant, lock, queued_lease_set, queued_leases,
-    unlock, until, until_queue_is, until_queue_len,
+    Call, Fixture, TIMEOUT, acquire, campaign, grant, lock, queued_leases, unlock, until,
+    until_queue_is, until_queue_len,
 };
 
 /// Number of connections that the calls share.
@@ -25,6 +26,11 @@ const CONNECTIONS: usize = 4;
 pub fn calls(default: usize) -> usize {
     let given = std::env::var("BATON_STORM_CALLS").ok();
     given.map_or(default, |text| text.parse().expect("a number"))
+}
+
+/// Returns the leases in the wait queue as a set.
+async fn queued_lease_set(client: &Client, name: &str) -> BTreeSet<i64> {
+    queued_leases(client, name).await.into_iter().collect()
 }
 
 async fn grants(client: &Client, count: usize) -> Vec<i64> {

@@ -2,11 +2,7 @@
 //!
 //! `BATON_DIFF_REQUESTS` sets the number of requests per seed, and `BATON_DIFF_SEED` replaces the default seeds with one other.
 //! `BATON_DIFF_SUBJECT` names another server to test instead of Baton. The long run is
-//! `BATON_DIFF_REQUESTS=100000 cargo test --release -p batond --test differential -- --ignored --nocapture`.
-#![allow(
-    clippy::print_stderr,
-    reason = "a test prints its seed and what it compared"
-)]
+//! `BATON_DIFF_REQUESTS=100000 cargo test --release --workspace --test e2e differential:: -- --ignored --nocapture`.
 
 mod compare;
 mod generate;
