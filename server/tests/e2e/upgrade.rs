@@ -1,5 +1,5 @@
 //! A rolling upgrade under load: clients fail over, and no acknowledged write, held lock or job is lost.
-//! Each release also installs a snapshot from the other.
+//! Each release also installs a snapshot from the other, and an upgraded member is rolled back.
 //!
 //! `BATON_BEFORE` names the batond of the previous release; `.ci/run` sets it.
 
@@ -15,7 +15,7 @@ use baton_client::{Client, Credentials, Error, Get, Options, Put};
 use baton_proto::etcdserverpb::alarm_request::AlarmAction;
 use baton_proto::etcdserverpb::{AlarmType, RangeResponse};
 use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
-use batond_base::feature_level::{LEVEL, WITH_JOB_OPTIONS, WITH_JOB_RELATIONS};
+use batond_base::feature_level::LEVEL;
 
 use self::jobs::Jobs;
 use crate::baton;
@@ -166,10 +166,9 @@ async fn upgrade_under_load(has_users: bool) {
     let lease = client.grant(TTL, 0).await.expect("a lease").id;
     let held = client.lock("held", lease, None).await.expect("the lock");
 
-    let level = client.status().await.expect("a status").level;
-    let jobs = match !has_users && level >= WITH_JOB_OPTIONS {
-        true => Some(Jobs::in_every_state(&cluster.members[0]).await),
-        false => None,
+    let jobs = match has_users {
+        true => None,
+        false => Some(Jobs::in_every_state(&cluster.members[0]).await),
     };
 
     let load = Load::default();
@@ -187,6 +186,14 @@ async fn upgrade_under_load(has_users: bool) {
                 match (round, index) {
                     // The other members run the last release.
                     (0, 0) => restart_from_snapshot(&mut cluster, index, &load).await,
+                    // A member can roll back until the last one is upgraded.
+                    (0, 1) => {
+                        for release in [&current, &previous, &current] {
+                            relink(&link, release);
+                            restart(&mut cluster.members[index]).await;
+                            load.advance(WORKERS).await;
+                        }
+                    }
                     // The other members run this release.
                     (0, 2) => {
                         relink(&link, &previous);
@@ -197,12 +204,8 @@ async fn upgrade_under_load(has_users: bool) {
                     }
                     _ => restart(&mut cluster.members[index]).await,
                 }
-                let member = &cluster.members[index];
                 if let Some(jobs) = &jobs {
-                    if round == 0 && index < 2 && level < WITH_JOB_RELATIONS {
-                        jobs.assert_relations_are_refused(member).await;
-                    }
-                    jobs.retry_one(member).await;
+                    jobs.retry_one(&cluster.members[index]).await;
                 }
                 load.advance(WORKERS).await;
             }

@@ -6,7 +6,7 @@ use baton_test_cluster::process::Member;
 use serde_json::{Value, json};
 
 use crate::idempotency::post_with_id;
-use crate::jobs_next::{HOUR_MS, claim, texts, try_call};
+use crate::jobs_next::{HOUR_MS, claim, texts};
 
 pub struct Jobs {
     /// The claim on a job that runs throughout the upgrade, and has been replaced.
@@ -76,25 +76,7 @@ impl Jobs {
         fail(member, claim(&taken, 0), "retry_ms", 0).await;
     }
 
-    pub async fn assert_relations_are_refused(&self, member: &Member) {
-        let mut done = self.running.clone();
-        done["follow_ups"] = json!([{"job": {"tenant": "t"}}]);
-        for (name, body) in [
-            ("push", json!({"tenant": "t"})),
-            ("push", json!({"after": "s"})),
-            ("push-all", json!({"jobs": [{}, {"part_of": "s"}]})),
-            ("policy", json!({"policy": {"tenant_concurrency": 1}})),
-            ("acknowledge", done),
-        ] {
-            let (_, error) = try_call(member, name, body).await;
-            assert!(
-                error.to_string().contains("feature level"),
-                "{name}: {error}"
-            );
-        }
-    }
-
-    /// Asserts that each job runs once, beside jobs with the new fields, except the replaced one.
+    /// Asserts that each job runs once, beside newly pushed jobs, except the replaced one.
     pub async fn assert_all_finish(self, member: &Member) {
         let set = json!([
             {"text": "part", "tenant": "t", "part_of": "s"},
