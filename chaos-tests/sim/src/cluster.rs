@@ -420,7 +420,7 @@ impl Cluster {
         self.recorded[index] = (Some(last), now);
         let machine = &self.machines[index];
         let core = machine.process.as_ref().and_then(|p| p.vitals().core);
-        let revision = core.map_or(0, |core| core.state().read().revision());
+        let revision = core.map_or(0, |core| core.stale_state().revision());
         self.record(
             machine.member,
             MemberEvent::Status {

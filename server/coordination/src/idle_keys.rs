@@ -63,7 +63,7 @@ fn is_idle_limiter(coordinator: &Coordinator, limiter: &KeyValue) -> bool {
 /// and superseded attempts find it in the history.
 fn is_obsolete_takeover(coordinator: &Coordinator, marker: &KeyValue) -> bool {
     let key = &marker.key[TAKEN_OVER.len()..];
-    let created = coordinator.core().state().read().create_revision(key);
+    let created = coordinator.core().stale_state().create_revision(key);
     created.is_none_or(|created| created > marker.mod_revision)
 }
 
@@ -72,7 +72,7 @@ fn is_obsolete_request(coordinator: &Coordinator, request: &KeyValue) -> bool {
     let Some(name) = waiter_directory(&request.key[RELEASE_REQUESTS.len()..], request.lease) else {
         return false;
     };
-    let state = coordinator.core().state().read();
+    let state = coordinator.core().stale_state();
     let mut own = keys_under(&state, request.lease, [name, b"/"].concat().into());
     own.all(|key| state.create_revision(key) > Some(request.mod_revision))
 }

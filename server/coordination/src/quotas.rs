@@ -80,8 +80,7 @@ fn limits(request: &pb::SetQuotaRequest) -> Result<QuotaLimits, RpcError> {
 
 /// Catches a misspelled name, whose limit would never take effect.
 async fn check_user(coordinator: &Coordinator, user: &str) -> Result<(), RpcError> {
-    coordinator.core().read_barrier().await?;
-    let state = coordinator.core().state().read();
+    let state = coordinator.core().read_barrier().await?.state();
     match state.auth().users().contains_key(user) {
         true => Ok(()),
         false => Err(invalid(format!(
@@ -122,8 +121,7 @@ pub async fn remove(
 
 /// Returns the caller's own rate limit and the quotas on prefixes that it may read. Root gets all quotas.
 pub async fn list(coordinator: &Coordinator, caller: &Caller) -> Result<Vec<pb::Quota>, RpcError> {
-    coordinator.core().read_barrier().await?;
-    let state = coordinator.core().state().read();
+    let state = coordinator.core().read_barrier().await?.state();
     let permissions = state.auth().permissions_of(Some(caller))?;
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut quotas = Vec::new();

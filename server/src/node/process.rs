@@ -386,7 +386,7 @@ async fn run(mut config: Config, process: &Process, built: &str) -> Result<Exit,
         }
         if config.enable_ui {
             let core = core.clone();
-            let members = move || core.state().read().members().values().cloned().collect();
+            let members = move || core.stale_state().members().values().cloned().collect();
             http.add(ui::PREFIX, ui::into_handler(Box::new(members)));
         }
     }

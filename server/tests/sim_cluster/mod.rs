@@ -297,7 +297,7 @@ pub fn all_keys(core: &Core) -> BTreeMap<String, i64> {
         range_end: vec![0].into(),
         ..RangeRequest::default()
     };
-    let state = core.state().read();
+    let state = core.stale_state();
     let mut scan = state.begin_range(&request).unwrap();
     while !scan.step(&state, 1000) {}
     let response = scan.finish(&core.history().view());

@@ -94,7 +94,7 @@ fn a_large_close_neither_waits_for_the_workers_nor_ends_with_its_call() {
         push(member.clone(), 60 * WORKERS).await;
         let workers = work(member.clone(), WORKERS);
         let core = cluster.core(leader).expect("a member");
-        let revision = || core.state().read().revision();
+        let revision = || core.stale_state().revision();
         let close = async {
             let before = revision();
             // Each worker first opens its session.
@@ -103,7 +103,7 @@ fn a_large_close_neither_waits_for_the_workers_nor_ends_with_its_call() {
             }
             let call = member.close_session(pb::CloseSessionRequest { session });
             assert!(timeout(TICK, call).await.is_err());
-            while core.state().read().lease(session).is_some() {
+            while core.stale_state().lease(session).is_some() {
                 sleep(TICK).await;
             }
         };
@@ -242,7 +242,7 @@ fn recipe_costs() -> [f64; 7] {
         let member = BatonClient::new(serve(&cluster, follower));
         (member, cluster.core(follower).expect("a member"))
     });
-    let rows = || core.state().read().changes_size().rows as f64;
+    let rows = || core.stale_state().changes_size().rows as f64;
     let session = run(&runtime, open_session(member.clone()));
     let locks = async |ids: Range<u64>| {
         for id in ids {

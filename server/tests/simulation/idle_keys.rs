@@ -40,7 +40,7 @@ async fn put(core: &Core, key: &Bytes, value: String, lease: i64) {
 }
 
 fn exists(core: &Core, key: &Bytes) -> bool {
-    core.state().read().create_revision(key).is_some()
+    core.stale_state().create_revision(key).is_some()
 }
 
 #[test]
@@ -49,9 +49,9 @@ fn a_limiter_is_deleted_once_it_has_been_full_for_a_while() {
         let (core, key) = (start(&cluster).await, rate_limiter::key("r"));
         let tat = core.clock().now() + 2 * ROUND;
         put(&core, &key, tat.as_nanos().to_string(), 0).await;
-        let written = core.state().read().revision();
+        let written = core.stale_state().revision();
         sleep(IDLE + ROUND).await;
-        assert_eq!(core.state().read().revision(), written);
+        assert_eq!(core.stale_state().revision(), written);
         sleep(2 * ROUND).await;
         assert!(!exists(&core, &key));
     });

@@ -81,7 +81,7 @@ fn lease_expiry_is_proposed_once_while_the_leader_has_no_quorum() {
         }
         sleep(5 * ELECTION).await;
         let status = leader.membership().raft_status();
-        assert!(leader.state().read().lease(7).is_none());
+        assert!(leader.stale_state().lease(7).is_none());
         // Each new leader appends one blank entry.
         let new_terms = status.term - term;
         assert!(status.applied - before <= 1 + new_terms, "seed {seed}");
@@ -490,8 +490,8 @@ fn with_delayed_enqueue<F: Future<Output = ()>>(
         meanwhile(cluster.wait_queues(leader), core.clone()).await;
         cluster.heal();
         sleep(20 * ELECTION).await;
-        core.read_barrier().await.expect("a linearizable read");
-        core.state().read().create_revision(b"job/1")
+        let barrier = core.read_barrier().await.expect("a linearizable read");
+        barrier.state().create_revision(b"job/1")
     })
 }
 
@@ -549,8 +549,8 @@ fn a_lost_enqueue_does_not_keep_the_key_of_a_later_call() {
         );
         drop(waiting);
         sleep(20 * ELECTION).await;
-        core.read_barrier().await.expect("a linearizable read");
-        assert_eq!(core.state().read().create_revision(b"job/1"), None);
+        let barrier = core.read_barrier().await.expect("a linearizable read");
+        assert_eq!(barrier.state().create_revision(b"job/1"), None);
         drop(holder);
     });
 }
@@ -576,11 +576,11 @@ fn calls_cancelled_without_a_leader_leak_no_tasks_or_keys() {
         sleep(ELECTION).await;
         let left = tasks.num_alive_tasks().saturating_sub(running);
         assert!(left < 100, "{left} tasks leaked");
-        let before = core.state().read().revision();
+        let before = core.stale_state().revision();
         cluster.heal();
         sleep(20 * ELECTION).await;
         while core.read_barrier().await.is_err() {}
-        assert_eq!(core.state().read().revision(), before);
+        assert_eq!(core.stale_state().revision(), before);
     });
 }
 

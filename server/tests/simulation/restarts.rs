@@ -62,7 +62,7 @@ fn a_member_restores_quorum_before_it_has_loaded_its_keys() {
         let renewed = timeout(ELECTION, responses.message()).await.unwrap();
         assert_eq!(renewed.unwrap().unwrap().ttl, 3600);
         let core = cluster.core(loading).unwrap();
-        assert!(!core.state().loaded().has_keys());
+        assert!(!core.loaded().has_keys());
 
         cluster.disks(loading).hang_flusher(false);
         let put = leader.propose(INTERNAL_CALLER, put_request("new"));
@@ -84,7 +84,7 @@ fn a_member_without_its_keys_votes_but_does_not_become_the_leader() {
         sleep(10 * ELECTION).await;
         assert_ne!(cluster.leader(), loading);
         let core = cluster.core(loading).unwrap();
-        assert!(!core.state().loaded().has_keys());
+        assert!(!core.loaded().has_keys());
     });
 }
 
@@ -112,7 +112,7 @@ fn a_member_without_its_keys_does_not_block_an_election_with_its_longer_log() {
         assert_ne!(cluster.leader(), loading);
         let leader = cluster.core(cluster.leader()).unwrap();
         let key = b"uncommitted";
-        assert!(leader.state().read().create_revision(key).is_some());
+        assert!(leader.stale_state().create_revision(key).is_some());
     });
 }
 
@@ -175,7 +175,7 @@ fn a_crashed_leader_restarts_however_its_log_is_repaired() {
                 cluster.disks(old).hang_flusher(true);
                 cluster.start_member(old).await;
                 let core = cluster.core(old).unwrap();
-                assert!(!core.state().loaded().has_keys());
+                assert!(!core.loaded().has_keys());
                 sleep(load_time).await;
                 cluster.disks(old).hang_flusher(false);
 

@@ -13,7 +13,7 @@ fn each_command_takes_effect_once_and_in_few_entries_although_the_leader_fails()
         let core = cluster.core(leader % MEMBERS + 1).unwrap();
         core.read_barrier().await.unwrap();
         let (revision, index) = (
-            core.state().read().revision(),
+            core.stale_state().revision(),
             core.membership().raft_status().applied,
         );
         match seed % 3 {
@@ -25,8 +25,8 @@ fn each_command_takes_effect_once_and_in_few_entries_although_the_leader_fails()
         for put in core.sharing_entries(join_all(puts)).await {
             put.unwrap();
         }
-        core.read_barrier().await.unwrap();
-        assert_eq!(core.state().read().revision(), revision + 200);
+        let barrier = core.read_barrier().await.unwrap();
+        assert_eq!(barrier.state().revision(), revision + 200);
         // One entry would not be light.
         let entries = core.membership().raft_status().applied - index;
         assert!((2..20).contains(&entries), "{entries} entries");

@@ -67,7 +67,7 @@ async fn stall(cluster: &Cluster, member: u64, then: impl FnOnce(&Core)) {
     submit(&leader, delete);
     then(&leader);
     sleep(ELECTION / 10).await;
-    let keys = |member| core(cluster, member).state().read().key_count();
+    let keys = |member| core(cluster, member).stale_state().key_count();
     assert_eq!([member, member % MEMBERS + 1].map(keys), [32, 0]);
 }
 
@@ -77,7 +77,7 @@ async fn resume(cluster: &Cluster, member: u64) {
 }
 
 fn exists(cluster: &Cluster, member: u64, id: i64) -> bool {
-    core(cluster, member).state().read().lease(id).is_some()
+    core(cluster, member).stale_state().lease(id).is_some()
 }
 
 /// Renews through every member in turn, with this pause before each renewal.
@@ -106,7 +106,7 @@ fn renewals_do_not_queue_behind_linearizable_reads() {
         stall(&cluster, leader, |_| {}).await;
         for _ in 0..10 {
             let core = core(&cluster, leader);
-            tokio::spawn(async move { core.read_barrier().await });
+            tokio::spawn(async move { core.read_barrier().await.map(drop) });
             sleep(ELECTION / 20).await;
         }
         hold(&cluster, TTL / 3).await;

@@ -207,7 +207,7 @@ fn a_follower_read_sees_all_acknowledged_writes() {
             for number in 0..300 {
                 let revision = put(&core, &format!("{number}")).await;
                 let read = reader.read_barrier().await;
-                if read.is_ok() && reader.state().read().revision() < revision {
+                if read.is_ok() && reader.stale_state().revision() < revision {
                     return false;
                 }
             }
@@ -224,8 +224,8 @@ fn a_forwarded_put_takes_effect_once() {
                 .core(follower(&cluster))
                 .expect("the member is running");
             let revision = put(&core, "k").await;
-            core.read_barrier().await.expect("a read");
-            let now = core.state().read().revision();
+            let barrier = core.read_barrier().await.expect("a read");
+            let now = barrier.state().revision();
             now == revision
         })
     });
@@ -274,7 +274,7 @@ fn a_snapshot_includes_the_leases() {
             let behind = cluster.core(behind).expect("the member is running");
             while behind.read_barrier().await.is_err() {}
             assert!(cluster.net.snapshots() > 0, "no snapshot was sent");
-            let state = behind.state().read();
+            let state = behind.stale_state();
             state.lease(7).is_some()
         })
     });
@@ -349,7 +349,7 @@ fn a_lease_that_is_renewed_during_a_heavy_request_survives() {
             };
             let _ = tokio::join!(core.propose(INTERNAL_CALLER, delete), renew);
             tokio::time::sleep(ELECTION).await;
-            core.state().read().lease(7).is_some()
+            core.stale_state().lease(7).is_some()
         })
     });
 }
@@ -370,9 +370,8 @@ async fn watch_is_exact(cluster: Arc<Cluster>) -> bool {
     let watcher = core.hub().register(spec, revisions[4], &Mailbox::new());
     let mut cursor = Cursor::new(&watcher, false, -1);
     let source = Source {
-        state: core.state(),
-        history: core.history(),
         pins: &Arc::<ReadPins>::default(),
+        ..core.watch_source()
     };
     match cursor.read(&watcher, source).await {
         Read::Events(batch) => batch.events.len() == 3,
@@ -432,7 +431,7 @@ fn a_waiter_does_not_overtake_the_holder_when_its_predecessor_leaves() {
             tokio::select! {
                 biased;
                 _ = turn => false,
-                () = leaves => core.state().read().first_created(&holds) == Some(waiters[0].key()),
+                () = leaves => core.stale_state().first_created(&holds) == Some(waiters[0].key()),
             }
         })
     });
@@ -449,7 +448,7 @@ fn a_cancelled_waiter_leaves_no_key_behind() {
             let key = waiter.key().clone();
             drop(waiter);
             tokio::time::sleep(ELECTION).await;
-            core.state().read().create_revision(&key).is_none()
+            core.stale_state().create_revision(&key).is_none()
         })
     });
 }
@@ -480,7 +479,7 @@ fn concurrent_member_additions_both_take_effect() {
             };
             let (one, other) = tokio::join!(add(71, 0), add(72, 100));
             one.and(other).expect("both are added");
-            let state = core.state().read();
+            let state = core.stale_state();
             [71, 72].iter().all(|id| state.members().contains_key(id))
         })
     });
@@ -542,7 +541,7 @@ fn a_delayed_expiry_spares_a_new_lease_with_the_same_id() {
         grant(&core, 7).await;
         tokio::time::sleep(Duration::from_secs(10)).await;
         simulate(None);
-        assert!(core.state().read().lease(7).is_some());
+        assert!(core.stale_state().lease(7).is_some());
     });
 }
 

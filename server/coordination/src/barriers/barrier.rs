@@ -56,9 +56,8 @@ pub async fn wait(
         key: key.clone(),
         ..RangeRequest::default()
     };
-    core.read_barrier().await?;
     let closed_at = {
-        let state = core.state().read();
+        let state = core.read_barrier().await?.state();
         state.may_read(Some(caller), &read)?;
         state.create_revision(key)
     };

@@ -90,7 +90,7 @@ pub async fn wait(
     let mut sent = None;
     while sent != Some(0) {
         let arrivals = latch.count_arrivals();
-        core.state().read().may_read(Some(caller), &arrivals)?;
+        core.stale_state().may_read(Some(caller), &arrivals)?;
         let missing = missing_in(&tally)?;
         if sent != Some(missing) {
             sent = Some(missing);

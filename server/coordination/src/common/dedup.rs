@@ -108,7 +108,7 @@ impl Coordinator {
             return work.await;
         }
         let first = || {
-            let first = self.core().state().read().recall(caller)?;
+            let first = self.core().stale_state().recall(caller)?;
             let response = first.map(|first| replay(first).ok_or(RpcError::ResponseTooLong));
             response.transpose()
         };

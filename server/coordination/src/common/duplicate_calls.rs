@@ -52,7 +52,7 @@ impl<'a> CallAttempt<'a> {
     /// Whether a later attempt has registered.
     pub(crate) fn is_superseded(&self) -> bool {
         // A member that catches up may apply the marker and its deletion at once.
-        let written_at = self.coordinator.core().state().read().last_put(&self.key);
+        let written_at = self.coordinator.core().stale_state().last_put(&self.key);
         written_at.is_some_and(|at| at > self.revision)
     }
 

@@ -6,7 +6,7 @@ use baton_proto::etcdserverpb::WatchResponse;
 use baton_proto::mvccpb::Event;
 use baton_recipes_core::txn;
 use batond_replication::core::Core;
-use batond_storage::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
+use batond_storage::watch::{Batch, Cursor, Mailbox, Read, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
 use prost::Message;
 
@@ -30,7 +30,7 @@ impl Events {
             no_delete: false,
         };
         let mailbox = Mailbox::new();
-        let compact_revision = core.state().read().compact_revision();
+        let compact_revision = core.stale_state().compact_revision();
         let watcher = core.hub().register(spec, revision, &mailbox);
         Ok(Self {
             cursor: Cursor::new(&watcher, false, compact_revision),
@@ -51,11 +51,7 @@ impl Events {
 
     /// Returns the events of the next whole revisions, if there are any.
     pub(crate) async fn read(&mut self, core: &Core) -> Result<Vec<Event>, RpcError> {
-        let source = Source {
-            state: core.state(),
-            history: core.history(),
-            pins: core.pins(),
-        };
+        let source = core.watch_source();
         match self.cursor.read(&self.watcher, source).await {
             Read::Events(batch) => Ok(decode(&batch).collect()),
             Read::CaughtUp => Ok(Vec::new()),

@@ -33,7 +33,7 @@ impl Coordinator {
         loop {
             let is_enabled = *revision.borrow_and_update() != 0;
             if is_enabled {
-                let checked = self.core().state().try_read().map(|state| check(&state));
+                let checked = self.core().try_stale_state().map(|state| check(&state));
                 match checked {
                     Some(Ok(())) => {}
                     Some(Err(error)) => return error.into(),

@@ -14,7 +14,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::discovery::{self, Record, UPDATE_INTERVAL, WATCH_KEYS_MAX};
 use baton_recipes_core::txn;
 use batond_replication::core::{Core, scan};
-use batond_storage::watch::{Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
+use batond_storage::watch::{Cursor, Mailbox, Read, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
 use prost::Message;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -191,7 +191,7 @@ impl<E: Entry> Directory<E> {
                 }
             };
             core.recheck_credentials(caller)?;
-            core.state().read().may_read(Some(caller), &self.keys)?;
+            core.stale_state().may_read(Some(caller), &self.keys)?;
             if delta.is_none() || replica.entries.len() > WATCH_KEYS_MAX {
                 replica = Replica::load(core, caller, &self.keys).await?;
                 delta = None;
@@ -258,11 +258,7 @@ impl<E: Entry> Replica<E> {
         for (_, due) in self.mailbox.take() {
             self.cursor.announce(due);
         }
-        let source = Source {
-            state: core.state(),
-            history: core.history(),
-            pins: core.pins(),
-        };
+        let source = core.watch_source();
         let mut before = BTreeMap::new();
         loop {
             let batch = match self.cursor.read(&self.watcher, source).await {

@@ -114,7 +114,7 @@ impl Presence {
             ..RangeRequest::default()
         };
         // A compare-and-swap needs read permission, which registering does not.
-        let may_compare = core.state().read().may_read(Some(caller), &read).is_ok();
+        let may_compare = core.stale_state().may_read(Some(caller), &read).is_ok();
         loop {
             let stored = scan::pair(core, key).await?.unwrap_or_default();
             let value = self.value_replacing(&stored.value);
@@ -258,11 +258,11 @@ impl Registration {
         let core = coordinator.core();
         let changes = ChangeListener::of_keys(core, [self.key.clone()]);
         loop {
-            let changed = self.changed(&core.state().read());
+            let changed = self.changed(&core.stale_state());
             let Some(mod_revision) = changed else {
                 return;
             };
-            let resumed_at = core.state().read().mod_revision(&taken_over(&self.key));
+            let resumed_at = core.stale_state().mod_revision(&taken_over(&self.key));
             if resumed_at.is_some_and(|at| at > self.claim.create_revision) {
                 // The lease is unchanged, but the key now belongs to the call that resumed the registration.
                 return self.key_ref.keep();
@@ -270,7 +270,7 @@ impl Registration {
             self.written(mod_revision);
             if self.is_instance
                 && let Ok(is_draining) = is_draining(core, &self.key).await
-                && self.changed(&core.state().read()).is_some()
+                && self.changed(&core.stale_state()).is_some()
             {
                 report(is_draining);
             }

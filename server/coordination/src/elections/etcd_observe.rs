@@ -24,7 +24,7 @@ use baton_proto::v3electionpb::LeaderResponse;
 use baton_state_machine::{EventKind, KeyRange};
 use batond_base::chaos::{Point, reach};
 use batond_replication::core::scan;
-use batond_storage::watch::{Batch, Cursor, Mailbox, Read, Source, Watched, Watcher, WatcherSpec};
+use batond_storage::watch::{Batch, Cursor, Mailbox, Read, Watched, Watcher, WatcherSpec};
 use bytes::Bytes;
 use futures_util::{Stream, stream};
 use tokio::sync::watch;
@@ -115,8 +115,7 @@ impl Observer {
                 let all = wait_queue::first_created(&self.directory);
                 self.coordinator
                     .core()
-                    .state()
-                    .read()
+                    .stale_state()
                     .may_read(Some(&self.caller), &all)?;
             }
             if let Some(response) = self.outbox.pop_front() {
@@ -147,7 +146,7 @@ impl Observer {
             Some(revision) => match self.first_at(revision).await {
                 // Skip to the oldest revision that can still be read.
                 Err(RpcError::Compacted) => {
-                    self.at = Some(self.coordinator.core().state().read().compact_revision());
+                    self.at = Some(self.coordinator.core().stale_state().compact_revision());
                     return Ok(());
                 }
                 found => found,
@@ -165,7 +164,7 @@ impl Observer {
             no_put: false,
             no_delete: false,
         };
-        let compact_revision = core.state().read().compact_revision();
+        let compact_revision = core.stale_state().compact_revision();
         let watcher = core.hub().register(spec, revision, &self.mailbox);
         self.watch = Some(Watch {
             cursor: Cursor::new(&watcher, false, compact_revision),
@@ -224,7 +223,7 @@ impl Observer {
     /// leader was either the current first key or a key deleted since. Returns `None` if the ring does not reach back that far.
     fn recent_first_at(&self, revision: i64) -> Option<First> {
         let core = self.coordinator.core();
-        let state = core.state().read();
+        let state = core.stale_state();
         let now = state.revision();
         let first = state.first_created(&self.directory);
         let first =
@@ -268,11 +267,7 @@ impl Observer {
             return Ok(());
         };
         let core = self.coordinator.core();
-        let source = Source {
-            state: core.state(),
-            history: core.history(),
-            pins: self.coordinator.core().pins(),
-        };
+        let source = core.watch_source();
         let leader = watch.leader;
         match watch.cursor.read(&watch.watcher, source).await {
             Read::Events(batch) => self.handle_events(leader, &batch),

@@ -60,7 +60,7 @@ async fn until_changed(core: &Core, election: &KeyRange, leader: Option<KeyValue
     };
     // The listener misses a change between the read and its registration.
     let is_current = {
-        let state = core.state().read();
+        let state = core.stale_state();
         match &leader {
             Some(leader) => state.mod_revision(&leader.key) == Some(leader.mod_revision),
             None => state.first_created(election).is_none(),

@@ -67,8 +67,7 @@ impl<'a> Cluster<'a> {
         };
         let leader = *core.health().reported_leader().borrow();
         let is_corrupt = core
-            .state()
-            .read()
+            .stale_state()
             .alarms()
             .contains(&(id, AlarmType::Corrupt));
         let newest = self.reports.values().map(|it| it.applied).max();
@@ -174,7 +173,7 @@ impl<'a> Cluster<'a> {
     }
 
     fn alarms(&self) -> impl Iterator<Item = pb::Problem> {
-        let alarms = self.core.state().read().alarms().clone();
+        let alarms = self.core.stale_state().alarms().clone();
         alarms.into_iter().map(|(member, alarm)| {
             let rest = match alarm {
                 AlarmType::Nospace => "has raised the NOSPACE alarm, so writes that add data are refused",
@@ -225,7 +224,7 @@ pub(super) fn write_gauges(text: &mut Text, core: &Core) {
 fn listed_members(core: &Core) -> Vec<pb::ClusterMember> {
     // After a crash without quorum, the applied state can lag behind Raft's membership.
     let voters = core.membership().voters();
-    let state = core.state().read();
+    let state = core.stale_state();
     let members = state.members().iter();
     let members = members.map(|(id, member)| pb::ClusterMember {
         id: *id,

@@ -221,11 +221,11 @@ pub async fn drain(
         discovery::key(&service, &id),
     ];
     let (prefix, keys) = (discovery::prefix(&service), keys.map(Bytes::from));
-    let state = coordinator.core().state();
-    state.read().may_write(Some(caller), &keys[0])?;
+    let core = coordinator.core();
+    core.stale_state().may_write(Some(caller), &keys[0])?;
     let response = pb::DrainInstanceResponse {};
     loop {
-        coordinator.core().read_barrier().await?;
+        core.read_barrier().await?;
         let mut stored = read(coordinator, caller, &keys[0]).await?;
         if stored.is_none() {
             stored = read(coordinator, caller, &keys[1]).await?;

@@ -33,7 +33,7 @@ pub(super) enum Usage {
 
 impl Usage {
     pub(super) async fn of(core: &Core, holder: &KeyValue) -> Result<Self, RpcError> {
-        let actor = Actor::of(&core.state().read(), holder.lease, holder.create_revision);
+        let actor = Actor::of(&core.stale_state(), holder.lease, holder.create_revision);
         if let Some(hold) = actor.stored_hold(core).await? {
             return Ok(match hold.record.kind() {
                 HoldKind::Election => Self::Election,
@@ -71,7 +71,7 @@ pub(super) async fn read_status(core: &Core, name: String) -> Result<Status, Rpc
 async fn read_queue(core: &Core, directory: &str) -> Result<Vec<KeyValue>, RpcError> {
     let directory = KeyRange::directory(directory.as_bytes());
     // With a limit, the index finds the keys of a short queue without visiting its history.
-    let len = core.state().read().count_keys(&directory);
+    let len = core.stale_state().count_keys(&directory);
     let all = RangeRequest {
         limit: i64::try_from(len + 1).unwrap_or(0),
         keys_only: true,

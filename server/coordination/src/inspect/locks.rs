@@ -117,7 +117,7 @@ pub async fn describe(
     let mut places = complete(&viewer, places).await?;
     for place in places.iter_mut().filter(|place| place.holds) {
         let request = keys::release_request(&name, place.session);
-        let requested_at = viewer.core().state().read().mod_revision(&request);
+        let requested_at = viewer.state().mod_revision(&request);
         place.release_requested = requested_at > Some(place.fencing_token);
     }
     let graph = coordinator.waits_around(caller, &places, &name).await?;
@@ -153,7 +153,7 @@ fn parse_position(cursor: &str) -> Option<(u32, i64)> {
 
 fn guards(viewer: &Viewer<'_>, name: &str) -> Vec<pb::Guard> {
     let prefixes: Vec<Bytes> = {
-        let state = viewer.core().state().read();
+        let state = viewer.state();
         let own = state.guards().filter(|(_, lock)| *lock == name);
         own.map(|(prefix, _)| prefix.clone()).collect()
     };

@@ -33,11 +33,11 @@ pub async fn get(
         Cluster::probe(core)
     );
     // A member is out of service only while its peers have quorum.
-    let has_quorum = matches!(barrier, Ok(Ok(()))) || core.health().is_out_of_service();
+    let has_quorum = matches!(barrier, Ok(Ok(_))) || core.health().is_out_of_service();
     let viewer = Viewer::local(coordinator, caller).await?;
     let survey = coordinator.survey().await?;
     let backup = Backup::last(core).await;
-    let store_bytes = core.state().read().size_bytes();
+    let store_bytes = core.stale_state().size_bytes();
     let mut overview = pb::Overview {
         version: BATON_VERSION.to_owned(),
         etcd_version: ETCD_VERSION.to_owned(),

@@ -18,8 +18,7 @@ pub(super) fn new(kind: Kind, name: impl Into<String>) -> Resource {
 /// Returns the resource of a member, which is named by its ID until it has started.
 pub(super) fn member(core: &Core, id: u64) -> Resource {
     let applied = core
-        .state()
-        .read()
+        .stale_state()
         .members()
         .get(&id)
         .map(|it| it.name.clone());

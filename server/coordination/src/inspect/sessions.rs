@@ -46,7 +46,7 @@ pub async fn list(
     let labeled = viewer.labeled(&filter).await?;
     // The HTTP API and older clients print session IDs in decimal.
     let decimal = request.filter.parse().ok();
-    let first_from = |from| Some(viewer.core().state().read().leases_from(from).next()?.0);
+    let first_from = |from| Some(viewer.state().leases_from(from).next()?.0);
     let (mut ids, mut page) = (BTreeSet::new(), pb::ListSessionsResponse::default());
     while let Some(id) = from.and_then(first_from) {
         from = id.checked_add(1);
@@ -90,7 +90,7 @@ pub async fn describe(
 
 /// Returns the first `limit` keys of a lease, or `None` if the lease does not exist.
 fn keys_of(viewer: &Viewer<'_>, id: i64, limit: usize) -> Option<Vec<Bytes>> {
-    let state = viewer.core().state().read();
+    let state = viewer.state();
     Some(state.lease(id)?.keys.iter().take(limit).cloned().collect())
 }
 
@@ -134,7 +134,7 @@ async fn use_of(
     lease: i64,
 ) -> Result<Option<pb::SessionUse>, RpcError> {
     let core = viewer.core();
-    let created = |key: &[u8]| core.state().read().create_revision(key);
+    let created = |key: &[u8]| viewer.state().create_revision(key);
     let parsed = LeasedKey::parse(key, lease).filter(|_| viewer.may_read_key(key));
     let (Some(parsed), Some(fencing_token)) = (parsed, created(key)) else {
         return Ok(None);

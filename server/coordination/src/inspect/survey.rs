@@ -120,7 +120,7 @@ impl Census {
 
     /// Visits some keys, beginning in the lease `from` at `start`. Returns where to continue.
     fn step(&mut self, core: &Core, from: i64, start: Bound<Bytes>) -> Option<(i64, Bound<Bytes>)> {
-        let (state, end) = (core.state().read(), self.visited + STEP);
+        let (state, end) = (core.stale_state(), self.visited + STEP);
         for (id, lease) in state.leases_from(from) {
             self.visited += 1;
             if self.visited >= end {
@@ -228,7 +228,7 @@ fn semaphores(core: &Core) -> impl Iterator<Item = String> + Send + use<'_> {
     std::iter::from_fn(move || {
         loop {
             let (state, rest) = (
-                core.state().read(),
+                core.stale_state(),
                 KeyRange::new(start.clone(), end.clone()),
             );
             let first = state.by_directory(&rest).next()?;

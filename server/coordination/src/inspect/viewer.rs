@@ -10,7 +10,7 @@ use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::keys;
 use batond_base::clock::millis;
 use batond_base::core_thread;
-use batond_replication::core::Core;
+use batond_replication::core::{Core, ReadBarrier, StateGuard};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use tokio::task::yield_now;
@@ -33,6 +33,7 @@ pub(super) struct Viewer<'a> {
     pub caller: &'a Caller,
     /// Whether the caller may read all keys.
     pub sees_everything: bool,
+    barrier: Option<ReadBarrier<'a>>,
 }
 
 impl<'a> Viewer<'a> {
@@ -41,8 +42,9 @@ impl<'a> Viewer<'a> {
         coordinator: &'a Coordinator,
         caller: &'a Caller,
     ) -> Result<Self, RpcError> {
-        coordinator.core().read_barrier().await?;
-        Self::local(coordinator, caller).await
+        let barrier = Some(coordinator.core().read_barrier().await?);
+        let local = Self::local(coordinator, caller).await?;
+        Ok(Self { barrier, ..local })
     }
 
     /// Checks the caller's credentials against this member's state, which may be stale.
@@ -53,16 +55,25 @@ impl<'a> Viewer<'a> {
         core_thread::leave().await;
         let core = coordinator.core();
         core.recheck_credentials(caller)?;
-        let state = core.state().read();
+        let state = core.stale_state();
         Ok(Self {
             coordinator,
             caller,
             sees_everything: state.auth().permissions_of(Some(caller))?.is_everything(),
+            barrier: None,
         })
     }
 
     pub(super) fn core(&self) -> &'a Core {
         self.coordinator.core()
+    }
+
+    /// Locks the state, which may be stale only for a [`local`](Self::local) viewer.
+    pub(super) fn state(&self) -> StateGuard<'a> {
+        match self.barrier {
+            Some(barrier) => barrier.state(),
+            None => self.core().stale_state(),
+        }
     }
 
     /// Fails unless the caller may see a resource.
@@ -77,8 +88,7 @@ impl<'a> Viewer<'a> {
     }
 
     pub(super) fn may_read(&self, range: &RangeRequest) -> Result<(), RpcError> {
-        let state = self.core().state().read();
-        Ok(state.may_read(Some(self.caller), range)?)
+        Ok(self.state().may_read(Some(self.caller), range)?)
     }
 
     pub(super) fn may_read_key(&self, key: &Bytes) -> bool {

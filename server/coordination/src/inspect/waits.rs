@@ -88,7 +88,7 @@ impl Renderer<'_> {
 
     async fn edge(&mut self, edge: &Edge) -> Result<pb::WaitEdge, RpcError> {
         let (wait, is_readable) = (&edge.wait, edge.is_readable);
-        let token = self.viewer.core().state().read().create_revision(&wait.key);
+        let token = self.viewer.state().create_revision(&wait.key);
         Ok(pb::WaitEdge {
             waiter: Some(self.node(wait.actor).await?),
             blocker: Some(self.node(wait.behind).await?),

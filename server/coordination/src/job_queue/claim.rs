@@ -9,6 +9,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::{Dir, Policy};
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::txn::{self, if_created};
+use baton_state_machine::State;
 use batond_replication::core::Committed;
 use batond_replication::core::proposal::INTERNAL_CALLER;
 use bytes::Bytes;
@@ -123,11 +124,10 @@ impl Queue {
     /// Returns the first claim of `lease` with this fencing token.
     pub(crate) fn claim_of(
         &self,
-        coordinator: &Coordinator,
+        state: &State,
         lease: i64,
         fencing_token: i64,
     ) -> Option<QueueDelivery> {
-        let state = coordinator.core().state().read();
         let id = state.lease(lease)?.keys.iter().find_map(|key| {
             let id = self.keys.id(Dir::Claim, key)?;
             (state.create_revision(key) == Some(fencing_token)).then_some(id)
@@ -151,7 +151,7 @@ impl Queue {
         delivery.ids.retain(|id| {
             let (claim, state) = (
                 self.keys.key(Dir::Claim, id),
-                coordinator.core().state().read(),
+                coordinator.core().stale_state(),
             );
             state.create_revision(&claim) == Some(delivery.fencing_token)
                 && state.lease_of(&claim) == Some(delivery.lease)

@@ -72,8 +72,8 @@ impl Queue {
             return self.change_all(coordinator, caller, Bulk::revive).await;
         }
         self.authorize(coordinator, caller)?;
-        coordinator.core().read_barrier().await?;
-        let order = manage::prepare_revival(coordinator, caller, self, ids).await?;
+        let barrier = coordinator.core().read_barrier().await?;
+        let order = manage::prepare_revival(coordinator, barrier, caller, self, ids).await?;
         let revive = |id: &str, entry: &KeyValue| revive_by_id(&self.keys, id, entry, force);
         self.change_dead(coordinator, caller, ids, order, revive)
             .await

@@ -33,7 +33,7 @@ impl Queue {
         coordinator: &Coordinator,
         caller: &Caller,
     ) -> Result<(), RpcError> {
-        let state = coordinator.core().state().read();
+        let state = coordinator.core().stale_state();
         Ok(state.may_write(Some(caller), &self.line().into())?)
     }
 
@@ -43,7 +43,7 @@ impl Queue {
         coordinator: &Coordinator,
         caller: &Caller,
     ) -> Result<(), RpcError> {
-        Ok(self.may_work(&coordinator.core().state().read(), caller)?)
+        Ok(self.may_work(&coordinator.core().stale_state(), caller)?)
     }
 
     pub(crate) fn may_work(&self, state: &State, caller: &Caller) -> Result<(), ApplyError> {
@@ -60,7 +60,7 @@ impl Queue {
 
     /// Counts the keys of a directory, in this member's state.
     pub(super) fn count(&self, coordinator: &Coordinator, dir: Dir) -> usize {
-        let state = coordinator.core().state().read();
+        let state = coordinator.core().stale_state();
         state.count_keys(&KeyRange::in_queue(&self.keys, dir))
     }
 
@@ -71,7 +71,7 @@ impl Queue {
 
     /// Whether the job that the key `claim` is for is still in the queue, in any state.
     pub(crate) fn has_job_of(&self, coordinator: &Coordinator, claim: &[u8]) -> bool {
-        let state = coordinator.core().state().read();
+        let state = coordinator.core().stale_state();
         let exists = |dir, id| state.create_revision(&self.keys.key(dir, id)).is_some();
         let id = self.keys.id(Dir::Claim, claim);
         id.is_some_and(|id| exists(Dir::Job, id) || exists(Dir::Body, id))
@@ -109,7 +109,7 @@ pub(super) fn read_state<T>(
 ) -> Result<T, RpcError> {
     let core = coordinator.core();
     let values = core.history().view();
-    let found = read(&core.state().read(), &values);
+    let found = read(&core.stale_state(), &values);
     match values.torn() {
         true => Err(RpcError::HistoryLost),
         false => Ok(found),

@@ -31,10 +31,10 @@ pub async fn select(
     core_thread::leave().await;
     let queues = parse(&request.queues)?;
     let weights: Vec<_> = request.queues.iter().map(|it| it.weight.max(1)).collect();
-    coordinator.core().read_barrier().await?;
+    let barrier = coordinator.core().read_barrier().await?;
     let caller = coordinator.established(caller)?;
     let may_work = |state: &State| queues.iter().try_for_each(|it| it.may_work(state, &caller));
-    may_work(&coordinator.core().state().read())?;
+    may_work(&barrier.state())?;
     let selector = match request.wait_ms {
         0 => None,
         _ => Some(Selector::new(coordinator, &queues).await),

@@ -13,7 +13,7 @@ use baton_recipes_core::job_queue::policy::DEFAULT_TIME_LIMIT_MS;
 use baton_recipes_core::job_queue::{Dir, id};
 use baton_recipes_core::txn::response;
 use baton_recipes_core::wait_queue::keys::is_marker;
-use baton_state_machine::Access;
+use baton_state_machine::{Access, State};
 use batond_base::clock::uptime;
 use parking_lot::Mutex;
 
@@ -126,7 +126,7 @@ impl<'a> Visibility<'a> {
         if stored.is_none_or(|millis| Duration::from_millis(millis.into()) == ttl) {
             return Ok(false);
         }
-        let state = self.coordinator.core().state().read();
+        let state = self.coordinator.core().stale_state();
         let keys = state.lease(self.lease).into_iter().flat_map(|it| &it.keys);
         let is_run = |key: &[u8]| self.queue.keys.tail(Dir::Run, key).is_some();
         let mut keys = keys.filter(|key| !is_marker(key) && !is_run(key));
@@ -221,13 +221,13 @@ pub async fn extend_job(
     let queue = Queue::new(request.queue)?;
     queue.authorize(coordinator, caller)?;
     let claim = queue.keys.key(Dir::Claim, &request.id);
-    let is_held =
-        || coordinator.core().state().read().create_revision(&claim) == Some(request.fencing_token);
-    if !is_held() {
+    let holds = |state: &State| state.create_revision(&claim) == Some(request.fencing_token);
+    let mut is_held = holds(&coordinator.core().stale_state());
+    if !is_held {
         // This member may lag.
-        coordinator.core().read_barrier().await?;
+        is_held = holds(&coordinator.core().read_barrier().await?.state());
     }
-    if !is_held() || !id::is_valid(&request.id) {
+    if !is_held || !id::is_valid(&request.id) {
         return Err(RpcError::JobNotHeld);
     }
     let (lease, run, is_session) = read_state(coordinator, |state, values| {

@@ -25,8 +25,8 @@ impl Queue {
         caller: &Caller,
     ) -> Result<pb::QueueStatsResponse, RpcError> {
         let txn = stats::request(&self.keys, true);
-        coordinator.core().read_barrier().await?;
-        let (response, _) = scan::txn(coordinator.core(), caller, &txn).await?;
+        let barrier = coordinator.core().read_barrier().await?;
+        let (response, _) = scan::txn(barrier, caller, &txn).await?;
         Ok(stats::parse(&response))
     }
 
@@ -38,8 +38,8 @@ impl Queue {
     ) -> Result<pb::WhyResponse, RpcError> {
         let oldest = |dir| txn::range(self.keys.oldest(dir, "", LISTED_MAX));
         let txn = txn::when(Vec::new(), vec![oldest(Dir::Claim), oldest(Dir::Line)]);
-        coordinator.core().read_barrier().await?;
-        let (response, _) = scan::txn(coordinator.core(), caller, &txn).await?;
+        let barrier = coordinator.core().read_barrier().await?;
+        let (response, _) = scan::txn(barrier, caller, &txn).await?;
         let place = |pair: &KeyValue| {
             let job = self.keys.id(Dir::Claim, &pair.key);
             pb::Place {

@@ -34,8 +34,7 @@ impl Coordinator {
     ) -> Result<pb::ReleaseResponse, RpcError> {
         let core = self.core();
         let (name, directory, is_semaphore) = of.resolve()?;
-        core.state()
-            .read()
+        core.stale_state()
             .may_write(Some(caller), directory.start())?;
         if fencing_token <= 0 {
             return Ok(pb::ReleaseResponse { released: false });
@@ -205,7 +204,7 @@ impl Coordinator {
         let token = header.ok_or(RpcError::NoSuccessor)?.revision;
         // A session without a stream would remain a candidate, too. After a failure, its next call settles the handover.
         let (core, created) = (self.core(), candidate.create_revision);
-        let successor = Actor::of(&core.state().read(), candidate.lease, created);
+        let successor = Actor::of(&core.stale_state(), candidate.lease, created);
         if let Ok(Some(hold)) = successor.stored_hold(core).await {
             let _ = self.wait_queues.settle(hold).await;
         }

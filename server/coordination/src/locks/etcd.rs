@@ -123,7 +123,7 @@ impl Coordinator {
             error => error.into(),
         })?;
         // The caller may have lost its permission during the wait.
-        let state = self.core().state().read();
+        let state = self.core().stale_state();
         for key in waiter.keys() {
             state.may_write(Some(caller), key)?;
         }

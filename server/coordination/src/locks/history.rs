@@ -49,8 +49,7 @@ pub async fn read(
         range_end,
         ..RangeRequest::default()
     };
-    coordinator.core().read_barrier().await?;
-    let state = coordinator.core().state().read();
+    let state = coordinator.core().read_barrier().await?.state();
     state.may_read(Some(caller), &range)?;
     let is_requested = |hold: &StoredHold| lock.is_empty() || hold.lock == lock;
     let holds = state.holds_after(if newest_first { 0 } else { after });

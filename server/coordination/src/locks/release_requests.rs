@@ -29,7 +29,7 @@ impl<'a> ReleaseRequests<'a> {
     pub(crate) async fn next(&mut self) -> Result<pb::ReleaseRequested, RpcError> {
         loop {
             for (key, delivered) in &mut self.keys {
-                let requested_revision = self.core.state().read().mod_revision(key);
+                let requested_revision = self.core.stale_state().mod_revision(key);
                 if requested_revision
                     .is_some_and(|requested_revision| requested_revision > *delivered)
                     && let Some(request) = Box::pin(scan::pair(self.core, key)).await?

@@ -46,8 +46,7 @@ pub async fn remove(
 
 /// The ListGuards RPC: returns all write guards. The read is linearizable.
 pub async fn list(coordinator: &Coordinator) -> Result<Vec<pb::Guard>, RpcError> {
-    coordinator.core().read_barrier().await?;
-    let state = coordinator.core().state().read();
+    let state = coordinator.core().read_barrier().await?.state();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let guards = state.guards().map(|(prefix, lock)| pb::Guard {
         prefix: text(prefix),

@@ -187,8 +187,11 @@ impl Dispatcher {
                 *pause = left.min(*pause);
                 projected.take(&quote);
                 self.calls.push(call);
-            } else if let Err(error) = super::authorize(&self.coordinator, &call.caller, &self.key)
-            {
+            } else if let Err(error) = super::authorize(
+                &self.coordinator.core().stale_state(),
+                &call.caller,
+                &self.key,
+            ) {
                 call.finish(Err(error));
             } else {
                 projected.take(&quote);

@@ -8,6 +8,7 @@ use baton_proto::etcdserverpb::{RangeRequest, TxnRequest};
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_recipes_core::rate_limiter::{self, Rate, RateError, Request};
+use baton_state_machine::State;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -67,9 +68,9 @@ async fn wait_for(
     request: Request,
     deadline: Option<Instant>,
 ) -> Result<pb::AcquireRateResponse, RpcError> {
-    coordinator.core().read_barrier().await?;
+    let barrier = coordinator.core().read_barrier().await?;
     let caller = coordinator.established(caller)?;
-    authorize(coordinator, &caller, &key)?;
+    authorize(&barrier.state(), &caller, &key)?;
     let (reply, outcome) = oneshot::channel();
     let call = Call {
         // One write serves many calls, so it cannot carry a request ID.
@@ -110,12 +111,11 @@ async fn wait_for(
 }
 
 /// Checks the permissions that the caller would need to reserve the permits itself.
-fn authorize(coordinator: &Coordinator, caller: &Caller, key: &Bytes) -> Result<(), RpcError> {
+fn authorize(state: &State, caller: &Caller, key: &Bytes) -> Result<(), RpcError> {
     let read = RangeRequest {
         key: key.clone(),
         ..RangeRequest::default()
     };
-    let state = coordinator.core().state().read();
     state.may_read(Some(caller), &read)?;
     Ok(state.may_write(Some(caller), key)?)
 }

@@ -15,13 +15,13 @@ pub fn at(core: &Core, revision: i64) -> ResponseHeader {
 
 /// Returns a header with the current revision.
 pub fn now(core: &Core) -> ResponseHeader {
-    let revision = core.state().read().revision();
+    let revision = core.stale_state().revision();
     at(core, revision)
 }
 
 /// Like [`now`], but falls back to the last published revision if the state is locked.
 pub fn without_waiting(core: &Core) -> ResponseHeader {
-    let revision = core.state().try_read().map(|state| state.revision());
+    let revision = core.try_stale_state().map(|state| state.revision());
     at(core, revision.unwrap_or_else(|| core.hub().published()))
 }
 

@@ -33,9 +33,9 @@ pub async fn list(
     request: pb::ListSchedulesRequest,
 ) -> Result<pb::ListSchedulesResponse, RpcError> {
     let core = coordinator.core();
-    core.read_barrier().await?;
+    let barrier = core.read_barrier().await?;
     core.recheck_credentials(caller)?;
-    core.state().read().auth().permissions_of(Some(caller))?;
+    barrier.state().auth().permissions_of(Some(caller))?;
     page(core, Some(caller), request).await
 }
 
@@ -147,7 +147,7 @@ impl Page<'_> {
     }
 
     fn may_read(&self, range: RangeRequest) -> Result<(), ApplyError> {
-        let check = |caller| self.core.state().read().may_read(Some(caller), &range);
+        let check = |caller| self.core.stale_state().may_read(Some(caller), &range);
         self.caller.map_or(Ok(()), check)
     }
 
@@ -168,7 +168,7 @@ impl Page<'_> {
             .map(|pair| Record::decode(&pair.value))
             .unwrap_or_default();
         let is_held = |(key, token): (&str, i64)| {
-            self.core.state().read().create_revision(key.as_bytes()) == Some(token)
+            self.core.stale_state().create_revision(key.as_bytes()) == Some(token)
         };
         let is_running = record.holder().is_some_and(is_held);
         let job = pairs(&found, 0).first();
@@ -236,7 +236,7 @@ fn problem(core: &Core, schedule: &Schedule<'_>, progress: Progress) -> Option<S
         return Some(format!("{problem}. Delete the schedule and set it again"));
     }
     // The leader cannot record this one.
-    if !core.nospace_alarms(&core.state().read()).0.is_empty() {
+    if !core.nospace_alarms(&core.stale_state()).0.is_empty() {
         return Some(
             "the store is full: no job is pushed until the NOSPACE alarm is cleared".to_owned(),
         );

@@ -11,7 +11,7 @@ use baton_recipes_core::cron::schedule::{Keys, PER_QUEUE_MAX, Stored, specs};
 use baton_recipes_core::{cron, txn};
 use baton_state_machine::{Access, KeyRange, Remembered, Response};
 use batond_replication::core::proposal::INTERNAL_CALLER;
-use batond_replication::core::{Core, scan};
+use batond_replication::core::{Core, ReadBarrier, scan};
 use bytes::Bytes;
 
 pub use self::list::{all, list};
@@ -33,9 +33,9 @@ pub async fn set(
         .schedule
         .ok_or_else(|| invalid("the field \"schedule\" is required".to_owned()))?;
     let keys = Keys::new(&wanted.queue, &wanted.name).map_err(invalid)?;
-    core.read_barrier().await?;
+    let barrier = core.read_barrier().await?;
     // The leader pushes without a caller, so the schedule's author must be allowed to push.
-    authorize(core, caller, &keys)?;
+    authorize(barrier, caller, &keys)?;
     let write = async {
         loop {
             let stored = read(core, &keys).await?.0;
@@ -46,7 +46,7 @@ pub async fn set(
                 return Ok(());
             };
             if !stored.exists() {
-                check_new(core, &keys)?;
+                check_new(barrier, &keys)?;
             }
             if coordinator.rpc.write(caller, txn).await?.succeeded {
                 return Ok(());
@@ -59,8 +59,8 @@ pub async fn set(
     Ok(list::describe(core, &keys).await?.unwrap_or_default())
 }
 
-fn check_new(core: &Core, keys: &Keys) -> Result<(), RpcError> {
-    let state = core.state().read();
+fn check_new(barrier: ReadBarrier<'_>, keys: &Keys) -> Result<(), RpcError> {
+    let state = barrier.state();
     if state.count_keys(&under(specs(&keys.queue))) >= PER_QUEUE_MAX {
         let queue = keys.queue.name();
         return Err(invalid(format!(
@@ -113,12 +113,9 @@ pub async fn delete(
     })
 }
 
-fn authorize(core: &Core, caller: &Caller, keys: &Keys) -> Result<(), RpcError> {
-    core.recheck_credentials(caller)?;
-    let (state, queue) = (
-        core.state().read(),
-        under(keys.queue.root().to_owned().into()),
-    );
+fn authorize(barrier: ReadBarrier<'_>, caller: &Caller, keys: &Keys) -> Result<(), RpcError> {
+    barrier.core().recheck_credentials(caller)?;
+    let (state, queue) = (barrier.state(), under(keys.queue.root().to_owned().into()));
     let permissions = state.auth().permissions_of(Some(caller))?;
     permissions.check(Access::Read, &queue)?;
     Ok(permissions.check(Access::Write, &queue)?)
@@ -134,7 +131,7 @@ async fn read(core: &Core, keys: &Keys) -> Result<(Stored, i64), RpcError> {
 async fn keys_after(core: &Core, prefix: &Bytes, after: &[u8]) -> Result<Vec<Bytes>, RpcError> {
     let all = txn::prefix(prefix);
     let start = Bytes::from([after, b"\0"].concat()).max(all.key.clone());
-    if start >= all.range_end || core.state().read().count_keys(&under(prefix.clone())) == 0 {
+    if start >= all.range_end || core.stale_state().count_keys(&under(prefix.clone())) == 0 {
         return Ok(Vec::new());
     }
     let request = RangeRequest {

@@ -211,8 +211,7 @@ impl Scheduler<'_> {
         let exists = |key: Bytes| {
             self.coordinator
                 .core()
-                .state()
-                .read()
+                .stale_state()
                 .create_revision(&key)
                 .is_some()
         };
@@ -230,7 +229,7 @@ impl Scheduler<'_> {
     fn reserve_room(&self, keys: &Keys) -> Result<(), String> {
         let (core, name) = (self.coordinator.core(), keys.queue.name());
         let view = core.history().view();
-        let state = core.state().read();
+        let state = core.stale_state();
         let Some(capacity) = state.queue_policy(&keys.queue, &view).capacity else {
             return Ok(());
         };

@@ -272,8 +272,8 @@ impl<'a> Acquisition<'a> {
             attempt.plan.conditions.extend(if_free(candidate));
             return Ok(attempt);
         }
-        let state = self.coordinator.core().state();
-        let earlier = state.read().create_revision(&candidate.key);
+        let core = self.coordinator.core();
+        let earlier = core.stale_state().create_revision(&candidate.key);
         if let Some(earlier) = earlier.filter(|_| conflicts > 1) {
             let keys = std::slice::from_ref(&candidate.key);
             let released = self.coordinator.wait_queues.gone(keys, earlier);
@@ -292,14 +292,14 @@ impl<'a> Acquisition<'a> {
         position: &Position,
         request: Request,
     ) -> Result<bool, RpcError> {
-        let core = self.coordinator.core();
-        core.read_barrier().await?;
-        let state = core.state();
-        state.read().may_write(Some(self.caller), &position.key)?;
+        let barrier = self.coordinator.core().read_barrier().await?;
+        barrier
+            .state()
+            .may_write(Some(self.caller), &position.key)?;
         match self
             .coordinator
             .wait_queues
-            .count_permits(position, request)
+            .count_permits(barrier.detach(), position, request)
             .await
         {
             Ok(_) => Ok(true),

@@ -31,7 +31,7 @@ pub async fn close(
     request: pb::CloseSessionRequest,
 ) -> Result<pb::CloseSessionResponse, RpcError> {
     let id = check_session(request.session)?;
-    if !is_large_session(&coordinator.core().state().read(), id) {
+    if !is_large_session(&coordinator.core().stale_state(), id) {
         return revoke(coordinator, caller, id).await;
     }
     core_thread::leave().await;
@@ -82,7 +82,7 @@ async fn delete_in_parts(
     for deletes_records in [false, true] {
         let mut after = Bound::Unbounded;
         loop {
-            let mut keys = next_part(&coordinator.core().state().read(), lease, after);
+            let mut keys = next_part(&coordinator.core().stale_state(), lease, after);
             let Some(last) = keys.last() else { break };
             after = Bound::Excluded(last.clone());
             keys.retain(|key| *key != ended && !is_tombstone(key));

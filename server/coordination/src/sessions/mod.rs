@@ -100,13 +100,13 @@ async fn retire(
     id: u64,
 ) -> Result<Vec<RequestOp>, RpcError> {
     let watermark = read(coordinator, &ended_key(lease)).await?;
-    let state = coordinator.core().state().read();
+    let state = coordinator.core().stale_state();
     Ok(state.retirement(lease, id, &watermark.unwrap_or_default().value))
 }
 
 /// Reads a key from this member's state, without the overhead of a scan if its value is in memory.
 async fn read(coordinator: &Coordinator, key: &Bytes) -> Result<Option<KeyValue>, RpcError> {
-    let cached = coordinator.core().state().read().cached_pair(key);
+    let cached = coordinator.core().stale_state().cached_pair(key);
     match cached {
         Some(pair) => Ok(Some(pair)),
         None => Ok(Box::pin(scan::pair(coordinator.core(), key)).await?),

@@ -45,7 +45,7 @@ pub async fn release(
             (Err(RpcError::NoSpace), Some(hold)) => Box::pin(release.write(hold.abandon())).await?,
             (ended, _) => ended?,
         };
-        let is_open = || core.state().read().is_sdk_session(lease);
+        let is_open = || core.stale_state().is_sdk_session(lease);
         let lost = match &hold {
             _ if ended == Ended::Outdated => continue,
             Some(hold) => (ended == Ended::Lost).then(|| hold.loss()),
@@ -93,7 +93,7 @@ async fn fulfilled_requests(
 ) -> Result<Vec<Bytes>, RpcError> {
     let mut keys = hold.release_request_keys();
     keys.retain(|key| {
-        let state = coordinator.core().state().read();
+        let state = coordinator.core().stale_state();
         let is_newer = state.mod_revision(key) > Some(hold.stored.held().1);
         is_newer && state.may_write(Some(caller), key).is_ok()
     });

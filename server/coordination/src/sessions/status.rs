@@ -180,7 +180,7 @@ impl<'a> Tracked<'a> {
     /// Whether the key is attached to the session, and none of the session's other holds has registered it since.
     fn is_registered(&self) -> bool {
         let StoredHold { lease, token, .. } = self.stored;
-        let state = self.coordinator.core().state().read();
+        let state = self.coordinator.core().stale_state();
         self.stored.registered_key().is_some_and(|key| {
             state.lease_of(key) == Some(lease)
                 && state.mod_revision(&registration_key(lease, key)) == Some(token)

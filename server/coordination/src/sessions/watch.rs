@@ -14,7 +14,7 @@ use baton_state_machine::Access;
 use batond_base::client_capacity::{Charge, HOLD_BYTES};
 use batond_base::clock::uptime;
 use batond_base::core_thread;
-use batond_replication::core::scan;
+use batond_replication::core::{DetachedBarrier, scan};
 use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -36,6 +36,7 @@ const KEEPALIVE_TICKS: u128 = 64;
 
 struct Watch<'a> {
     coordinator: &'a Coordinator,
+    barrier: DetachedBarrier,
     caller: Caller,
     lease: i64,
     /// The latest unsent status of each hold. Following must not wait for a slow client, because a waiter for permits also
@@ -54,17 +55,18 @@ pub async fn watch(
     let (core, lease) = (coordinator.core(), check_session(request.session)?);
     // Brief steps are boxed here and below, so that an idle stream reserves no space for them.
     Box::pin(coordinator.stream_pacer.wait()).await;
-    Box::pin(core.read_barrier()).await?;
+    let barrier = Box::pin(core.read_barrier()).await?.detach();
     let watch = Watch {
         coordinator,
+        barrier,
         caller: coordinator.established(caller)?,
         lease,
         outbox: Mutex::default(),
         has_news: Notify::new(),
     };
     let ended = [ended_key(lease)];
-    let opened_at = core.state().read().create_revision(&ended[0]);
-    let opened_at = opened_at.filter(|_| core.state().read().is_sdk_session(lease));
+    let opened_at = barrier.state(core).create_revision(&ended[0]);
+    let opened_at = opened_at.filter(|_| barrier.state(core).is_sdk_session(lease));
     let (Some(opened_at), Some(ttl)) = (opened_at, core.lease_view().ttl(lease)) else {
         return Err(RpcError::LeaseNotFound);
     };
@@ -98,7 +100,7 @@ impl<'a> Watch<'a> {
         let core = self.coordinator.core();
         let records = Bytes::from(prefix(&records(self.lease)));
         let (keys, revision): (Vec<_>, _) = {
-            let state = core.state().read();
+            let state = self.barrier.state(core);
             let keys = keys_under(&state, self.lease, records.clone());
             (keys.cloned().collect(), state.revision())
         };
@@ -127,7 +129,7 @@ impl<'a> Watch<'a> {
         };
         // Another user may have acquired with this session since the stream began.
         for key in &hold.record.keys {
-            let state = self.coordinator.core().state().read();
+            let state = self.barrier.state(self.coordinator.core());
             state.may_write(Some(&self.caller), key)?;
         }
         Ok(Some(Tracked::new(self.coordinator, hold)))
@@ -195,8 +197,8 @@ impl<'a> Watch<'a> {
     fn report(&self, status: pb::HoldStatus) {
         // A hold without a record has ended with its session, or the client has released it.
         let record = record_key(self.lease, status.id);
-        let state = self.coordinator.core().state();
-        if state.read().create_revision(&record).is_none() {
+        let core = self.coordinator.core();
+        if self.barrier.state(core).create_revision(&record).is_none() {
             self.outbox.lock().remove(&status.id);
             return;
         }
@@ -240,7 +242,7 @@ impl<'a> Watch<'a> {
     }
 
     fn claims(&self) -> pb::Claims {
-        let state = self.coordinator.core().state().read();
+        let state = self.barrier.state(self.coordinator.core());
         let claim = |key: &Bytes| {
             let (queue, _) = split_key(key)?;
             let queue = str::from_utf8(queue).ok()?;

@@ -42,7 +42,7 @@ pub(super) async fn of(
     let Some(config) = scan::pair(core, &keys.config()).await? else {
         return Ok(None);
     };
-    let count = |range: &KeyRange| core.state().read().count_keys(range);
+    let count = |range: &KeyRange| core.stale_state().count_keys(range);
     let (start, end) = keys.workers();
     let mut summary = pb::ShardGroupSummary {
         group: keys.name().to_owned(),

@@ -12,8 +12,7 @@ use baton_recipes_core::session::after_drift;
 use baton_recipes_core::shards::{self, Keys, WORKERS_MAX};
 use baton_state_machine::{KeyRange, State};
 use batond_base::clock::uptime;
-use batond_base::core_thread;
-use batond_replication::core::scan;
+use batond_replication::core::{ReadBarrier, scan};
 use bytes::Bytes;
 use tokio::task::consume_budget;
 use tokio::time::{sleep, timeout};
@@ -51,7 +50,7 @@ pub(crate) fn admit(
     }
     let keys = Keys::new(group)?;
     let presence = Presence::shard_worker(&keys, worker)?;
-    let state = coordinator.core().state().read();
+    let state = coordinator.core().stale_state();
     // The leader attaches ownerships to the session, which the caller could not renew without permission on them.
     state.may_write(Some(caller), &keys.owners().0)?;
     let (start, end) = keys.workers();
@@ -98,31 +97,30 @@ pub async fn sync(
     let (core, arrived_at) = (coordinator.core(), uptime());
     let (keys, lease) = (Keys::new(&request.group)?, check_session(request.session)?);
     shards::check_worker_id(&request.worker)?;
-    core.state()
-        .read()
+    core.stale_state()
         .may_write(Some(caller), &keys.owners().0)?;
-    let snapshot = || async {
-        // The worker may be granted thousands of shards while the call waits.
-        core_thread::leave_if_many_keys(core.state(), lease).await;
-        Snapshot::of(&core.state().read(), &keys, &request.worker, lease)
-    };
+    let snapshot = |state: &State| Snapshot::of(state, &keys, &request.worker, lease);
     let news = ChangeListener::of_keys(core, [keys.worker(&request.worker)]);
     let ttl = || core.lease_view().ttl(lease);
     let wait_max = ttl().unwrap_or_default() / RENEWALS_PER_TTL;
     let wait = Duration::from_millis(request.wait_ms.into()).min(wait_max);
     let changed = async {
-        while snapshot().await.version == request.version {
+        loop {
+            // The worker may be granted thousands of shards while the call waits.
+            core.leave_if_many_keys(lease).await;
+            if snapshot(&core.stale_state()).version != request.version {
+                break;
+            }
             news.next().await;
         }
     };
     let _ = timeout(wait, changed).await;
     // A revocation that the read misses commits after this moment, and the leader then waits for one TTL.
     let waited = uptime().saturating_sub(arrived_at);
-    core.read_barrier().await?;
-    core.state()
-        .read()
-        .may_write(Some(caller), &keys.owners().0)?;
-    let snapshot = snapshot().await;
+    let barrier = core.read_barrier().await?;
+    barrier.state().may_write(Some(caller), &keys.owners().0)?;
+    core.leave_if_many_keys(lease).await;
+    let snapshot = snapshot(&barrier.state());
     let safe = after_drift(waited) + safe_after_renewal(ttl().ok_or(RpcError::LeaseNotFound)?);
     let mut response = pb::SyncShardsResponse {
         shards: Vec::new(),
@@ -161,7 +159,7 @@ pub async fn release(
     let (keys, lease) = (Keys::new(&request.group)?, check_session(request.session)?);
     shards::check_release(&request.shards)?;
     // This member may not have applied the grant, the request to release or the worker's departure yet.
-    coordinator.core().read_barrier().await?;
+    let barrier = coordinator.core().read_barrier().await?;
     for batch in request.shards.chunks(RELEASE_BATCH_MAX) {
         let write = |failures: Vec<RequestOp>| {
             let batch = batch.iter().map(|it| (it.shard.as_str(), it.fencing_token));
@@ -171,7 +169,7 @@ pub async fn release(
                 .rpc
                 .write_planned(caller, txn, Priority::Release, 0)
         };
-        let failures = failures(coordinator, &keys, lease, batch, &request.error).await?;
+        let failures = failures(barrier, &keys, lease, batch, &request.error).await?;
         let has_failures = !failures.is_empty();
         match write(failures).await {
             // A release must not depend on free space, or on the permission to write a further key.
@@ -189,14 +187,14 @@ pub async fn release(
 
 /// Returns the writes that count a failure for each of the `released` shards that a member gives up.
 async fn failures(
-    coordinator: &Coordinator,
+    barrier: ReadBarrier<'_>,
     keys: &Keys,
     lease: i64,
     released: &[pb::OwnedShard],
     error: &str,
 ) -> Result<Vec<RequestOp>, RpcError> {
     // By shard, because a transaction must not write a key twice.
-    let (core, mut writes) = (coordinator.core(), BTreeMap::new());
+    let (core, mut writes) = (barrier.core(), BTreeMap::new());
     for shard in released {
         let pair = scan::pair(core, &keys.owner(&shard.shard, lease)).await?;
         let owner = pair.as_ref().and_then(owner_of);
@@ -209,7 +207,7 @@ async fn failures(
             (Ownership::Owned, "") => UNREQUESTED,
             (_, error) => error,
         };
-        if core.state().read().lease_of(&keys.worker(&owner.worker)) == Some(lease) {
+        if barrier.state().lease_of(&keys.worker(&owner.worker)) == Some(lease) {
             writes.insert(&shard.shard, shards::record_failure(keys, &owner, error));
         }
     }

@@ -50,7 +50,7 @@ impl Admission {
 
     /// Whether more than three quarters of the quota are in use.
     pub fn is_nearly_full(&self) -> bool {
-        let used = self.core.state().read().size_bytes();
+        let used = self.core.stale_state().size_bytes();
         let quota = self.core.identity().quota_bytes;
         quota.is_some_and(|quota| used > quota / 4 * 3)
     }
@@ -70,7 +70,7 @@ impl Admission {
         let quota = self.core.identity().quota_bytes.unwrap_or(u64::MAX);
         let member_id = self.core.member_id();
         let raised = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             self.check_memory(&state, priority)?;
             if state.size_bytes().saturating_add(cost) < quota {
                 return Ok(());

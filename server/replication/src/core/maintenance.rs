@@ -62,7 +62,7 @@ impl<'a> Maintenance<'a> {
     /// If the state store fails.
     pub async fn state_view(self) -> std::io::Result<(Arc<dyn Snapshot>, Size)> {
         state_view(
-            self.core.state(),
+            self.core.state_lock(),
             self.core.history(),
             &self.core.shared.flusher,
         )

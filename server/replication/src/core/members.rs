@@ -71,7 +71,7 @@ impl Membership<'_> {
             _ = stopping.wait_for(|stopping| *stopping) => return Err(ProposeError::Stopped.into()),
             () = tokio::time::sleep(limit) => return Err(ProposeError::Timeout.into()),
         }
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         // A removed member may never receive the entry that removes it.
         let stay = state
             .members()
@@ -157,7 +157,7 @@ impl Core {
     }
 
     fn has_changed(&self, change: &Kind) -> bool {
-        let state = self.state().read();
+        let state = self.stale_state();
         let find = |id: &u64| state.members().get(id);
         match change {
             Kind::Add(member) | Kind::Stage(member) => find(&member.id).is_some(),
@@ -255,7 +255,7 @@ impl Core {
                 .await
                 .ok_or(ChangeMembersError::NotLeader)?;
             let base = {
-                let state = self.state().read();
+                let state = self.stale_state();
                 let view = LeaderView {
                     me: self.member_id(),
                     members: state.members(),

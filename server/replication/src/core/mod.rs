@@ -4,7 +4,7 @@
 //! | Task | Entry points | Code |
 //! | --- | --- | --- |
 //! | Propose | [`Core::admit_op`], [`Core::propose`] | `overload/write.rs`, `propose.rs` |
-//! | Read | [`Core::read_barrier`], [`Core::state`] | `read.rs`, `overload/read.rs`, [`scan`] |
+//! | Read | [`Core::read_barrier`], [`Core::stale_state`] | `read.rs`, `overload/read.rs`, [`scan`] |
 //! | Renew leases | [`Core::leases`] | `leases.rs` |
 //! | Follow or change the members | [`Core::membership`] | `members.rs`, `leadership.rs` |
 //! | Monitor | [`Core::health`] | `health/` |
@@ -67,6 +67,7 @@ pub use leases::{ForwardError, Leases};
 pub use maintenance::Maintenance;
 pub use members::{MembersError, Membership};
 pub use propose_error::ProposeError;
+pub use read::{DetachedBarrier, ReadBarrier, StateGuard};
 pub use status::RaftStatus;
 
 /// Fixed properties of this member.
@@ -96,7 +97,7 @@ pub struct Identity {
 struct Shared {
     /// The IDs and limits of this member.
     identity: Identity,
-    /// The applied state. See [`Core::state`] for the locking rules.
+    /// The applied state. See [`StateGuard`] for the locking rules.
     state: Arc<StateLock>,
     /// The applied leases, users and roles, which stay readable while the state is locked.
     lease_view: Arc<LeaseView>,

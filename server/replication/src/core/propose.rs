@@ -171,7 +171,7 @@ impl Core {
 
     /// Returns the cluster's feature level, as far as this member has applied the log.
     pub fn feature_level(&self) -> u32 {
-        feature_level::of_cluster(&self.state().read())
+        feature_level::of_cluster(&self.stale_state())
     }
 
     /// Returns the cluster's feature level once it has reached the floor. The wait covers members
@@ -237,7 +237,7 @@ impl Core {
             Op::QueueStep(step) => step.finish.iter().any(|job| !job.results.is_empty()),
             _ => false,
         };
-        match may_change && self.state().read().holds_kept() > 0 {
+        match may_change && self.stale_state().holds_kept() > 0 {
             true => self.clock().now_ms(),
             false => 0,
         }

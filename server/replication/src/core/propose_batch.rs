@@ -63,7 +63,7 @@ impl Core {
     /// Returns the cost of `op` if the caller is [sharing entries](Self::sharing_entries).
     pub(super) fn shared_cost(&self, op: &Op) -> Option<u64> {
         ENTRIES
-            .try_with(|_| self.state().read().cost(op, COST_MAX))
+            .try_with(|_| self.stale_state().cost(op, COST_MAX))
             .ok()
     }
 

@@ -60,7 +60,7 @@ impl Core {
         if priority == Priority::Bulk || command.uses_reserve {
             return None;
         }
-        let state = self.state().read();
+        let state = self.stale_state();
         let (_, is_raised_by_operator) = self.nospace_alarms(&state);
         let quota = self.identity().quota_bytes;
         let is_limiter =

@@ -1,5 +1,7 @@
 //! Long reads of the state, split into steps so that they never block the apply loop. Only the conditions of a transaction are
 //! evaluated in one step.
+//!
+//! A scan that takes a [`Core`] is linearizable only if its caller has passed a read barrier.
 
 use baton_proto::etcdserverpb::{RangeRequest, RangeResponse, TxnRequest, TxnResponse};
 use baton_proto::log::Caller;
@@ -12,8 +14,8 @@ use batond_storage::compaction_hashes::Compaction;
 use batond_storage::watch::HistoryView;
 use bytes::Bytes;
 
-use crate::core::Core;
 use crate::core::overload::ReadTicket;
+use crate::core::{Core, ReadBarrier};
 
 /// Number of keys visited per acquisition of the state's lock.
 const STEP_KEYS: usize = 512;
@@ -67,7 +69,7 @@ macro_rules! scan {
             }
             let view = history.view();
             let begun = {
-                let state = core.state().read();
+                let state = core.stale_state();
                 $begin(&*state, &view).map(|mut scan| {
                     let pin = core.pins().pin(scan.$oldest());
                     // A limited read probes its size, so that it wastes little work if it must queue.
@@ -100,7 +102,7 @@ macro_rules! scan {
                         if visited {
                             break;
                         }
-                        visited = scan.step(&core.state().read(), STEP_KEYS);
+                        visited = scan.step(&core.stale_state(), STEP_KEYS);
                     }
                     if !ticket.try_reserve($bytes(&scan)) {
                         continue 'restart;
@@ -157,7 +159,7 @@ pub async fn range_with(
     ticket: &mut ReadTicket<'_>,
 ) -> Result<(RangeResponse, i64), ScanError> {
     if request.revision > 0 {
-        core.state().loaded().require(request.revision).await;
+        core.loaded().require(request.revision).await;
     }
     let begin = |state: &State, _: &HistoryView<'_>| {
         core.recheck_credentials(caller)?;
@@ -203,11 +205,12 @@ pub async fn pair(core: &Core, key: &Bytes) -> Result<Option<KeyValue>, ScanErro
 /// # Errors
 /// The caller lacks permission, or a revision is compacted or in the future.
 pub async fn txn(
-    core: &Core,
+    barrier: ReadBarrier<'_>,
     caller: &Caller,
     request: &TxnRequest,
 ) -> Result<(TxnResponse, i64), ScanError> {
-    txn_with(core, caller, request, &mut ReadTicket::default(), false).await
+    let mut ticket = ReadTicket::default();
+    txn_with(barrier.core(), caller, request, &mut ticket, false).await
 }
 
 /// Runs a read-only transaction on this member's state at a single revision. `is_heavy` says that its conditions may take long to
@@ -268,7 +271,7 @@ pub async fn internal_txn(
 async fn require_history(core: &Core, request: &TxnRequest) {
     let revision = State::oldest_read(request);
     if revision < i64::MAX {
-        core.state().loaded().require(revision).await;
+        core.loaded().require(revision).await;
     }
 }
 
@@ -293,7 +296,7 @@ async fn hash_with(
     core: &Core,
     begin: impl Fn(&State) -> Result<HashScan, ApplyError>,
 ) -> Result<(HashKv, i64), ScanError> {
-    core.state().loaded().require(0).await;
+    core.loaded().require(0).await;
     let begin = |state: &State, _: &HistoryView<'_>| begin(state);
     let bytes = |_: &HashScan| 0;
     let mut ticket = ReadTicket::default();

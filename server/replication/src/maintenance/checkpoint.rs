@@ -22,7 +22,7 @@ const KEY_BATCH: usize = 1000;
 
 /// Saves checkpoints for as long as it is polled. Their cost stays in proportion to the rows that are written.
 pub(super) async fn run(core: &Core) {
-    core.state().loaded().until_keys().await;
+    core.loaded().until_keys().await;
     let flusher = core.flusher();
     // The generation of the state, and the number of written rows, at the last checkpoint.
     let mut last: Option<(u64, u64)> = None;
@@ -30,7 +30,7 @@ pub(super) async fn run(core: &Core) {
         tokio::time::sleep(POLL_INTERVAL).await;
         let (generation, written) = (core.history().ring().generation(), flusher.rows_written());
         let (keys, rows) = {
-            let state = core.state().read();
+            let state = core.stale_state();
             (state.key_count() as u64, state.changes_size().rows)
         };
         let is_outdated = last.is_none_or(|(of_generation, at_written)| {
@@ -41,7 +41,7 @@ pub(super) async fn run(core: &Core) {
             free.is_ok_and(|free| free > FREE_BYTES_MIN + keys * KEY_BYTES)
         };
         // `rows` omits the history that is not loaded yet.
-        let pays_off = rows > keys * ROWS_PER_KEY_MIN + ROWS_MIN || !core.state().loaded().has(0);
+        let pays_off = rows > keys * ROWS_PER_KEY_MIN + ROWS_MIN || !core.loaded().has(0);
         if is_outdated && pays_off && has_room() {
             last = Some((generation, written));
             if let Err(error) = save(core, generation).await {
@@ -52,7 +52,7 @@ pub(super) async fn run(core: &Core) {
 }
 
 async fn save(core: &Core, generation: u64) -> io::Result<()> {
-    let began = core.state().read().revision();
+    let began = core.stale_state().revision();
     let (mut cursor, mut rows, mut ended) = (CompactCursor::new(), Vec::new(), began);
     core.in_slices(|state| {
         state.live_step(&mut cursor, KEY_BATCH, began, &mut rows);

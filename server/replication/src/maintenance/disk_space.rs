@@ -27,7 +27,7 @@ pub(super) async fn run(core: &Core) {
     loop {
         let store = core.store();
         if let (Ok(free), Ok(capacity)) = (store.free_disk_bytes(), store.disk_capacity_bytes()) {
-            let in_use = core.state().read().size_bytes();
+            let in_use = core.stale_state().size_bytes();
             let used = store.revision_disk_bytes().max(in_use);
             core.set_disk_budget(budget(used, free, capacity));
         }

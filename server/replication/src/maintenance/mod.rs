@@ -23,7 +23,7 @@ pub async fn run(
     data_checks: DataChecks,
 ) {
     let on_history = async {
-        core.state().loaded().until_whole().await;
+        core.loaded().until_whole().await;
         join_loops!(
             compaction::run(core, compactor, admission, retention),
             nospace::run(core),

@@ -21,13 +21,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Clears alarms for as long as it is polled.
 pub(super) async fn run(core: &Core) {
     let _ = core.ready().wait_for(|is_ready| *is_ready).await;
-    let (at_start, _) = core.nospace_alarms(&core.state().read());
+    let (at_start, _) = core.nospace_alarms(&core.stale_state());
     let mut is_from_quota = at_start.contains(&core.member_id());
     let mut room_since = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let (members, used) = {
-            let state = core.state().read();
+            let state = core.stale_state();
             (core.nospace_alarms(&state).0, state.size_bytes())
         };
         if members.is_empty() {

@@ -194,7 +194,7 @@ async fn propose_in_parts(
     mut expire: Expire,
 ) -> Result<(), ProposeError> {
     while expire.lease_ids.len() > 1 {
-        let len = pausable(async { light_prefix(&core.state().read(), &expire.lease_ids) }).await;
+        let len = pausable(async { light_prefix(&core.stale_state(), &expire.lease_ids) }).await;
         if len == expire.lease_ids.len() {
             break;
         }

@@ -56,7 +56,7 @@ pub(super) async fn keys(
 
 /// Loads the history that a checkpoint has let the member skip, if any. Must be [pausable](core_thread::pausable).
 pub(super) async fn history(core: Core, background: Handle) -> io::Result<()> {
-    let loaded = core.state().loaded();
+    let loaded = core.loaded();
     loaded.until_keys().await;
     if loaded.has(0) {
         return Ok(());
@@ -81,7 +81,7 @@ pub(super) async fn history(core: Core, background: Handle) -> io::Result<()> {
 /// Reads the older history on another thread, which pauses and ends with this task.
 async fn read_history(core: &Core, background: &Handle) -> io::Result<OlderHistory> {
     let view = core.store().snapshot();
-    let revision = core.state().read().history_from();
+    let revision = core.stale_state().history_from();
     let ((report, mut batches), mut began) = (mpsc::channel(1), Instant::now());
     let pace = move || {
         let reported = report.blocking_send(began.elapsed());
@@ -104,7 +104,7 @@ async fn restore_history(core: &Core, mut older: OlderHistory) -> io::Result<()>
     loop {
         let (began, mut is_complete) = (Instant::now(), Ok(false));
         {
-            let mut state = core_thread::write_state(core.state()).await;
+            let mut state = core_thread::write_state(core.state_lock()).await;
             TimeSlice::lasting(SLICE).run(|| {
                 is_complete = state.restore_history(&mut older, KEY_BATCH);
                 !matches!(is_complete, Ok(false))

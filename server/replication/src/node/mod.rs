@@ -359,7 +359,7 @@ impl Node {
     pub async fn keys_loaded(&mut self) -> io::Result<()> {
         tokio::select! {
             biased;
-            () = self.core.state().loaded().until_keys() => Ok(()),
+            () = self.core.loaded().until_keys() => Ok(()),
             Ok(error) = &mut self.load_failure => Err(error),
         }
     }
@@ -368,7 +368,7 @@ impl Node {
     /// member has published its name and client URLs.
     pub async fn serve_ready(&self, options: &NodeOptions) {
         let core = &self.core;
-        core.state().loaded().until_keys().await;
+        core.loaded().until_keys().await;
         core.raft().recovered().await;
         core.wait_until_voter(|node| node.joins).await;
         publish::publish(core, options).await;
@@ -398,7 +398,7 @@ impl Node {
             member_id,
             alarm: AlarmType::Corrupt.into(),
         };
-        while core.state().read().has_diverged(member_id) && !*core.health().divergence().borrow() {
+        while core.stale_state().has_diverged(member_id) && !*core.health().divergence().borrow() {
             match core.propose(INTERNAL_CALLER, cleared).await {
                 Ok(_) => tracing::info!("this member is consistent with the majority again"),
                 Err(error) => tracing::warn!(%error, "cannot clear the CORRUPT alarm; retrying"),

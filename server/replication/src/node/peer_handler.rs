@@ -233,7 +233,7 @@ impl Acceptor {
     /// which peers are dialing at this address.
     fn stop_if_replaced(&self, successor: u64) {
         let (raft, peers) = (self.core.raft(), self.core.peers());
-        let state = self.core.state().try_read();
+        let state = self.core.try_stale_state();
         let waits = state.is_some_and(|state| state.members().is_empty())
             && raft.voters().contains(&self.core.member_id())
             && self.core.identity().autopilot.is_none();
@@ -275,13 +275,13 @@ impl Acceptor {
                 // Read linearizably, because a newly added member looks for itself. Without quorum, fall back to the local
                 // membership, which is empty while the cluster is forming.
                 Some(call::Question::Members(_)) => {
-                    let is_formed = !self.core.state().read().members().is_empty();
+                    let is_formed = !self.core.stale_state().members().is_empty();
                     let may_be_old = is_formed && {
                         let barrier = self.core.read_barrier();
                         // The caller's own timeout is twice as long.
                         let limit = self.core.peers().net().round_trip_max();
                         let passed = tokio::time::timeout(limit, barrier).await;
-                        !matches!(passed, Ok(Ok(())))
+                        !matches!(passed, Ok(Ok(_)))
                     };
                     reply::Answer::Members(self.members(may_be_old))
                 }
@@ -313,8 +313,7 @@ impl Acceptor {
             cluster_id: self.core.identity().cluster_id,
             members: self
                 .core
-                .state()
-                .read()
+                .stale_state()
                 .members()
                 .values()
                 .cloned()
@@ -426,7 +425,7 @@ impl Acceptor {
                 refused::Reason::Unavailable,
                 "this member is out of service",
             ),
-            Some(call::Question::Transfer(_)) if !self.core.state().loaded().has_keys() => refuse(
+            Some(call::Question::Transfer(_)) if !self.core.loaded().has_keys() => refuse(
                 refused::Reason::Unavailable,
                 "this member is still loading its keys",
             ),
@@ -539,7 +538,7 @@ impl Acceptor {
 
     /// A member publishes itself before it serves its first client.
     fn took_part(&self, member_id: u64) -> reply::Answer {
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let member = state.members().get(&member_id);
         reply::Answer::TookPart(TookPartResponse {
             took_part: member.is_some_and(|member| !member.name.is_empty()),

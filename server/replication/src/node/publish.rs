@@ -9,8 +9,8 @@ use batond_base::new_cluster;
 use tokio::time::{Instant, sleep};
 
 use super::NodeOptions;
-use crate::core::Core;
 use crate::core::proposal::INTERNAL_CALLER;
+use crate::core::{Core, ReadBarrier};
 
 /// Pause while this member waits for other founders.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -35,17 +35,20 @@ pub(super) async fn publish(core: &Core, options: &NodeOptions) {
     let mut has_quorum_since = None;
     loop {
         let leadership = *core.membership().leadership().borrow();
-        if let Err(error) = core.read_barrier().await {
-            tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
-            continue;
-        }
+        let barrier = match core.read_barrier().await {
+            Ok(barrier) => barrier,
+            Err(error) => {
+                tracing::warn!(%error, "cannot publish this member's attributes yet; retrying");
+                continue;
+            }
+        };
         if lineage.lock().is_new {
             // Once this member has published, its peers take a start with an empty log for data loss.
             core.raft().synced().await;
         }
         let waited = has_quorum_since.get_or_insert_with(Instant::now).elapsed();
         let has_waited = |timeouts: u32| waited >= timeouts * core.identity().election_timeout;
-        match next_step(core, options, leadership.leader) {
+        match next_step(barrier, options, leadership.leader) {
             Step::Done(incarnation) => {
                 let incarnation = incarnation.unwrap_or(core.incarnation());
                 core.set_incarnation(incarnation);
@@ -76,8 +79,8 @@ pub(super) async fn publish(core: &Core, options: &NodeOptions) {
     }
 }
 
-fn next_step(core: &Core, options: &NodeOptions, leader: u64) -> Step {
-    let (state, me) = (core.state().read(), core.member_id());
+fn next_step(barrier: ReadBarrier<'_>, options: &NodeOptions, leader: u64) -> Step {
+    let (state, me) = (barrier.state(), barrier.core().member_id());
     // Clients of an unmarked cluster keep seeing its ID after a fork, as in etcd.
     let first = options
         .ancestors

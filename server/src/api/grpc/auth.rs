@@ -50,9 +50,8 @@ impl Auth {
         look: impl FnOnce(&baton_state_machine::Auth) -> Result<T, RpcError>,
     ) -> Result<(pb::ResponseHeader, T), RpcError> {
         let core = &self.rpc.core;
-        core.read_barrier().await?;
         let (found, revision) = {
-            let state = core.state().read();
+            let state = core.read_barrier().await?.state();
             (look(state.auth())?, state.revision())
         };
         Ok((header::at(core, revision), found))
@@ -62,12 +61,12 @@ impl Auth {
     async fn log_in(&self, request: pb::AuthenticateRequest) -> Result<String, RpcError> {
         let core = &self.rpc.core;
         let auth = &self.rpc.auth;
-        core.read_barrier().await?;
+        let barrier = core.read_barrier().await?;
         let pb::AuthenticateRequest { mut name, password } = request;
         let password = Passwords::significant(password);
         loop {
             let (auth_revision, hash) = {
-                let state = core.state().read();
+                let state = barrier.state();
                 let known = state.auth();
                 if !known.is_enabled() {
                     return Err(RpcError::AuthNotEnabled);

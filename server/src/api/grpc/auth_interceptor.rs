@@ -183,7 +183,7 @@ impl Authenticator {
                         biased;
                         () = self.core.until_applied(index) => {}
                         // After a restore, the index may belong to the lost cluster's log.
-                        Ok(()) = self.core.read_barrier() => {}
+                        Ok(_) = self.core.read_barrier() => {}
                     }
                 });
                 let applied = tokio::time::timeout(TOKEN_REPLICATION_TIMEOUT, applied).await;

@@ -48,10 +48,12 @@ handlers!({
         ) -> Result<Response<pb::MemberListResponse>, Status> {
             let core = &self.rpc.core;
             self.rpc.admit::<rpcs::MemberList>(&request)?;
-            if request.into_inner().linearizable {
-                core.read_barrier().await.map_err(RpcError::from)?;
-            }
-            let members = core.state().read().members().values().cloned().collect();
+            let state = match request.into_inner().linearizable {
+                true => core.read_barrier().await.map_err(RpcError::from)?.state(),
+                false => core.stale_state(),
+            };
+            let members = state.members().values().cloned().collect();
+            drop(state);
             Ok(Response::new(pb::MemberListResponse {
                 header: self.header(),
                 members,

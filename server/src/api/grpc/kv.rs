@@ -105,7 +105,7 @@ fn respond<T>(message: T, reservation: Option<Reservation>) -> Response<T> {
 
 /// Whether a read-only transaction may take long to start: its comparisons are evaluated in one step.
 fn is_heavy(core: &Core, request: &pb::TxnRequest) -> bool {
-    core.state().read().txn_cost(request, cost::LIGHT) >= cost::LIGHT
+    core.stale_state().txn_cost(request, cost::LIGHT) >= cost::LIGHT
 }
 
 type RangeChunks = tokio_stream::Iter<std::vec::IntoIter<Result<pb::RangeStreamResponse, Status>>>;

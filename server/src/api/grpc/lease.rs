@@ -102,17 +102,17 @@ handlers!({
             let caller = self.rpc.admit::<rpcs::LeaseTimeToLive>(&request)?;
             let pb::LeaseTimeToLiveRequest { id, keys } = request.into_inner();
             let remaining = self.rpc.remaining(id).await?;
-            core.read_barrier().await.map_err(RpcError::from)?;
+            let barrier = core.read_barrier().await.map_err(RpcError::from)?;
             if keys {
                 // A recipe grant covers a session's own keys only for its writer, which lists the
                 // readable keys when it resumes the session.
                 let label = baton_recipes_core::wait_queue::keys::session(id);
-                let is_session = core.state().read().lease_of(label.as_ref()) == Some(id);
+                let is_session = barrier.state().lease_of(label.as_ref()) == Some(id);
                 if !is_session || self.rpc.check_lease(&caller, Access::Write, id).is_err() {
                     self.rpc.check_lease(&caller, Access::Read, id)?;
                 }
             }
-            let state = core.state().read();
+            let state = barrier.state();
             let lease = state.lease(id);
             let revision = state.revision();
             let response = match (remaining, lease) {
@@ -148,7 +148,7 @@ handlers!({
             let caller = self.rpc.admit::<rpcs::LeaseLeases>(&request)?;
             let ids: Vec<i64> = match lessor.by_deadline() {
                 Some(ids) => ids,
-                None => core.state().read().lease_ids().collect(),
+                None => core.stale_state().lease_ids().collect(),
             };
             for id in &ids {
                 self.rpc.check_lease(&caller, Access::Read, *id)?;

@@ -7,6 +7,7 @@ use baton_proto::log::Caller;
 use baton_proto::v3lockpb as pb;
 use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::txn;
+use baton_state_machine::State;
 use batond_coordination::Coordinator;
 use batond_coordination::locks::metrics::Kind;
 use batond_coordination::rpc::error::RpcError;
@@ -46,8 +47,7 @@ impl Lock {
         // Check first, so that the response does not reveal whether the key exists.
         self.coordinator
             .core()
-            .state()
-            .read()
+            .stale_state()
             .may_write(Some(caller), key)?;
         self.release_current(caller, key).await
     }
@@ -76,19 +76,21 @@ impl Lock {
         let core = self.coordinator.core();
         let tokens = &caller.fencing_tokens;
         let is_meant = |token: &i64| tokens.is_empty() || tokens.contains(token);
-        let created = || core.state().read().create_revision(key).filter(is_meant);
-        if let Some(create_revision) = created()
+        let created = |state: &State| state.create_revision(key).filter(is_meant);
+        let stale = created(&core.stale_state());
+        if let Some(create_revision) = stale
             && let Released::Gone(revision) = self.release(caller, key, create_revision).await?
         {
             return Ok(revision);
         }
-        core.read_barrier().await?;
-        if let Some(create_revision) = created()
+        let barrier = core.read_barrier().await?;
+        let current = created(&barrier.state());
+        if let Some(create_revision) = current
             && let Released::Gone(revision) = self.release(caller, key, create_revision).await?
         {
             return Ok(revision);
         }
-        Ok(core.state().read().revision())
+        Ok(barrier.state().revision())
     }
 }
 

@@ -36,7 +36,7 @@ impl Maintenance {
             self.rpc.compactor.try_wait_removed(revision).await;
         }
         let (hash, current) = match core.maintenance().compaction_hashes().get(revision) {
-            Some(hash) => (hash, core.state().read().revision()),
+            Some(hash) => (hash, core.stale_state().revision()),
             None => scan::hash(core, revision).await?,
         };
         Ok(pb::HashKvResponse {
@@ -60,7 +60,7 @@ handlers!({
             self.rpc.admit::<rpcs::Status>(&request)?;
             let raft = core.membership().raft_status();
             let (revision, in_use, alarms, version, level) = {
-                let state = core.state().read();
+                let state = core.stale_state();
                 let level = feature_level::of_cluster(&state);
                 (
                     state.revision(),
@@ -111,9 +111,8 @@ handlers!({
             let caller = self.rpc.admit::<rpcs::Alarm>(&request)?;
             let request = request.into_inner();
             if request.action == AlarmAction::Get as i32 {
-                core.read_barrier().await.map_err(RpcError::from)?;
                 let (revision, alarms) = {
-                    let state = core.state().read();
+                    let state = core.read_barrier().await.map_err(RpcError::from)?.state();
                     let wanted = |alarm: &AlarmType| {
                         request.alarm == AlarmType::None as i32 || request.alarm == *alarm as i32
                     };
@@ -142,7 +141,7 @@ handlers!({
         ) -> Result<Response<pb::DefragmentResponse>, Status> {
             let core = self.rpc.core.clone();
             self.rpc.admit::<rpcs::Defragment>(&request)?;
-            let compacted = core.state().read().compact_revision();
+            let compacted = core.stale_state().compact_revision();
             self.rpc.compactor.try_wait_removed(compacted).await;
             match core.maintenance().reclaim().await {
                 Ok(()) => Ok(Response::new(pb::DefragmentResponse { header: None })),
@@ -190,7 +189,7 @@ handlers!({
                 return Err(RpcError::NotLeader.into());
             }
             let is_voter = {
-                let state = core.state().read();
+                let state = core.stale_state();
                 state.members().get(&target).is_some_and(|m| !m.is_learner)
             };
             if !is_voter {
@@ -220,7 +219,7 @@ handlers!({
                 core.read_barrier().await.map_err(RpcError::from)?;
             }
             // Otherwise the snapshot would include space for rows that compaction is about to remove.
-            let compacted = core.state().read().compact_revision();
+            let compacted = core.stale_state().compact_revision();
             self.rpc.compactor.try_wait_removed(compacted).await;
             Ok(Response::new(snapshot::send(core).await?))
         }
@@ -242,9 +241,8 @@ handlers!({
                     Some(ClusterVersion::parse(&request.version).ok_or(RpcError::DowngradeFormat)?)
                 }
             };
-            core.read_barrier().await.map_err(RpcError::from)?;
             let (revision, version) = {
-                let state = core.state().read();
+                let state = core.read_barrier().await.map_err(RpcError::from)?.state();
                 (state.revision(), ClusterVersion::of(&state))
             };
             let version = version.ok_or(RpcError::ClusterVersionUnknown)?;

@@ -44,7 +44,7 @@ pub(super) async fn send(core: &Core) -> Result<Responses, Status> {
         last: Cell::default(),
         rest: sleep_ratio(),
     };
-    let version = ClusterVersion::of(&core.state().read());
+    let version = ClusterVersion::of(&core.stale_state());
     let version = version.map_or_else(String::new, ClusterVersion::to_storage_version);
     let work = move || {
         let started = Instant::now();

@@ -29,7 +29,7 @@ impl Probe {
                 if *local.stopping().borrow() {
                     return Err("etcdserver: server stopped".to_owned());
                 }
-                local.state().read().revision();
+                local.stale_state().revision();
                 Ok(())
             }),
             linearizable_read: Box::new(move || {
@@ -40,11 +40,11 @@ impl Probe {
                     if !problem.is_empty() {
                         return Err(format!("this member {problem}"));
                     }
-                    let read = core.read_barrier().await;
+                    let read = core.read_barrier().await.map(drop);
                     read.map_err(|error| format!("etcdserver: {error}"))
                 })
             }),
-            members: Box::new(move || members.state().read().members().values().cloned().collect()),
+            members: Box::new(move || members.stale_state().members().values().cloned().collect()),
             refusal: Box::new(move |request| {
                 let authenticator = authenticator.clone();
                 Box::pin(async move {

@@ -241,7 +241,7 @@ impl V2 {
 
     /// Returns the parsed value of the node at `path` and its modified index.
     fn read_node<T: DeserializeOwned>(&self, path: &[u8]) -> Option<(T, u64)> {
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let node = state.v2().get(path)?;
         let content = serde_json::from_slice(node.value.as_deref()?).ok()?;
         Some((content, node.modified_index))
@@ -269,7 +269,7 @@ impl V2 {
     fn names(&self, kind: &str) -> Vec<String> {
         let directory = node_path(kind, "");
         let listed = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             state.v2().list(&directory[..directory.len() - 1], false)
         };
         let nodes = listed.unwrap_or_default().into_iter().skip(1);

@@ -8,9 +8,9 @@ use baton_recipes_core::priority::Priority;
 use baton_state_machine::v2::Listing;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::field_limits;
-use batond_replication::core::ProposeError;
 use batond_replication::core::admission::pair_cost;
 use batond_replication::core::proposal::Converted;
+use batond_replication::core::{ProposeError, ReadBarrier};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
@@ -130,10 +130,11 @@ impl V2 {
                 is_recursive,
                 is_current,
             } => {
-                if is_current {
-                    self.core.read_barrier().await.map_err(raft_error)?;
-                }
-                let listed = self.list(key, is_recursive).await;
+                let barrier = match is_current {
+                    true => Some(self.core.read_barrier().await.map_err(raft_error)?),
+                    false => None,
+                };
+                let listed = self.list(barrier, key, is_recursive).await;
                 self.counts.add(V2Action::Get, listed.is_ok());
                 let (nodes, index) = listed?;
                 let text = json::listing(&nodes, now(&self.core));
@@ -151,7 +152,7 @@ impl V2 {
                     from,
                 };
                 let (events, index) = {
-                    let state = self.core.state().read();
+                    let state = self.core.stale_state();
                     let events = self.watchers.watch(state.v2(), &spec)?;
                     (events, state.v2().index())
                 };
@@ -185,13 +186,14 @@ impl V2 {
     /// Lists `key` in steps, yielding between them. Returns the nodes and the index at which they were read.
     async fn list(
         &self,
+        barrier: Option<ReadBarrier<'_>>,
         key: Bytes,
         is_recursive: bool,
     ) -> Result<(Vec<(usize, V2Node)>, u64), Refusal> {
         let mut listing = Listing::new(key, is_recursive);
         loop {
             let index = {
-                let state = self.core.state().read();
+                let state = barrier.map_or_else(|| self.core.stale_state(), ReadBarrier::state);
                 let is_complete = listing.step(state.v2(), STEP_NODES)?;
                 is_complete.then(|| state.v2().index())
             };
@@ -207,15 +209,15 @@ impl V2 {
         caller: &Caller,
         change: V2Change,
     ) -> Result<Arc<V2Event>, Refusal> {
-        let grows = self.core.state().read().v2().grows_by(&change);
+        let grows = self.core.stale_state().v2().grows_by(&change);
         if grows {
-            if change.in_order || self.core.state().read().v2().get(&change.key).is_none() {
+            if change.in_order || self.core.stale_state().v2().get(&change.key).is_none() {
                 let checked = field_limits::key("key", &change.key);
                 checked.map_err(|why| request_error(error::INVALID_FIELD, why.to_string()))?;
             }
             let memory = self
                 .admission
-                .check_memory(&self.core.state().read(), Priority::Bulk);
+                .check_memory(&self.core.stale_state(), Priority::Bulk);
             memory.map_err(raft_error)?;
             // Account for parent directories that may be created, each of which stores its full path.
             let slashes = change.key.iter().enumerate();

@@ -83,7 +83,7 @@ impl V2 {
 
     fn find(&self, id: &str) -> Result<HttpResponse, HttpError> {
         let leader = self.core.membership().raft_status().leader;
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let members = state.members();
         match id {
             "" => {
@@ -165,7 +165,7 @@ impl V2 {
             return unauthorized().into_response();
         }
         let mut urls: Vec<_> = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             let members = state.members().values();
             members.flat_map(|m| m.client_ur_ls.clone()).collect()
         };

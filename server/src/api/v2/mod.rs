@@ -178,7 +178,7 @@ fn nanos(time: Duration) -> u64 {
 /// serve the v2 API even if this one does not. Never returns.
 pub async fn expire(core: Core, watchers: Arc<Watchers>) {
     loop {
-        let next = core.state().read().v2().next_expiration();
+        let next = core.stale_state().v2().next_expiration();
         let Some(next) = next else {
             watchers.changed().await;
             continue;

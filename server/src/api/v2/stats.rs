@@ -114,8 +114,7 @@ impl V2 {
         let me = self.core.member_id();
         let name = self
             .core
-            .state()
-            .read()
+            .stale_state()
             .members()
             .get(&me)
             .map(|member| member.name.clone());

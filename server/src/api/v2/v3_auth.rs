@@ -26,7 +26,7 @@ impl V2 {
         password: String,
     ) -> Option<Caller> {
         let (auth_revision, hash) = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             let found = state.auth().users().get(&user);
             let found = found.filter(|user| !has_no_password(user));
             let hash = found.map(|user| String::from_utf8_lossy(&user.password).into_owned());
@@ -38,7 +38,7 @@ impl V2 {
             auth_revision,
             ..Caller::default()
         };
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         self.core.recheck_credentials(&caller).ok()?;
         let permissions = state.auth().permissions_of(Some(&caller)).ok()?;
         permissions.everything().is_ok().then_some(caller)

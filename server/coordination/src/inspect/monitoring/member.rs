@@ -10,7 +10,7 @@ use batond_replication::core::Core;
 pub fn scrape_values(core: &Core) -> ScrapeValues {
     let status = core.membership().raft_status();
     let disk_bytes = core.maintenance().disk_bytes();
-    let state = core.state().read();
+    let state = core.stale_state();
     let used_bytes = state.size_bytes();
     let alarms = state.alarms().iter();
     let refusing = state.alarms_of(core.member_id());

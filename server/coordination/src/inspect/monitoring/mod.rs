@@ -68,7 +68,7 @@ impl Coordinator {
 
     fn quota_metrics(&self, names: &NamePatterns) -> String {
         let core = self.core();
-        let (state, rate_limits) = (core.state().read(), &core.auth().rate_limits);
+        let (state, rate_limits) = (core.stale_state(), &core.auth().rate_limits);
         QuotaSeries::new(state.quotas(), names, |user| rate_limits.rejections(user)).into()
     }
 
@@ -102,9 +102,9 @@ impl Coordinator {
         let keys = Keys::new(&request.queue)
             .map_err(|error| RpcError::invalid_segment("queue name", &request.queue, error))?;
         let core = self.core();
-        core.read_barrier().await?;
+        let barrier = core.read_barrier().await?;
         core.recheck_credentials(caller)?;
-        let state = core.state().read();
+        let state = barrier.state();
         let permissions = state.auth().permissions_of(Some(caller))?;
         let count = |dir| {
             let all = keys.all(dir);

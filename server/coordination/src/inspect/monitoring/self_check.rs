@@ -112,7 +112,7 @@ fn of_state(core: &Core, member: &pb::Resource, uptime: Duration) -> Vec<pb::Pro
         let rest = "is a learner, and does not vote until it is promoted";
         found.push(problems::of(member, Kind::LearnerWaiting, severity, rest));
     }
-    let state = core.state().read();
+    let state = core.stale_state();
     if let Some(limit) = exceeded_memory_limit(&state, Priority::Bulk) {
         let rest = format!(
             "refuses puts and pushes, because keys and history fill half of its memory limit of {} MiB",
@@ -142,7 +142,7 @@ fn of_state(core: &Core, member: &pb::Resource, uptime: Duration) -> Vec<pb::Pro
 }
 
 fn of_quotas(core: &Core, trends: &mut Trends) -> Vec<pb::Problem> {
-    let (state, mut found) = (core.state().read(), Vec::new());
+    let (state, mut found) = (core.stale_state(), Vec::new());
     for (prefix, quota) in state.quotas().by_prefix() {
         let label = String::from_utf8_lossy(prefix);
         let of = match queue_of_prefix(prefix) {

@@ -12,7 +12,7 @@ use crate::job_queue::queue::now;
 /// level 20 only a worker makes it available.
 /// Visits at most the claimed jobs, which keep their entries, and one other job of each priority.
 pub(super) fn oldest_available(coordinator: &Coordinator, keys: &Keys) -> Option<u64> {
-    let (state, now) = (coordinator.core().state().read(), now(coordinator));
+    let (state, now) = (coordinator.core().stale_state(), now(coordinator));
     let range = |dir| KeyRange::in_queue(keys, dir);
     let is_unclaimed = |id: &str| state.create_revision(&keys.key(Dir::Claim, id)).is_none();
     let age = |dir| {

@@ -7,6 +7,7 @@ use baton_recipes_core::job_queue::Keys;
 use baton_recipes_core::job_queue::manage::{
     Action, Bulk, ById, Filter, ManageError, Reader, Revival,
 };
+use batond_replication::core::ReadBarrier;
 use prost::Message;
 
 use super::local::Local;
@@ -61,8 +62,8 @@ async fn by_id(
     }
     let mut change = ById::new(queue.keys.clone(), action, ids).map_err(Local::error)?;
     queue.authorize(coordinator, caller)?;
-    coordinator.core().read_barrier().await?;
-    let local = Local::new(coordinator, caller);
+    let barrier = coordinator.core().read_barrier().await?;
+    let local = Local::new(barrier, caller);
     for number in 0.. {
         let caller = part(caller, number);
         let commit_one = async {
@@ -119,9 +120,9 @@ pub async fn bulk(
     start: impl FnOnce(Keys, i64) -> Bulk,
 ) -> Result<u64, RpcError> {
     queue.authorize(coordinator, caller)?;
-    coordinator.core().read_barrier().await?;
+    let barrier = coordinator.core().read_barrier().await?;
     let anonymous = without_id(&coordinator.established(caller)?);
-    let local = Local::new(coordinator, &anonymous);
+    let local = Local::new(barrier, &anonymous);
     let mut count = 0;
     let run = async {
         let first = part(caller, 1);
@@ -147,12 +148,13 @@ pub async fn bulk(
 /// Marks the outdated jobs among `ids`, and returns the positions in `ids` in order of revival.
 pub async fn prepare_revival(
     coordinator: &Coordinator,
+    barrier: ReadBarrier<'_>,
     caller: &Caller,
     queue: &Queue,
     ids: &[String],
 ) -> Result<Vec<usize>, RpcError> {
     let anonymous = without_id(caller);
-    let local = Local::new(coordinator, &anonymous);
+    let local = Local::new(barrier, &anonymous);
     let mut revival = Revival::of(&local, &queue.keys, ids).await?;
     while let Some(txn) = revival.next_supersession(&local).await? {
         coordinator.rpc.write(&anonymous, txn).await?;

@@ -41,8 +41,8 @@ pub(super) async fn count(
             let held = coordinator.wait_queues.since(claim.mod_revision);
             // An SDK renews its session even if a handler hangs. Every other worker ends its claims at the limit or extends them on
             // purpose, and an extension leaves no trace in the store.
-            let state = coordinator.core().state();
-            exceeds(held, time_limit_ms) && state.read().is_sdk_session(claim.lease)
+            let core = coordinator.core();
+            exceeds(held, time_limit_ms) && core.stale_state().is_sdk_session(claim.lease)
         }
     };
     let (claims, mut per_lease) = (pairs(&found, 0), BTreeMap::new());

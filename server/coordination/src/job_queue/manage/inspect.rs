@@ -62,8 +62,8 @@ pub async fn list_queues(
     let invalid_cursor = |_| Local::error(ManageError::InvalidCursor(request.after.clone()));
     let after = (!request.after.is_empty()).then(|| Keys::new(&request.after));
     let after = after.transpose().map_err(invalid_cursor)?;
-    let (core, local) = (coordinator.core(), Local::new(coordinator, caller));
-    core.read_barrier().await?;
+    let core = coordinator.core();
+    let local = Local::new(core.read_barrier().await?, caller);
     core.recheck_credentials(caller)?;
     let (mut page, filter) = (
         pb::ListQueuesResponse::default(),
@@ -94,8 +94,8 @@ pub async fn get_queue(
     request: pb::GetQueueRequest,
 ) -> Result<pb::QueueInfo, RpcError> {
     let queue = Queue::new(request.queue)?;
-    coordinator.core().read_barrier().await?;
-    info(coordinator, &Local::new(coordinator, caller), &queue.keys).await
+    let local = Local::new(coordinator.core().read_barrier().await?, caller);
+    info(coordinator, &local, &queue.keys).await
 }
 
 /// The ListJobs RPC: returns one page of a queue's jobs in one state, without claiming them.
@@ -105,14 +105,8 @@ pub async fn list_jobs(
     request: pb::ListJobsRequest,
 ) -> Result<pb::ListJobsResponse, RpcError> {
     let queue = Queue::new(request.queue.clone())?;
-    coordinator.core().read_barrier().await?;
-    manage::jobs(
-        &Local::new(coordinator, caller),
-        &queue.keys,
-        &request,
-        now(coordinator),
-    )
-    .await
+    let local = Local::new(coordinator.core().read_barrier().await?, caller);
+    manage::jobs(&local, &queue.keys, &request, now(coordinator)).await
 }
 
 /// The GetJob RPC: returns one job in any state, without claiming it.
@@ -122,13 +116,7 @@ pub async fn get_job(
     request: pb::GetJobRequest,
 ) -> Result<pb::JobInfo, RpcError> {
     let queue = Queue::new(request.queue)?;
-    coordinator.core().read_barrier().await?;
-    let job = manage::job(
-        &Local::new(coordinator, caller),
-        &queue.keys,
-        &request.id,
-        now(coordinator),
-    )
-    .await?;
+    let local = Local::new(coordinator.core().read_barrier().await?, caller);
+    let job = manage::job(&local, &queue.keys, &request.id, now(coordinator)).await?;
     job.ok_or(RpcError::JobNotFound)
 }

@@ -5,28 +5,28 @@ use baton_proto::log::Caller;
 use baton_recipes_core::job_queue::manage::{ManageError, Reader};
 use baton_recipes_core::job_queue::{Dir, Keys};
 use batond_base::core_thread;
-use batond_replication::core::{Core, scan};
+use batond_replication::core::{Core, ReadBarrier, scan};
 use bytes::Bytes;
 
 use crate::Coordinator;
 use crate::rpc::error::RpcError;
 
-/// Reads this member's state, without a read barrier.
+/// Reads this member's state.
 pub(super) struct Local<'a> {
     core: &'a Core,
     caller: Option<&'a Caller>,
 }
 
 impl<'a> Local<'a> {
-    /// Reads with the permissions of `caller`.
-    pub(super) fn new(coordinator: &'a Coordinator, caller: &'a Caller) -> Self {
+    /// Reads linearizably, with the permissions of `caller`.
+    pub(super) fn new(barrier: ReadBarrier<'a>, caller: &'a Caller) -> Self {
         Self {
-            core: coordinator.core(),
+            core: barrier.core(),
             caller: Some(caller),
         }
     }
 
-    /// Reads without authorization.
+    /// Reads without a read barrier or authorization.
     pub(super) fn internal(coordinator: &'a Coordinator) -> Self {
         Self {
             core: coordinator.core(),
@@ -57,7 +57,7 @@ impl Reader for Local<'_> {
     ) -> Result<Option<Vec<Bytes>>, RpcError> {
         let mut found = Vec::new();
         for id in ids {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             found.extend(state.job_keys(keys, Dir::Later, id));
             found.extend(state.job_keys(keys, Dir::Group, id));
         }
@@ -65,7 +65,7 @@ impl Reader for Local<'_> {
     }
 
     fn is_set_pending(&self, keys: &Keys, set: u64) -> bool {
-        self.core.state().read().is_set_pending(keys, set)
+        self.core.stale_state().is_set_pending(keys, set)
     }
 
     fn error(error: ManageError) -> RpcError {

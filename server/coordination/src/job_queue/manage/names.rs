@@ -15,7 +15,7 @@ pub(crate) fn queues<'a>(
     std::iter::from_fn(move || {
         loop {
             let (start, end) = names.remaining();
-            let state = core.state().read();
+            let state = core.stale_state();
             let first = state.by_directory(&KeyRange::new(start, end)).next()?;
             if let Some(keys) = names.advance(first) {
                 return Some(keys);

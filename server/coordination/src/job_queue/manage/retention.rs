@@ -59,7 +59,7 @@ async fn expire(coordinator: &Coordinator, queue: &Queue, dir: Dir) -> Result<bo
     let (core, keys) = (coordinator.core(), &queue.keys);
     let count = queue.count(coordinator, dir) as u64;
     let spared = match dir {
-        Dir::Dead if count > 0 => core.state().read().dead_parts_of_pending_sets(keys),
+        Dir::Dead if count > 0 => core.stale_state().dead_parts_of_pending_sets(keys),
         _ => 0,
     };
     if count <= spared {

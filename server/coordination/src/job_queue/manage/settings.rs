@@ -30,8 +30,7 @@ pub async fn set_policy(
     let change = async {
         queue.authorize(coordinator, caller)?;
         // The validation depends on the stored policy.
-        coordinator.core().read_barrier().await?;
-        let local = Local::new(coordinator, caller);
+        let local = Local::new(coordinator.core().read_barrier().await?, caller);
         loop {
             let (stored, revision) = manage::stored_policy(&local, &queue.keys).await?;
             let policy = stored.updated(changes, &request.unset, request.reset);

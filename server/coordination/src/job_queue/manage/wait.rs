@@ -27,7 +27,7 @@ pub async fn wait_for_job(
     }
     let (core, queue) = (coordinator.core(), Queue::new(request.queue.clone())?);
     let timeout = sleep(Duration::from_millis(wait_ms.into()));
-    core.read_barrier().await?;
+    let barrier = core.read_barrier().await?;
     let caller = coordinator.established(caller)?;
     let all_keys = queue.all_keys();
     let denied = coordinator.until_denied(|state| {
@@ -47,7 +47,7 @@ pub async fn wait_for_job(
         (plain || body) && !dead && !done
     };
     loop {
-        if !is_live(&core.state().read()) {
+        if !is_live(&barrier.state()) {
             let job = Box::pin(get_job(coordinator, &caller, request.clone())).await?;
             // A dead job may have been revived in the meantime.
             if matches!(job.state(), JobState::Completed | JobState::Dead) {

@@ -41,8 +41,7 @@ impl Poll<'_> {
             && self
                 .coordinator
                 .core()
-                .state()
-                .read()
+                .stale_state()
                 .create_revision(&key)
                 .is_some()
         {

@@ -56,8 +56,8 @@ impl Poll<'_> {
             return Ok(false);
         };
         // The call commits nothing, so only this brings the member up to date.
-        core.read_barrier().await?;
-        let created = core.state().read().create_revision(waiter.key());
+        let barrier = core.read_barrier().await?;
+        let created = barrier.state().create_revision(waiter.key());
         self.resumed = (created == Some(waiter.create_revision)).then_some(waiter);
         Ok(self.resumed.is_some())
     }

@@ -26,7 +26,7 @@ impl Poll<'_> {
             return Ok(None);
         }
         let caller = part(&self.identified, number);
-        let first = self.coordinator.core().state().read().recall(&caller)?;
+        let first = self.coordinator.core().stale_state().recall(&caller)?;
         let Some(first) = first else { return Ok(None) };
         let lease = i64::decode(first.note.clone()).map_err(|_| RpcError::ResponseTooLong)?;
         match step_result(first) {

@@ -116,8 +116,7 @@ impl Poll<'_> {
         }
         let exists = coordinator
             .core()
-            .state()
-            .read()
+            .stale_state()
             .lease(self.visibility.lease)
             .is_some();
         if !exists || !self.visibility.renew().await? {

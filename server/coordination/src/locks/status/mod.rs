@@ -14,7 +14,7 @@ use baton_recipes_core::name::check_segment;
 use baton_recipes_core::wait_queue::status::{Status, StatusEntry};
 use baton_recipes_core::wait_queue::{keys, semaphore};
 use baton_state_machine::KeyRange;
-use batond_replication::core::scan;
+use batond_replication::core::{ReadBarrier, scan};
 use bytes::Bytes;
 
 use super::wait_queue::{first_created, limit_of};
@@ -118,16 +118,16 @@ impl Coordinator {
     }
 
     /// Reads at least the oldest `max` waiters. The cost then does not depend on the length or the history of the queue. Also
-    /// returns whether younger waiters were left out.
+    /// returns whether younger waiters were left out, and the barrier that the read has passed.
     async fn read_front(
         &self,
         caller: &Caller,
         of: QueueName,
         max: Option<u16>,
-    ) -> Result<(Status, bool), RpcError> {
+    ) -> Result<(Status, bool, ReadBarrier<'_>), RpcError> {
         let core = self.core();
         let (name, directory, is_semaphore) = of.resolve()?;
-        core.read_barrier().await?;
+        let barrier = core.read_barrier().await?;
         let limit = match is_semaphore {
             true => scan::pair(core, &semaphore::limit_key(&name)).await?,
             false => None,
@@ -147,7 +147,7 @@ impl Coordinator {
             true => Status::of_semaphore(name, limit.unwrap_or_default(), pairs),
             false => Status::of_lock(name, pairs),
         };
-        Ok((status, is_truncated))
+        Ok((status, is_truncated, barrier))
     }
 
     /// Like [`read_queue`](Self::read_queue), but also requires write permission on the queue.
@@ -156,12 +156,9 @@ impl Coordinator {
         caller: &Caller,
         of: QueueName,
     ) -> Result<Status, RpcError> {
-        let status = self.read_queue(caller, of).await?;
+        let (status, _, barrier) = self.read_front(caller, of, None).await?;
         let prefix = Bytes::from(keys::prefix(status.name()));
-        self.core()
-            .state()
-            .read()
-            .may_write(Some(caller), &prefix)?;
+        barrier.state().may_write(Some(caller), &prefix)?;
         Ok(status)
     }
 
@@ -209,7 +206,7 @@ impl Coordinator {
             Some(_) => KeyRange::directory(semaphore::queue(status.name()).as_bytes()),
             None => KeyRange::directory(status.name().as_bytes()),
         };
-        let (state, created) = (self.core().state().read(), first.create_revision);
+        let (state, created) = (self.core().stale_state(), first.create_revision);
         let exists = state.create_revision(&first.key) == Some(created);
         exists.then(|| state.first_since(&directory, created))
     }
@@ -253,7 +250,7 @@ impl Coordinator {
                 .front()
                 .any(|it| it.pair.create_revision == fencing_token)
         };
-        let (front, is_truncated) = self
+        let (front, is_truncated, _) = self
             .read_front(caller, of.clone(), Some(FENCE_FRONT))
             .await?;
         if holds(&front) || !is_truncated {

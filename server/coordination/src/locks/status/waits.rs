@@ -88,7 +88,7 @@ impl Coordinator {
             key: wait.key.clone(),
             ..RangeRequest::default()
         };
-        let state = self.core().state().read();
+        let state = self.core().stale_state();
         Edge {
             wait: wait.clone(),
             is_readable: state.may_read(Some(caller), &key).is_ok(),

@@ -15,7 +15,7 @@ const SHOWN_MAX: u16 = 100;
 impl Coordinator {
     /// Returns a queue's holders and waiters, and the waits that involve their sessions elsewhere.
     pub async fn why(&self, caller: &Caller, of: QueueName) -> Result<pb::WhyResponse, RpcError> {
-        let (mut status, _) = self.read_front(caller, of.clone(), Some(SHOWN_MAX)).await?;
+        let (mut status, ..) = self.read_front(caller, of.clone(), Some(SHOWN_MAX)).await?;
         // The name of a lock may also be that of an election.
         if status.limit().is_none() {
             status.set_candidates(self.readable_candidates(caller, status.name()).await?);

@@ -66,7 +66,7 @@ fn take_batch(core: &Core, pending: &mut VecDeque<Removal>) -> Vec<Removal> {
     let mut bytes = 0;
     // A single removal always fits in a proposal: the transaction that created the key had more copies of it.
     let bytes_max = BATCH_BYTES_MAX.min(core.identity().request_bytes_max / 2);
-    let state = core.state().read();
+    let state = core.stale_state();
     while batch.len() < BATCH_KEYS_MAX
         && let Some(removal) = pending.front()
     {

@@ -91,7 +91,7 @@ impl WaitQueues {
         let candidate = &candidacy.positions[0];
         loop {
             let wake = {
-                let state = self.core.state().read();
+                let state = self.core.stale_state();
                 if is_handed(&state) {
                     return Ok(());
                 }

@@ -59,7 +59,7 @@ impl Enqueue {
         mut refs: Vec<KeyRef>,
         caller: &mut oneshot::Sender<Result<Waiter, WaitError>>,
     ) -> Result<Waiter, WaitError> {
-        let started_at = self.core.state().read().revision();
+        let started_at = self.core.stale_state().revision();
         loop {
             let (outcome, has_unknown_attempt) = match self.resumes {
                 Some(create_revision) => (self.find(create_revision)?, false),
@@ -99,7 +99,7 @@ impl Enqueue {
 
     /// Finds the keys that were created at `create_revision` in this member's state.
     fn find(&self, create_revision: i64) -> Result<Outcome, WaitError> {
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let exists = |it: &Position| state.create_revision(&it.key) == Some(create_revision);
         if !self.positions.iter().all(exists) {
             return Err(WaitError::Expired);
@@ -129,7 +129,7 @@ impl Enqueue {
             turn = turn.lock() => turn,
         };
         let unchanged: Option<Vec<Compare>> = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             let keys = self.positions.iter().map(|position| &position.key);
             keys.map(|key| {
                 let is_same = state.create_revision(key) == Some(create_revision);

@@ -79,7 +79,7 @@ impl WaitQueues {
     async fn first_if_foreign(&self, directory: &KeyRange) -> Option<Blocking> {
         let name = directory.start().strip_suffix(b"/")?;
         let (key, first_since) = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             let key = state.first_created(directory)?;
             if lock::is_waiter(name, key, state.lease_of(key)?) {
                 return None;

@@ -53,7 +53,7 @@ pub async fn run(core: Core, mut finished: mpsc::UnboundedReceiver<i64>) {
 /// Returns the leases that were idle at this check and the previous one, and forgets leases that no longer exist.
 fn collect_idle(core: &Core, leases: &mut BTreeMap<i64, bool>) -> Vec<EndedLease> {
     let mut ended = Vec::new();
-    let state = core.state().read();
+    let state = core.stale_state();
     leases.retain(|id, was_idle| {
         let Some(lease) = state.lease(*id) else {
             return false;

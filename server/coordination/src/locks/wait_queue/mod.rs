@@ -40,7 +40,7 @@ use batond_base::core_thread;
 use batond_base::log_throttle::LogThrottle;
 use batond_replication::core::overload::Proposer;
 use batond_replication::core::proposal::INTERNAL_CALLER;
-use batond_replication::core::{Core, ProposeError};
+use batond_replication::core::{Core, DetachedBarrier, ProposeError};
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
@@ -145,8 +145,12 @@ impl WaitQueues {
     ///
     /// # Errors
     /// As [`enter`](Self::enter), or [`WaitError::NotFree`].
+    ///
+    /// # Panics
+    /// A request for permits has no `barrier`. Free permits are counted in this member's state.
     pub async fn try_for_call(
         &self,
+        barrier: Option<DetachedBarrier>,
         proposer: Proposer<'_>,
         positions: Vec<Position>,
         lease: i64,
@@ -165,7 +169,11 @@ impl WaitQueues {
         loop {
             let mut conditions = is_free.clone();
             if let Some((position, request)) = &semaphore {
-                conditions.extend(self.if_permits_free(position, *request, conflicts).await?);
+                let barrier = barrier.expect("a try for permits must follow a read barrier");
+                conditions.extend(
+                    self.if_permits_free(barrier, position, *request, conflicts)
+                        .await?,
+                );
             }
             let enqueue = Enqueue {
                 conditions,
@@ -203,7 +211,7 @@ impl WaitQueues {
 
     /// Whether any of these keys exists.
     pub fn any_exists(&self, positions: &[Position]) -> bool {
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let mut keys = positions.iter().map(|position| &position.key);
         keys.any(|key| state.create_revision(key).is_some())
     }
@@ -261,7 +269,7 @@ impl WaitQueues {
     ) -> Result<(), ProposeError> {
         let keys: Vec<Bytes> = keys.collect();
         let exists = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             keys.iter().any(|key| state.create_revision(key).is_some())
         };
         if !exists {
@@ -295,11 +303,11 @@ impl WaitQueues {
     /// A semaphore's limit cannot be read.
     pub async fn is_waiting(&self, position: &Position, created: i64) -> Result<bool, WaitError> {
         let Some(request) = position.request() else {
-            let is_blocked = blocker(&self.core.state().read(), position, created).is_some();
+            let is_blocked = blocker(&self.core.stale_state(), position, created).is_some();
             return Ok(is_blocked || position.rule == Rule::Candidate);
         };
         let limit = self.limit(&position.name()).await?.unwrap_or_default();
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let ahead = state.permits_ahead(&queue_of(position), created, limit);
         // A rewritten key has acquired, even if the limit has been lowered since.
         let is_rewritten = state.mod_revision(&position.key) > Some(created);
@@ -308,7 +316,7 @@ impl WaitQueues {
 
     /// Returns the number of keys ahead of `waiter` in the longest of its queues.
     pub fn ahead(&self, waiter: &Waiter) -> usize {
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let ahead = |position: &Position| match position.rule {
             Rule::Candidate => election::ahead(&state, position, waiter.create_revision),
             _ => state.ahead(&queue_of(position), waiter.create_revision),
@@ -338,7 +346,7 @@ impl WaitQueues {
     pub async fn gone(&self, keys: &[Bytes], create_revision: i64) {
         loop {
             let wake = {
-                let state = self.core.state().read();
+                let state = self.core.stale_state();
                 let exists = |key| state.create_revision(key) == Some(create_revision);
                 if !keys.iter().all(|key| exists(key)) {
                     return;
@@ -376,7 +384,7 @@ impl WaitQueues {
         let mut freed_at = None;
         loop {
             let (wake, directory, behind_holder) = {
-                let state = self.core.state().read();
+                let state = self.core.stale_state();
                 if !waiter.exists(&state) {
                     return Err(WaitError::Expired);
                 }

@@ -15,7 +15,7 @@ use baton_recipes_core::wait_queue::txn::put_again;
 use baton_state_machine::{KeyRange, State};
 use batond_base::core_thread::pausable;
 use batond_replication::core::proposal::INTERNAL_CALLER;
-use batond_replication::core::scan;
+use batond_replication::core::{DetachedBarrier, scan};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -134,7 +134,7 @@ impl WaitQueues {
         let mut limit_revision = None;
         loop {
             let is_limit_known = {
-                let state = core.state().read();
+                let state = core.stale_state();
                 if !waiter.exists(&state) {
                     return Err(WaitError::Expired);
                 }
@@ -170,11 +170,12 @@ impl WaitQueues {
     /// Checks that enough permits are free for a new waiter, and returns the [condition for joining](Request::if_room).
     pub(super) async fn if_permits_free(
         &self,
+        barrier: DetachedBarrier,
         position: &Position,
         request: Request,
         conflicts: u32,
     ) -> Result<Option<Compare>, WaitError> {
-        let (request, taken, revision) = self.count_permits(position, request).await?;
+        let (request, taken, revision) = self.count_permits(barrier, position, request).await?;
         Ok(request.if_room(&position.name(), taken, revision, conflicts))
     }
 
@@ -185,11 +186,12 @@ impl WaitQueues {
     /// [`WaitError::NotFree`], or the limit is too low or cannot be read.
     pub async fn count_permits(
         &self,
+        barrier: DetachedBarrier,
         position: &Position,
         mut request: Request,
     ) -> Result<(Request, u64, i64), WaitError> {
         request.limit = self.limit(&position.name()).await?.unwrap_or(request.limit);
-        let state = self.core.state().read();
+        let state = barrier.state(&self.core);
         let taken = taken_if_fits(&state, position, i64::MAX, request)?;
         Ok((request, taken.ok_or(WaitError::NotFree)?, state.revision()))
     }
@@ -210,7 +212,7 @@ impl WaitQueues {
             return;
         }
         let is_client = {
-            let state = self.core.state().read();
+            let state = self.core.stale_state();
             let next = state.successor(&queue_of(position), waiter.create_revision);
             next.is_some_and(|next| !semaphore::is_server_waiter(next))
         };

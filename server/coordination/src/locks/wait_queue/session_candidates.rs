@@ -18,7 +18,7 @@ use crate::common::ChangeListener;
 /// Returns `hold` with its current stage, if it began as a candidate with a priority.
 pub fn with_stage(core: &Core, mut hold: StoredHold) -> StoredHold {
     if let Some(candidate) = hold.candidate() {
-        let stage = stage_of(&core.state().read(), &hold, candidate);
+        let stage = stage_of(&core.stale_state(), &hold, candidate);
         hold.stage = Some(stage.unwrap_or(Stage::Removed));
     }
     hold

@@ -89,7 +89,8 @@ impl Hold {
             return Ok(None);
         }
         let coordinator = &self.coordinator;
-        let Some(delivery) = queue.claim_of(coordinator, self.session.lease, self.resumed) else {
+        let delivery = queue.claim_of(&self.state(), self.session.lease, self.resumed);
+        let Some(delivery) = delivery else {
             return Ok(None);
         };
         let jobs = queue.resume(coordinator, &self.caller, delivery, Resumed::Release);

@@ -51,7 +51,7 @@ impl Hold {
     /// Returns the cause of the loss of the call's keys.
     pub(super) async fn loss(&self) -> Loss {
         let core = self.coordinator.core();
-        if core.state().read().lease(self.session.lease).is_none() {
+        if core.stale_state().lease(self.session.lease).is_none() {
             return Ended::Expired.into();
         }
         match &self.target {

@@ -23,6 +23,7 @@ use baton_state_machine::State;
 use batond_base::clock::uptime;
 use batond_base::core_thread::pausable;
 use batond_replication::core::admission::pair_cost;
+use batond_replication::core::{DetachedBarrier, StateGuard};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
@@ -61,6 +62,8 @@ pub struct Hold {
     wait_timeout: Option<Duration>,
     /// Whether the call joined an existing session, which may already have the keys.
     is_joined: bool,
+    /// Set if the call joined an existing session.
+    barrier: Option<DetachedBarrier>,
     /// The request's limit on the duration of the hold.
     time_limit: Option<Duration>,
     /// Uptime when the call began.
@@ -141,16 +144,16 @@ impl Hold {
         let (what, options) = (request.what.take(), Options::from(&request));
         let target = Target::parse(what, options, &request.value, Interface::Rpc)?;
         let is_joined = request.session != 0;
-        if is_joined {
+        let barrier = match is_joined {
             // This member must have applied the session's existing keys.
-            coordinator.core().read_barrier().await?;
-        }
+            true => Some(coordinator.core().read_barrier().await?.detach()),
+            false => None,
+        };
         // Check permissions before granting a lease.
         for key in &target.keys(request.session) {
             coordinator
                 .core()
-                .state()
-                .read()
+                .stale_state()
                 .may_write(Some(&caller), key)?;
         }
         let session = Session::open(&coordinator, &caller, request.session, request.ttl_ms).await?;
@@ -165,6 +168,7 @@ impl Hold {
             value: request.value.into(),
             wait_timeout,
             is_joined,
+            barrier,
             time_limit: Some(request.time_limit_ms)
                 .filter(|millis| *millis > 0)
                 .map(|millis| Duration::from_millis(millis.into())),
@@ -186,11 +190,20 @@ impl Hold {
         Ok(hold)
     }
 
+    /// Locks the state, which has all keys of the session. A call that has passed no barrier has
+    /// committed the grant of its lease.
+    fn state(&self) -> StateGuard<'_> {
+        match self.barrier {
+            Some(barrier) => barrier.state(self.coordinator.core()),
+            None => self.coordinator.core().stale_state(),
+        }
+    }
+
     /// The keys of an earlier call that this call takes over.
     fn resumed_keys(&self) -> Vec<Bytes> {
         let lease = self.session.lease;
         let target = self.target.keys(lease);
-        let state = self.coordinator.core().state().read();
+        let state = self.state();
         if self.resumed == 0 {
             // The session may have many other keys.
             let is_own = |key: &Bytes| state.lease_of(key) == Some(lease);
@@ -531,7 +544,7 @@ impl Hold {
 
     async fn enter(&self) -> Result<Waiter, RpcError> {
         let coordinator = &self.coordinator;
-        let positions = self.positions(&coordinator.core().state().read());
+        let positions = self.positions(&self.state());
         let value = (!self.value.is_empty()).then(|| self.value.clone());
         let cost = |it: &Position| pair_cost(it.key.len() + self.value.len());
         let cost = positions.iter().map(cost).sum();
@@ -551,11 +564,12 @@ impl Hold {
                 wait_queues.take_over(keys, lease).await?;
             }
             if self.is_try() {
-                if self.target.semaphore().is_some() {
-                    // Free permits are counted locally, so the state must be current.
-                    coordinator.core().read_barrier().await?;
-                }
-                let entered = wait_queues.try_for_call(proposer, positions.clone(), lease, value);
+                let barrier = match self.target.semaphore().is_some() {
+                    true => Some(coordinator.core().read_barrier().await?.detach()),
+                    false => None,
+                };
+                let entered =
+                    wait_queues.try_for_call(barrier, proposer, positions.clone(), lease, value);
                 let entered = entered.await;
                 if self.is_joined && matches!(entered, Err(WaitError::NotFree)) {
                     // The session may be blocked by itself.

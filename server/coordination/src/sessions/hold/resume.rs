@@ -37,7 +37,7 @@ impl Hold {
     /// Returns the positions that the resumed hold or wait has now, and their create revision.
     async fn resumed_positions(&self) -> Result<Option<(Vec<Position>, i64)>, RpcError> {
         let (candidacy, leader, elected_at) = {
-            let state = self.coordinator.core().state().read();
+            let state = self.state();
             let created = |position: &Position| state.create_revision(&position.key);
             let positions = self.positions(&state);
             if positions.iter().all(|it| created(it) == Some(self.resumed)) {
@@ -90,7 +90,7 @@ impl Hold {
             return;
         }
         for Position { key, .. } in self.target.positions(lease, 0) {
-            let state = self.coordinator.core().state().read();
+            let state = self.state();
             if let Some(create_revision) = state.create_revision(&key)
                 && let Some(mod_revision) = state.mod_revision(&key)
                 && create_revision < leader.create_revision

@@ -28,7 +28,7 @@ struct Retained {
 impl Retention {
     pub(crate) fn new(coordinator: &Coordinator, lease: i64, keys: &[Bytes]) -> Self {
         let retain = |key: &Bytes| {
-            let create_revision = coordinator.core().state().read().create_revision(key);
+            let create_revision = coordinator.core().stale_state().create_revision(key);
             Retained {
                 key: key.clone(),
                 create_revision,
@@ -46,7 +46,7 @@ impl Retention {
         let core = coordinator.core();
         let released = async {
             let changes = ChangeListener::of_keys(core, self.keys.iter().map(|it| it.key.clone()));
-            while self.is_held(&core.state().read()) {
+            while self.is_held(&core.stale_state()) {
                 changes.next().await;
             }
         };

@@ -122,7 +122,7 @@ impl Core {
     /// Whether a read barrier passes promptly. After an outage, the observations that a step rests on would be stale.
     async fn confirms_quorum(&self) -> bool {
         let limit = self.identity().election_timeout;
-        timeout(limit, self.read_barrier()).await == Ok(Ok(()))
+        matches!(timeout(limit, self.read_barrier()).await, Ok(Ok(_)))
     }
 
     /// Adds a member without data, and returns its ID. Returns `None` if this member does not lead a quorum, or the joiner has to
@@ -185,7 +185,7 @@ impl Core {
     pub(super) fn roster(&self) -> (Option<LogId>, Roster) {
         // These voters include an unapplied change, in which case no step that is based on the applied entry can commit.
         let voters = self.membership().voters();
-        let state = self.state().read();
+        let state = self.stale_state();
         let stored = self.shared.membership.lock();
         let nodes = stored.membership.iter().flat_map(|it| &it.nodes);
         let members = nodes.filter_map(|(id, node)| {

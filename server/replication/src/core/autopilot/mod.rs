@@ -67,7 +67,7 @@ impl Core {
         const STANDBYS_LEVEL: u32 = 18;
         while let Some(expected) = self.membership().expected_size() {
             let is_old = |id: &&u64| {
-                let level = feature_level::of_member(&self.state().read(), **id);
+                let level = feature_level::of_member(&self.stale_state(), **id);
                 level.is_some_and(|it| it < STANDBYS_LEVEL)
             };
             let old = self.membership().voters().iter().filter(is_old).count();

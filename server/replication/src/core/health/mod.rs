@@ -256,7 +256,7 @@ impl Core {
             self.health().out_of_service(),
             self.identity().election_timeout,
         );
-        let loaded = self.state().loaded();
+        let loaded = self.loaded();
         while !loaded.has_keys() || out_of_service.wait_for(|is_out| *is_out).await.is_ok() {
             if self.membership().is_leader() && !self.membership().successors().is_empty() {
                 self.membership().hand_over(limit).await;

@@ -33,7 +33,7 @@ impl Core {
         let mut paused = Instant::now();
         loop {
             let worked = {
-                let state = self.state().read();
+                let state = self.stale_state();
                 let began = Instant::now();
                 if TimeSlice::of_maintenance(paused).run(|| step(&state)) {
                     return;

@@ -37,7 +37,7 @@ impl Core {
         op: &Op,
     ) -> Result<WriteTicket, ProposeError> {
         // Counting takes time too, and a costlier write fills a narrow window anyway.
-        let cost = self.state().read().cost(op, 4 * cost::LIGHT);
+        let cost = self.stale_state().cost(op, 4 * cost::LIGHT);
         let (bytes, work) = (op.encoded_len() as u64, QueueWork::of(op));
         let class = match (priority, work) {
             (Priority::Bulk, _) => Class::Bulk,

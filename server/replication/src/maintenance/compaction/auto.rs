@@ -26,7 +26,7 @@ pub async fn run(mode: AutoCompaction, core: Core) {
         tokio::time::sleep(schedule.tick()).await;
         let leads = core.membership().is_leader();
         let (current, compacted) = {
-            let state = core.state().read();
+            let state = core.stale_state();
             (state.revision(), state.compact_revision())
         };
         let due = schedule.due(Instant::now(), leads, current);

@@ -28,7 +28,7 @@ pub async fn run(core: &Core, compactor: &Compactor) {
     loop {
         sleep(POLL_INTERVAL).await;
         let has_ended = removed.borrow_and_update().has_changed();
-        let in_use = core.state().read().size_bytes();
+        let in_use = core.stale_state().size_bytes();
         data = if has_ended { in_use } else { data.max(in_use) };
         let limit = disk_limit(data, core.disk_budget());
         if core.is_defragmenting() || core.store().revision_disk_bytes() <= limit {

@@ -18,7 +18,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn before_removal(core: &Core, admission: &Admission, revision: i64) {
     let hashes = core.maintenance().compaction_hashes();
     while let Some(compaction) = hashes.next_before_removal(revision) {
-        let size = core.state().read().changes_size();
+        let size = core.stale_state().changes_size();
         let is_small = size.bytes + size.rows * ROW_BYTES <= memory::share(16, MEMORY_BYTES_MAX);
         let hash = match is_small {
             true => tokio::select! {

@@ -30,7 +30,7 @@ pub(super) async fn run(
 ) {
     tokio::join!(
         compactor.run(
-            core.state(),
+            core.state_lock(),
             core.maintenance().compacted(),
             |worked| async move {
                 core.maintenance().yield_to_sessions(worked).await;

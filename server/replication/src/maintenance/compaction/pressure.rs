@@ -154,7 +154,7 @@ pub(super) async fn run(core: &Core, compactor: &Compactor, settings: Compaction
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
         let (pressure, is_enabled) = {
-            let state = core.state().read();
+            let state = core.stale_state();
             client_capacity::update_budget(state.live_memory() + state.history_memory());
             let pressure = Pressure {
                 quota: Usage {
@@ -194,7 +194,7 @@ pub(super) async fn run(core: &Core, compactor: &Compactor, settings: Compaction
         let started = Instant::now();
         match pressure.plan(core).await {
             // Another member has compacted during the survey. A second compaction would cost every member a pass over all keys.
-            _ if core.state().read().compact_revision() != pressure.compact_revision => {}
+            _ if core.stale_state().compact_revision() != pressure.compact_revision => {}
             Some((point, reason)) => compact(core, &pressure, point, reason).await,
             None => {
                 fruitless = Some(pressure);

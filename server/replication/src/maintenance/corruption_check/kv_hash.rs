@@ -48,10 +48,10 @@ pub(super) async fn run(checks: DataChecks, core: &Core) {
             return;
         };
         let mut enforcer = Enforcer::default();
-        let mut checked = core.state().read().compact_revision();
+        let mut checked = core.stale_state().compact_revision();
         loop {
             sleep(interval).await;
-            let compacted = core.state().read().compact_revision();
+            let compacted = core.stale_state().compact_revision();
             if core.membership().is_leader() && compacted != checked {
                 if check(core, &mut enforcer).await {
                     checked = compacted;
@@ -94,7 +94,7 @@ async fn check(core: &Core, enforcer: &mut Enforcer) -> bool {
 
 /// Asks all members for their hash at this member's revision.
 async fn compare(core: &Core) -> Comparison {
-    let revision = core.state().read().revision();
+    let revision = core.stale_state().revision();
     let (members, voters) = verdict::members(core);
     let hashes = query_all(members, RESPONSE_TIMEOUT, |id| {
         query_hash(core, id, revision)

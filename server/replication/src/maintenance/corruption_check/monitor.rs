@@ -42,7 +42,7 @@ type Responses = BTreeMap<u64, StateHashResponse>;
 
 /// Returns this member's hash after the entry `index`, once it is applied. `None` if the member does not have that hash.
 pub async fn respond(core: &Core, kind: Kind, index: u64) -> Option<StateHashResponse> {
-    if !core.state().loaded().has_keys() {
+    if !core.loaded().has_keys() {
         return None;
     }
     core.until_applied(index).await;

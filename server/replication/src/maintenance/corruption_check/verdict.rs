@@ -144,7 +144,7 @@ async fn evict_all(core: &Core, members: &BTreeMap<u64, u64>) {
 
 /// Takes a member out of service, and moves the revision past the tokens that it issued while `lead` revisions ahead.
 pub(super) async fn evict(core: &Core, member_id: u64, lead: u64) {
-    if core.state().read().has_diverged(member_id) {
+    if core.stale_state().has_diverged(member_id) {
         return;
     }
     let member = format!("{member_id:x}");
@@ -166,7 +166,7 @@ pub(super) async fn evict(core: &Core, member_id: u64, lead: u64) {
 
 fn is_cluster_stopped(core: &Core) -> bool {
     let alarm = (WHOLE_CLUSTER, AlarmType::Corrupt);
-    core.state().read().alarms().contains(&alarm)
+    core.stale_state().alarms().contains(&alarm)
 }
 
 async fn stop_cluster(core: &Core, comparison: &Comparison) {

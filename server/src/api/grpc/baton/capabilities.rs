@@ -41,11 +41,11 @@ pub(super) async fn get(
     _: pb::GetCapabilitiesRequest,
 ) -> Result<pb::Capabilities, RpcError> {
     let rpc = &coordinator.rpc;
-    if rpc.core.feature_level() < LEVEL {
+    let mut level = rpc.core.feature_level();
+    if level < LEVEL {
         // Clients refuse an older cluster, so a member that lags must not report one.
-        rpc.core.read_barrier().await?;
+        level = feature_level::of_cluster(&rpc.core.read_barrier().await?.state());
     }
-    let level = rpc.core.feature_level();
     let paths = HTTP_PATHS.iter().map(|(path, _)| *path);
     let paths = paths.filter(|path| path.starts_with("/v1/"));
     Ok(pb::Capabilities {

@@ -27,9 +27,7 @@ use batond_coordination::rpc;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::header;
 use batond_replication::core::Core;
-use batond_storage::watch::{
-    Batch, Cursor, Due, Mailbox, Read, Source, Watched, Watcher, WatcherSpec,
-};
+use batond_storage::watch::{Batch, Cursor, Due, Mailbox, Read, Watched, Watcher, WatcherSpec};
 use futures_util::FutureExt;
 use metrics::{Counter, counter, gauge};
 use prost::Message;
@@ -291,7 +289,7 @@ impl Session {
                     Some(RequestUnion::CreateRequest(create)) => self.create(create),
                     Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel),
                     Some(RequestUnion::ProgressRequest(_)) if !self.watches.is_empty() => {
-                        let applied = self.rpc.core.state().read().revision();
+                        let applied = self.rpc.core.stale_state().revision();
                         self.next_progress_request = Some(applied);
                     }
                     Some(RequestUnion::ProgressRequest(_)) | None => {}
@@ -304,13 +302,13 @@ impl Session {
     fn create(&mut self, request: WatchCreateRequest) {
         let core = self.rpc.core.clone();
         let (seen, compact_revision) = {
-            let state = core.state().read();
+            let state = core.stale_state();
             (state.revision(), state.compact_revision())
         };
         let keys = Watched::new(request.key, request.range_end);
         let refusal = match &keys {
             None => Some(EMPTY_RANGE.to_owned()),
-            Some(keys) if let Err(error) = self.may_watch(&core.state().read(), keys) => {
+            Some(keys) if let Err(error) = self.may_watch(&core.stale_state(), keys) => {
                 Some(go_error_text(error))
             }
             Some(_) if request.start_revision < 0 => Some(RpcError::Compacted.wire().1.to_owned()),
@@ -398,7 +396,7 @@ impl Session {
     fn cancel_forbidden(&mut self) {
         self.auth_revision.mark_unchanged();
         let core = self.rpc.core.clone();
-        let state = core.state().read();
+        let state = core.stale_state();
         let refused = |(id, watch): (&i64, &Watch)| {
             let refusal = self.may_watch(&state, &watch.watcher.spec().keys).err()?;
             Some((*id, refusal))
@@ -488,11 +486,7 @@ impl Session {
         let Some(watch) = self.watches.get_mut(&watch_id) else {
             return Ok(());
         };
-        let source = Source {
-            state: core.state(),
-            history: core.history(),
-            pins: self.rpc.core.pins(),
-        };
+        let source = core.watch_source();
         match watch.cursor.read(&watch.watcher, source).await {
             Read::Events(batch) => {
                 reach(Point::WatchSend).await;

@@ -9,7 +9,6 @@ use baton_recipes_core::session_holds::{
 };
 use baton_recipes_core::wait_queue::keys::{nested_directory, prefix};
 use baton_state_machine::{KeyRange, State};
-use batond_base::core_thread;
 use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
@@ -128,7 +127,7 @@ impl Actor {
     /// The record cannot be read.
     pub(crate) async fn stored_hold(self, core: &Core) -> Result<Option<StoredHold>, WaitError> {
         let record = self
-            .key_in(&core.state().read(), records)
+            .key_in(&core.stale_state(), records)
             .map(Bytes::copy_from_slice);
         let Some(key) = record else { return Ok(None) };
         let pair = Box::pin(scan::pair(core, &key)).await?;
@@ -143,9 +142,9 @@ impl Actor {
     pub(super) async fn keys(self, core: &Core, limit: usize) -> Result<Vec<Bytes>, WaitError> {
         let hold = self.stored_hold(core).await?;
         if hold.is_none() {
-            core_thread::leave_if_many_keys(core.state(), self.session).await;
+            core.leave_if_many_keys(self.session).await;
         }
-        let state = core.state().read();
+        let state = core.stale_state();
         let is_own =
             |key: &&Bytes| self.token.is_none() || state.create_revision(key) == self.token;
         Ok(match hold {

@@ -71,10 +71,9 @@ impl Search<'_> {
     /// Reads every queue in which a reachable actor may be blocked. The first actor also waits at the positions in `tried`.
     async fn run(&mut self, actors: &[Actor], tried: &[Position]) -> Result<(), Interrupt> {
         let core = &self.wait_queues.core;
-        let state = core.state();
         let owner = |it: &Actor| {
             it.token
-                .map_or(*it, |at| Actor::of(&state.read(), it.session, at))
+                .map_or(*it, |at| Actor::of(&core.stale_state(), it.session, at))
         };
         self.seen.extend(actors.iter().map(owner));
         self.next.extend(&self.seen);
@@ -90,13 +89,13 @@ impl Search<'_> {
                     continue;
                 };
                 if self.queues.contains_key(&position.queue.0)
-                    || !may_be_blocked(&state.read(), &position, self.until)
+                    || !may_be_blocked(&core.stale_state(), &position, self.until)
                 {
                     continue;
                 }
                 match position.rule {
                     Rule::Candidate => {
-                        let node = self.node(&state.read(), actor, &key);
+                        let node = self.node(&core.stale_state(), actor, &key);
                         self.wait_outside(&position, node).await?;
                     }
                     _ => self.read_queue(&position).await?,
@@ -126,7 +125,7 @@ impl Search<'_> {
     /// Adds the nested commands or the children that `actor` waits for.
     async fn read_nested(&mut self, actor: Actor) -> Result<(), Interrupt> {
         let descendants: Vec<Actor> = {
-            let state = self.wait_queues.core.state().read();
+            let state = self.wait_queues.core.stale_state();
             match actor.token {
                 Some(_) => actor.children(&state).take(VISITED_MAX).collect(),
                 None => {
@@ -139,7 +138,7 @@ impl Search<'_> {
         };
         for descendant in descendants {
             self.step().await?;
-            let state = self.wait_queues.core.state().read();
+            let state = self.wait_queues.core.stale_state();
             let nodes: BTreeSet<_> = match descendant.token {
                 Some(_) => [descendant].into(),
                 // A command has only a few keys.
@@ -201,7 +200,7 @@ impl Search<'_> {
         if self.queues.contains_key(&position.queue.0) {
             return Ok(());
         }
-        let state = self.wait_queues.core.state();
+        let core = &self.wait_queues.core;
         let (name, range, readers) = (position.name(), queue_of(position), readers_of(position));
         let mut limit = None;
         if position.request().is_some() {
@@ -211,18 +210,21 @@ impl Search<'_> {
                 stored => stored.map_err(Interrupt::Failed)?.unwrap_or_default(),
             });
         }
-        let len = state.read().ahead(&range, self.until + 1);
+        let len = core.stale_state().ahead(&range, self.until + 1);
         if self.visited + len > VISITED_MAX {
             return Err(Interrupt::TooLarge);
         }
         if len >= STEP {
             self.become_large().await;
         }
-        let keys: Vec<_> = state.read().created_until(&range, self.until).collect();
+        let keys: Vec<_> = core
+            .stale_state()
+            .created_until(&range, self.until)
+            .collect();
         let mut entries = Vec::with_capacity(keys.len());
         for (created, key) in keys {
             self.step().await?;
-            let state = state.read();
+            let state = core.stale_state();
             let exists = state.create_revision(&key) == Some(created);
             let Some(session) = state.lease_of(&key).filter(|_| exists) else {
                 continue;
@@ -326,7 +328,7 @@ async fn may_close_cycle(core: &Core, origin: Actor, newest: &Waiter) -> Result<
             (true, None) => actor.keys(core, usize::MAX).await?,
             (false, _) => actor.keys(core, PRECHECK_MAX + 1).await?,
         };
-        let state = core.state().read();
+        let state = core.stale_state();
         next.extend(actor.parent(&state).filter(|parent| seen.insert(*parent)));
         for key in keys
             .iter()
@@ -366,7 +368,7 @@ impl WaitQueues {
         waiter: &Waiter,
         session: i64,
     ) -> Result<Option<Vec<Wait>>, WaitError> {
-        let actor = Actor::of(&self.core.state().read(), session, waiter.create_revision);
+        let actor = Actor::of(&self.core.stale_state(), session, waiter.create_revision);
         if !may_close_cycle(&self.core, actor, waiter).await? {
             return Ok(None);
         }
@@ -386,7 +388,7 @@ impl WaitQueues {
 
     /// Returns the node of a holder or waiter.
     pub(super) fn node(&self, session: i64, token: i64, leases: Leases) -> Actor {
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         Actor::of(&state, session, token).part(&state, token, leases)
     }
 
@@ -401,7 +403,7 @@ impl WaitQueues {
         inspect: impl FnOnce(Graph) -> T,
     ) -> Result<Option<T>, WaitError> {
         core_thread::leave().await;
-        let until = until.min(self.core.state().read().revision());
+        let until = until.min(self.core.stale_state().revision());
         let mut search = Search {
             wait_queues: self,
             until,

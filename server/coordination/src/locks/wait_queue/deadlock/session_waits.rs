@@ -63,7 +63,7 @@ impl WaitQueues {
         position: Position,
         wanted: &Position,
     ) -> Result<Option<Wait>, WaitError> {
-        let Some(created) = self.core.state().read().create_revision(&position.key) else {
+        let Some(created) = self.core.stale_state().create_revision(&position.key) else {
             return Ok(None);
         };
         match self.is_waiting(&position, created).await {
@@ -71,7 +71,7 @@ impl WaitQueues {
             Ok(false) | Err(WaitError::InvalidLimit) => return Ok(None),
             Err(error) => return Err(error),
         }
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         // A candidate keeps its own key while it leads.
         let holder = state.first_created(&queue_of(wanted));
         let holder = holder.filter(|key| wanted.key != *key);

@@ -76,7 +76,7 @@ impl WaitQueues {
     ) -> Result<(), WaitError> {
         let mut next: VecDeque<Actor> = actors.iter().copied().collect();
         while let Some(behind) = next.pop_front() {
-            let parent = behind.parent(&self.core.state().read());
+            let parent = behind.parent(&self.core.stale_state());
             next.extend(parent.filter(|parent| seen.insert(*parent)));
             for key in behind.keys(&self.core, usize::MAX).await? {
                 if waits.len() >= WAITS_MAX {
@@ -109,7 +109,7 @@ impl WaitQueues {
             Rule::Permits(_) => Some(self.limit(&position.name()).await?.unwrap_or_default()),
             _ => None,
         };
-        let state = self.core.state().read();
+        let state = self.core.stale_state();
         let mut behind: Vec<_> = successors(&state, position).take(BEHIND_MAX).collect();
         if let Some(limit) = limit {
             let first = behind.first().and_then(|it| state.create_revision(it.0));
