@@ -4,9 +4,7 @@ import os
 import uuid
 
 import pytest
-from support import Proxy, call, reply
-
-import baton
+from support import Proxy
 
 
 @pytest.fixture(autouse=True)
@@ -40,17 +38,3 @@ def other(baton_server):
 def proxy(baton_server):
     with Proxy(baton_server.endpoint) as proxy:
         yield proxy
-
-
-@pytest.fixture
-def older(baton_server, proxy):
-    """A client of a cluster that seems to lack the capability `job-pipelines`."""
-
-    def poll(request):
-        response = call(baton_server, request.path, **request.body)
-        return reply({**response, "has_job_pipelines": False})
-
-    proxy.rules["/v1/queue/next"] = poll
-    proxy.rules["/v1/capabilities"] = lambda request: reply({"features": ["job-options", "job-relations"]})
-    with baton.Client(proxy.endpoint) as client:
-        yield client

@@ -15,6 +15,7 @@ import baton
 from baton._core import timing
 
 PATIENCE = 60
+CAPABILITIES = "/v1/capabilities"
 KINDS = ["lock", "semaphore", "leader", "job", "shard"]
 
 
@@ -133,14 +134,16 @@ class Seen:
     path: str
     headers: dict
     body: dict
-    trailer: str
     connection: socket.socket
 
 
 class Mock:
-    """Responds with the bytes that `script(request)` returns. None drops the connection."""
+    """Responds with the bytes that `script(request)` returns. None drops the connection.
 
-    def __init__(self, script=None):
+    The mock of a member passes the client's check of the floor, which `requests` then omits.
+    """
+
+    def __init__(self, script=None, *, is_member=True):
         self.script = script
         self.requests = []
         self.connections = set()
@@ -157,9 +160,12 @@ class Mock:
                 mock.connections.discard(self.connection)
 
             def do_POST(self):
-                body, _, trailer = self.rfile.read(int(self.headers["Content-Length"])).decode().partition("\n")
+                body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
                 path = self.path.partition("?")[0]
-                request = Seen(path, dict(self.headers), json.loads(body), trailer, self.connection)
+                if is_member and path == CAPABILITIES:
+                    self.wfile.write(reply({"version": "0.2.0", "feature_level": 22}))
+                    return
+                request = Seen(path, dict(self.headers), body, self.connection)
                 mock.requests.append(request)
                 self.close_connection = not mock.respond(request, self.wfile)
 
@@ -194,7 +200,7 @@ class Proxy(Mock):
     """Forwards to a real server, except for the paths in `rules`, whose functions act like a mock's script."""
 
     def __init__(self, upstream):
-        super().__init__()
+        super().__init__(is_member=False)
         self.rules = {}
         self.down = False
         self._upstream = upstream
@@ -230,7 +236,7 @@ class Proxy(Mock):
     def _relay(self, request):
         headers = {name: value for name, value in request.headers.items() if name != "Content-Length"}
         with connect(self._upstream) as connection:
-            connection.request("POST", request.path, json.dumps(request.body) + request.trailer, headers)
+            connection.request("POST", request.path, json.dumps(request.body), headers)
             response = connection.getresponse()
             yield b"HTTP/1.1 %d X\r\nTransfer-Encoding: chunked\r\n\r\n" % response.status
             while part := response.read1():
@@ -238,14 +244,14 @@ class Proxy(Mock):
             yield b"0\r\n\r\n"
 
 
-def shorten_ttl(proxy: Proxy, **opened: object) -> Callable[[baton.Client | baton.aio.Client], None]:
+def shorten_ttl(proxy: Proxy) -> Callable[[baton.Client | baton.aio.Client], None]:
     """Makes new sessions renew often, and returns a function that makes one miss its deadline, but not its lease."""
 
     def open_session(request: Seen) -> bytes:
         with connect(proxy._upstream) as connection:
             token = {name: value for name, value in request.headers.items() if name == "Authorization"}
             connection.request("POST", request.path, json.dumps(request.body), token)
-            return reply({**json.load(connection.getresponse()), "ttl_ms": 1500, **opened})
+            return reply({**json.load(connection.getresponse()), "ttl_ms": 1500})
 
     def miss_deadline(client: baton.Client | baton.aio.Client) -> None:
         refused = threading.Event()

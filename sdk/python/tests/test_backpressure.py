@@ -2,7 +2,7 @@
 
 import handlers
 import pytest
-from support import eventually, refusal
+from support import eventually
 from test_jobs import Inbox, drained
 
 import baton
@@ -52,26 +52,3 @@ def test_one_worker_drains_a_pipeline_and_runs_each_handler_once(client, name):
     with client.worker({name: split, f"{name}-send": lambda job: seen.put(job.text)}, concurrency=2):
         assert len({seen.next() for _ in range(20)}) == 20
     assert seen.empty()
-
-
-def test_refusal_of_an_older_cluster_is_reported_and_returns_the_job_with_a_delay(proxy, older, name, source):
-    errors = Inbox()
-    with older.queue(name).worker(handlers.continue_in, on_error=errors.put):
-        assert isinstance(errors.next(), baton.QueueFull)
-    assert proxy.seen("/v1/queue/return")[0].body["delay_ms"] == 1000
-
-
-def test_job_that_an_older_cluster_refused_keeps_its_only_attempt(older, name, source, full):
-    errors = Inbox()
-    with older.queue(name).worker(handlers.continue_in, on_error=errors.put):
-        errors.next()
-        full.purge()
-        eventually(lambda: full.stats().available)
-
-
-def test_job_is_not_failed_even_if_its_return_is_refused(proxy, older, name, source):
-    proxy.rules["/v1/queue/return"] = lambda request: refusal("QUOTA_EXCEEDED")
-    errors = Inbox()
-    with older.queue(name).worker(handlers.continue_in, on_error=errors.put):
-        assert (type(errors.next()), type(errors.next())) == (baton.QueueFull, baton.QuotaExceeded)
-    assert not proxy.seen("/v1/queue/fail")

@@ -52,13 +52,18 @@ def test_calls_of_an_unsent_batch_are_unavailable() -> None:
 
 
 def test_calls_of_an_unanswered_batch_have_an_unknown_outcome() -> None:
-    with dead_endpoint(silent=True) as dead:
-        assert set(map(type, add_to(dead, "abc", command_timeout=1))) == {baton.OutcomeUnknown}
+    ended = threading.Event()
+    with Mock(lambda request: ended.wait(PATIENCE) and None) as mock:
+        errors = add_to(mock.endpoint, "abc", command_timeout=1)
+        ended.set()
+    assert set(map(type, errors)) == {baton.OutcomeUnknown}
 
 
 def test_call_that_is_cancelled_before_its_batch_is_written_is_left_out() -> None:
     async def main() -> None:
         async with baton.aio.Client(mock.endpoint) as client:
+            # Otherwise the calls would wait for the check of the floor instead.
+            await client.counter("a").get()
             calls = [asyncio.ensure_future(client.counter(name).add()) for name in "abcd"]
             await asyncio.sleep(0)
             calls.pop(1).cancel()

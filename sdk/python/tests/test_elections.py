@@ -65,12 +65,6 @@ def test_status_omits_foreign_keys(client, name):
     assert [each.token for each in status.holders + status.waiters] == [term.token]
 
 
-def test_an_old_server_does_not_support_priorities(proxy, name):
-    proxy.rules["/v1/session/acquire"] = lambda _: refusal("INVALID_ARGUMENT", 'unknown field "priority"')
-    with baton.Client(proxy.endpoint) as client, pytest.raises(baton.Unsupported):
-        client.election(name).candidate(priority=1).wait_for_leadership(PATIENCE)
-
-
 def test_the_lowest_priority_number_is_elected_with_its_final_token(client, other, baton_server, name):
     election = client.election(name)
     with baton_server.client() as third:

@@ -87,16 +87,6 @@ def test_invalid_batch_pushes_nothing(jobs, parts, then, message):
     assert drained(jobs)
 
 
-def test_push_needs_the_capability(older, name):
-    with pytest.raises(baton.Unsupported, match="push_batch needs the capability 'job-pipelines'"):
-        older.queue(name).push_batch(["a"], ["x"])
-
-
-def test_follow_ups_need_the_capability(older, jobs, name):
-    with older.queue(name).worker(handlers.split), pytest.raises(baton.JobDead, match="job-pipelines"):
-        jobs.wait(jobs.push([], attempts=1).id, PATIENCE)
-
-
 @pytest.mark.parametrize("processes", [False, True])
 @pytest.mark.parametrize("parts", [[], ["a", "b"]])
 def test_handler_pushes_a_batch_and_learns_its_set(client, jobs, name, parts, processes):

@@ -12,7 +12,7 @@ import pytest
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import SimpleSpanProcessor
 from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanExporter
-from support import PATIENCE, eventually, refusal, reply
+from support import PATIENCE, eventually, refusal
 from test_jobs import Inbox, drained
 
 import baton
@@ -133,18 +133,6 @@ def test_invalid_push_option_is_refused(client, name, options):
         client.queue(name).push("x", **options)
 
 
-def test_only_new_options_need_the_capability(proxy, name):
-    proxy.rules["/v1/capabilities"] = lambda request: reply({})
-    with baton.Client(proxy.endpoint) as client:
-        queue = client.queue(name)
-        queue.push("x", headers={}, on_duplicate="SKIP")
-        with pytest.raises(baton.Unsupported, match="time_limit needs the capability"):
-            queue.push_many(["y", baton.NewJob("z", time_limit=HOUR)])
-        assert queue.stats().available == 1
-        del proxy.rules["/v1/capabilities"]
-        queue.push("z", time_limit=HOUR)
-
-
 @in_threads_and_processes
 def test_progress_is_coalesced_and_clamped(proxy, jobs, name, processes):
     pushed = jobs.push("x")
@@ -217,9 +205,3 @@ def test_worker_of_several_queues_sends_its_weights_and_caps_its_claims(proxy, c
     asyncio.run(work())
     assert [each["weight"] for each in proxy.seen("/v1/queue/select")[0].body["queues"]] == [3, 1]
     assert max((poll.body["most"], poll.body["wait_ms"]) for poll in proxy.seen("/v1/queue/next")) == (2, 0)
-
-
-def test_several_queues_need_the_capability(proxy):
-    proxy.rules["/v1/capabilities"] = lambda request: reply({})
-    with baton.Client(proxy.endpoint) as client, pytest.raises(baton.Unsupported, match="several queues"):
-        client.work_queues({"a": print, "b": print})

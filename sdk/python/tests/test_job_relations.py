@@ -3,7 +3,7 @@
 import time
 
 import pytest
-from support import PATIENCE, eventually, refusal, reply
+from support import eventually, reply
 from test_jobs import Inbox, drained
 
 import baton
@@ -56,11 +56,6 @@ def test_superseded_job_is_revived_only_with_force(client, name):
     assert (jobs.revive([old.id]), jobs.revive([old.id], force=True)) == (0, 1)
 
 
-def test_revive_omits_force_unless_it_is_true(proxy, older, name):
-    older.queue(name).revive()
-    assert "force" not in proxy.seen("/v1/queue/revive")[0].body
-
-
 @pytest.mark.parametrize(("call", "count"), [("revive", "revived"), ("purge", "purged")])
 def test_bulk_call_outlasts_the_timeout_of_an_ordinary_attempt(proxy, name, call, count):
     proxy.once(f"/v1/queue/{call}", lambda request: time.sleep(ATTEMPT_TIMEOUT + 0.5) or reply({count: 7}))
@@ -81,34 +76,3 @@ def test_empty_filter_is_invalid(client, name, field):
         client.queue(name).purge(**{field: ""})
     with pytest.raises(baton.Invalid, match=f"{field} must not be empty"):
         list(client.queue(name).jobs(**{field: ""}))
-
-
-@pytest.mark.parametrize("field", ["tenant", "set"])
-def test_filter_needs_the_capability(older, name, field):
-    with pytest.raises(baton.Unsupported, match="job-pipelines"):
-        older.queue(name).purge(**{field: "a"})
-    with pytest.raises(baton.Unsupported, match="job-pipelines"):
-        list(older.queue(name).jobs(**{field: "a"}))
-
-
-def test_pushes_and_policies_need_the_capability(proxy, name):
-    proxy.rules["/v1/capabilities"] = lambda request: reply({"features": ["job-options"]})
-    with baton.Client(proxy.endpoint) as client:
-        jobs = client.queue(name)
-        jobs.push("x", attempts=1, tenant="")
-        for field in ("tenant", "part_of", "after"):
-            with pytest.raises(baton.Unsupported, match=f"{field} needs the capability 'job-relations'"):
-                jobs.push("x", **{field: "a"})
-        with pytest.raises(baton.Unsupported, match="job-relations"):
-            jobs.set_policy(baton.QueuePolicy(tenant_concurrency=1))
-
-
-@pytest.mark.parametrize("reason", ["INVALID_ARGUMENT", "UNSUPPORTED"])
-def test_follow_up_that_needs_newer_members_fails_the_attempt(proxy, name, reason):
-    message = 'strict field validation failed: unknown field "follow_ups[0].job.tenant"'
-    proxy.rules["/v1/queue/acknowledge"] = lambda request: refusal(reason, message)
-    with baton.Client(proxy.endpoint) as client:
-        jobs = client.queue(name)
-        with jobs.worker(lambda job: job.then_push("", "x", tenant="t")):
-            with pytest.raises(baton.JobDead, match="Unsupported"):
-                jobs.wait(jobs.push("x", attempts=1).id, PATIENCE)

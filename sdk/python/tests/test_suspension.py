@@ -116,13 +116,6 @@ def test_hold_does_not_resume_in_another_incarnation(link: Link, client: baton.C
     assert loss_code(held.resume) == "SESSION_EXPIRED"
 
 
-def test_server_without_incarnations_has_no_grace_period(link: Link, client: baton.Client, name: str) -> None:
-    suspend = shorten_ttl(link.proxy, cluster_incarnation=None)
-    held = acquired(client, name)
-    suspend(client)
-    assert loss_code(held.check) == "RENEWAL_FAILED"
-
-
 def test_end_of_the_grace_period_is_a_loss(link: Link, name: str) -> None:
     with link.client(session_grace=0.3) as client:
         held = acquired(client, name)

@@ -70,6 +70,8 @@ def test_slow_server_succeeds_once_the_timeout_has_grown():
         reply(b"<html>Welcome</html>"),
         reply([1]),
         reply({"code": 503, "message": "from a proxy"}, 503),
+        reply({"code": 5, "message": "from a proxy"}, 404),
+        reply({"reason": "from a proxy"}, 503),
         b"HTTP/1.1 307 X\r\nLocation: /elsewhere\r\nContent-Length: 0\r\n\r\n",
         b"SSH-2.0\r\n",
         b"HTTP/1.1 200 OK\r\nContent-Length: -1\r\n\r\n",
@@ -156,23 +158,16 @@ def test_large_body_is_sent_without_100_continue(monkeypatch):
 
 
 def test_unknown_route_is_unsupported_only_if_no_endpoint_serves_it():
-    with Mock(in_turn(reply(b"Not Found", 404))) as old, Mock(in_turn(SEVEN)) as new:
-        with baton.Client([old.endpoint, new.endpoint]) as client:
+    with Mock(in_turn(reply(b"Not Found", 404)), is_member=False) as foreign, Mock(in_turn(SEVEN)) as member:
+        with baton.Client([foreign.endpoint, member.endpoint]) as client:
             assert client.counter("c").get() == 7
-        with baton.Client(old.endpoint) as client, pytest.raises(baton.Unsupported, match="upgrade"):
+        with baton.Client(foreign.endpoint) as client, pytest.raises(baton.Unsupported, match="is a Baton member"):
             client.counter("c").get()
 
 
 def test_proxys_404_is_retried_once_the_cluster_has_served_a_call():
     with scripted(SEVEN, reply(b"<html>Not Found</html>", 404), SEVEN) as (mock, counter):
         assert [counter.get(), counter.get(), len(mock.requests)] == [7, 7, 3]
-
-
-def test_older_members_404_stays_unsupported_after_a_served_call():
-    with scripted(SEVEN, reply({"code": 5, "message": "Not Found"}, 404)) as (_, counter):
-        assert counter.get() == 7
-        with pytest.raises(baton.Unsupported):
-            counter.get()
 
 
 def test_closed_idle_connection_does_not_count_against_the_endpoint():
@@ -218,7 +213,7 @@ def test_view_reports_and_logs_an_outage_once(proxy, name, caplog):
     with baton.Client(proxy.endpoint) as client, client.config(name) as view:
         assert view.is_current
         proxy.cut()
-        eventually(lambda: len(proxy.requests) >= 3)
+        eventually(lambda: len(proxy.seen("/v1/follow")) >= 3)
         assert not view.is_current
         proxy.down = False
         eventually(lambda: view.is_current)

@@ -54,7 +54,7 @@ class OutcomeUnknown(BatonError):
 
 
 class Unsupported(BatonError):
-    """The server or its cluster does not support the call."""
+    """The cluster is older than this client supports, or is not Baton."""
 
 
 class Invalid(BatonError, ValueError):

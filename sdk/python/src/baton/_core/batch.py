@@ -21,7 +21,7 @@ PATHS = (
     "/v1/session/release",
 )
 REQUEST_ID = "Grpc-Metadata-Baton-Request-Id"
-# The HTTP statuses with which an older member or a proxy refuses a batch, although it may accept its calls.
+# The HTTP statuses with which a proxy refuses a batch, although it may accept its calls.
 REFUSALS = (400, 401, 403, 404, 405, 413, 501)
 # Smaller than the server's limit, so that the client prepares one batch of a burst while the server commits another.
 CALLS_MAX = 64

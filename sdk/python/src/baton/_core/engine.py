@@ -62,7 +62,6 @@ class Engine:
         self._shutdown: asyncio.Task[None] | None = None
         self._close_deferred = False
         self._reported: SessionState = "idle"
-        self._capabilities: set[str] = set()
 
     def spawn(self, work: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Starts a task that close() cancels."""
@@ -117,14 +116,6 @@ class Engine:
 
     async def write(self, path: str, body: Json) -> Json:
         return await self.send(Request(path, body, request_id(), write=True))
-
-    async def require(self, capability: str, feature: str, *until: Signal, deadline: float | None = None) -> None:
-        """Raises `Unsupported` if the cluster lacks the capability. Caches only a positive result."""
-        if capability not in self._capabilities:
-            found = await self.send(Request("/v1/capabilities", {}, deadline=deadline, until=until))
-            if capability not in found.get("features", ()):
-                raise wire.unsupported(capability, feature)
-            self._capabilities.add(capability)
 
     def state(self) -> SessionState:
         """Reads the clock. May be called from any thread."""

@@ -6,7 +6,7 @@ import math
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Literal
 
-from ..errors import BatonError, Busy, Closed, Conflict, Invalid, Lost, Unsupported
+from ..errors import BatonError, Busy, Closed, Conflict, Lost
 from ..hooks import Completion
 from . import wire
 from .log import log
@@ -301,10 +301,6 @@ class Entry(Tenure):
             self.needs_release = error.reason not in ("BUSY", "STALE_HOLD_ID")
             if error.reason == "STALE_HOLD_ID":
                 return False
-            raise
-        except Invalid as error:
-            if 'unknown field "priority"' in str(error):
-                raise Unsupported("the server does not support priorities; upgrade batond", "UNSUPPORTED") from None
             raise
         except Lost as error:
             self.session.note(error)

@@ -55,9 +55,7 @@ class Session:
         self._ttl = int(opened.get("ttl_ms", 0)) / 1000
         self._max_safe = self._ttl - min(config.stop_margin, self._ttl / 2) if config.stop_margin else math.inf
         self._incarnation = int(opened.get("cluster_incarnation") or 0)
-        self.grace = config.session_grace if self._incarnation else 0
-        if config.session_grace and not self.grace:
-            log.warning("ignoring session_grace, because the server does not support it; upgrade the cluster")
+        self.grace = config.session_grace
         self.period = Period()
         self._deadline = self._at_risk = -math.inf
         self._extended = Signal()
@@ -155,8 +153,8 @@ class Session:
 
     def check_incarnation(self, renewed: Json) -> None:
         """Loses the session if a renewal comes from a restored cluster. May be called from any thread."""
-        # A backup can contain the session without its later holds. An older member reports nothing.
-        if self._incarnation and int(renewed.get("cluster_incarnation") or 0) not in (0, self._incarnation):
+        # A backup can contain the session without its later holds.
+        if int(renewed.get("cluster_incarnation") or 0) not in (0, self._incarnation):
             self._restored = True
             self._error = self._error or Lost("the cluster was reset or restored", "SESSION_EXPIRED")
 

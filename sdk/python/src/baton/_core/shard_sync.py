@@ -93,8 +93,6 @@ class ShardSync:
         self._done = Signal()
         # By the error to report, which is empty for a handoff.
         self._unreleased: dict[str, list[Json]] = {}
-        # Whether the server records failures, and backs off before it grants a failed shard again.
-        self.tracks_failures = False
         self._releasing = Slots(1)
 
     def leave(self) -> None:
@@ -161,7 +159,6 @@ class ShardSync:
                 failures += 1
                 continue
             version, failures = response.get("version", "0"), 0
-            self.tracks_failures = bool(response.get("has_job_options"))
             self._apply(response, sent + int(response.get("safe_ms", 0)) / 1000)
             self._left = not response.get("is_member")
             self._stop_if_done()
@@ -191,7 +188,7 @@ class ShardSync:
         ownership.is_released = True
         ownership.end()
         # The server would refuse a lone surrogate.
-        error = error[:_ERROR_MAX].encode(errors="replace").decode() if self.tracks_failures else ""
+        error = error[:_ERROR_MAX].encode(errors="replace").decode()
         self._unreleased.setdefault(error, []).append({"shard": ownership.shard, "fencing_token": str(ownership.token)})
         await self._releasing.acquire(math.inf)
         try:

@@ -21,6 +21,11 @@ from .log import log
 from .timing import Expired, Interrupted, Signal, Slots, backoff, entropy, now, race, wait_any, wait_for_io
 from .wire import Json
 
+# The oldest cluster that this client supports.
+_FLOOR_LEVEL = 22
+_FLOOR_VERSION = "0.2.0"
+
+CAPABILITIES = "/v1/capabilities"
 ATTEMPT_TIMEOUT = 1.5
 KEEPALIVE = 10.0
 # The longest wait of one request. By default, Envoy ends a response after 15 s.
@@ -34,7 +39,7 @@ _OVERLAP_MAX = 8
 # as long.
 _CONGESTION_FACTOR = 20
 _CONGESTION_DELAY_MAX = 5.0
-# Time for which calls are sent alone after an older member or a proxy has refused a batch.
+# Time for which calls are sent alone after a proxy has refused a batch.
 _UNBATCHED_PERIOD = 60.0
 # Upper bound of the random delay before a broken stream reopens.
 _REOPEN_JITTER = 0.2
@@ -49,15 +54,6 @@ _RETRYABLE = ("UNAVAILABLE", "OUTCOME_UNKNOWN", "OVERLOADED", "SUPERSEDED")
 _WITHOUT_EFFECT = ("UNAVAILABLE", "OVERLOADED")
 # The errors that can end a retry before a member looks up its request ID, and so say nothing about earlier attempts.
 _BEFORE_DEDUPLICATION = (Closed, Denied, Invalid, QuotaExceeded, Unsupported)
-# Servers that predate `Error.Reason` send only a gRPC status code.
-_REASON_OF_CODE = {
-    3: "INVALID_ARGUMENT",
-    4: "OUTCOME_UNKNOWN",
-    7: "PERMISSION_DENIED",
-    12: "UNSUPPORTED",
-    14: "OUTCOME_UNKNOWN",
-    16: "UNAUTHENTICATED",
-}
 
 _sequence = itertools.count()
 
@@ -158,8 +154,6 @@ class Request:
     # Called with the cause when a stream breaks, before it is reopened.
     on_break: Callable[[str], object] | None = None
     keepalive: float = KEEPALIVE
-    # Further messages of a bidirectional stream, sent after the body.
-    trailer: bytes = b""
     # Number of attempts that were sent and may have taken effect.
     in_doubt: int = 0
     timeouts: int = 0
@@ -186,6 +180,13 @@ class Request:
         self.in_doubt += 1
         self.sent = now()
 
+    def growth(self) -> float:
+        """Returns the factor by which timeouts have grown.
+
+        They start short to get past a silent member, and grow so that a slow cluster succeeds.
+        """
+        return 2.0 ** min(max(self.timeouts - 1, 0), _DOUBLINGS_MAX)
+
 
 # The open attempts of a steady call, oldest first. Each has its own copy of the request.
 _Attempts = dict["asyncio.Future[Json]", Request]
@@ -210,6 +211,10 @@ class Transport:
         self._config = config
         # Whether the session's latest renewal took longer than ATTEMPT_TIMEOUT.
         self.is_slow = False
+        # Fires once the cluster has passed `_check_floor`.
+        self.meets_floor = Signal()
+        # One for each endpoint, so that a hung check does not delay calls that have failed over.
+        self._checking_floor = {endpoint: Slots(1) for endpoint in config.endpoints}
         self._dialer = Dialer(config)
         self._short, self._long, self._urgent = Pool(_POOL_SIZE), Pool(math.inf), Pool(math.inf)
         self._batchers = {(path, steady): Batcher() for path in batch.PATHS for steady in (False, True)}
@@ -266,7 +271,7 @@ class Transport:
         if self._closed.is_set():
             raise Closed("the client is closed")
         try:
-            request.encoded = _ENCODER.encode(request.body).encode() + request.trailer
+            request.encoded = _ENCODER.encode(request.body).encode()
         except (TypeError, ValueError) as error:
             raise Invalid(f"invalid argument for {request.path}: {error}") from None
         pool = self._urgent if request.urgent else self._long if request.wait or request.on_message else self._short
@@ -301,6 +306,7 @@ class Transport:
         hopeless: set[Endpoint] = set()
         rounds, reason = 0, ""
         adapts = request.attempt_timeout == ATTEMPT_TIMEOUT and request.path not in _RENEWALS
+        needs_floor = request.path.startswith("/v1/") and request.path != CAPABILITIES
         while True:
             if any(map(Signal.is_set, stops)):
                 raise Interrupted
@@ -308,7 +314,8 @@ class Transport:
                 break
             if request.deferral and not await race(self._defer(request), math.inf, *stops):
                 continue
-            token = "" if request.path == _LOGIN else self._token
+            is_check = needs_floor and not self.meets_floor.is_set()
+            token = "" if is_check or request.path == _LOGIN else self._token
             if token is None and (token := await race(self._authorize(request), math.inf, *stops)) is None:
                 break
             endpoint, left = endpoints[self._index], self._left
@@ -316,6 +323,9 @@ class Transport:
                 # Otherwise every call would fail over, which keeps the watch closed.
                 request.attempt_timeout = ATTEMPT_TIMEOUT * (2 if self.is_slow else 1)
             try:
+                if is_check:
+                    await self._check_floor(request, pool, endpoint, left)
+                    continue
                 send = functools.partial(self._overlap, attempts) if request.steady else self._attempt_in_turn
                 response = await send(request, token, pool, endpoint, left)
             except _Reopen as broken:
@@ -339,7 +349,7 @@ class Transport:
             except _Refused as refusal:
                 reason, message = refusal.reason, str(refusal)
                 verdict = wire.error_for(reason, message)
-                if verdict or reason in _WITHOUT_EFFECT:
+                if not is_check and (verdict or reason in _WITHOUT_EFFECT):
                     request.in_doubt -= 1
                 if reason in ("UNAUTHENTICATED", "AUTH_NOT_ENABLED") and self._forget_token(request, token, reason):
                     self._failures[endpoint] = message
@@ -354,14 +364,14 @@ class Transport:
                     tried.add(endpoint)
                 else:
                     self._leave(endpoint, request.address, left, message)
-                    if reason not in _RETRYABLE:
+                    if reason not in _RETRYABLE and not is_check:
                         raise (OutcomeUnknown if request.write else BatonError)(message, reason) from None
             else:
                 self._failures.pop(endpoint, None)
                 self._note_response(request, pool, left)
                 return response
             finally:
-                if request.waits_once and request.wait:
+                if request.waits_once and request.wait and not is_check:
                     request.wait, request.encoded = 0, json.dumps({**request.body, "wait_ms": 0}).encode()
             if len(hopeless) == len(endpoints):
                 break
@@ -378,6 +388,27 @@ class Transport:
             raise OutcomeUnknown(f"{request.path} may have taken effect: {self.describe_failures()}", reason)
         kind = Unsupported if reason == "UNSUPPORTED" and len(hopeless) == len(endpoints) else Unavailable
         raise kind(f"no endpoint served {request.path}: {self.describe_failures()}", reason)
+
+    async def _check_floor(self, call: Request, pool: Pool, endpoint: Endpoint, left: Signal) -> None:
+        """Makes one attempt to confirm that the cluster is new enough. Concurrent calls share it.
+
+        An older member can ignore a field, such as the filter of a purge. The check has the call's
+        deadline and retries, but a request of its own, so it cannot put the call in doubt.
+        """
+        call.began, call.address = now(), None
+        check = Request(CAPABILITIES, {}, until=call.until, encoded=b"{}", due=call.due)
+        check.attempt_timeout, check.timeouts = call.attempt_timeout, call.timeouts
+        turn, ends = self._checking_floor[endpoint], (self.meets_floor, self._closed, *call.until)
+        if not await turn.acquire(min(call.due, now() + call.growth() * call.attempt_timeout), *ends):
+            raise Interrupted if any(map(Signal.is_set, ends)) else Expired
+        try:
+            if self.meets_floor.is_set() or endpoint != self._endpoints[self._index]:
+                raise Interrupted
+            _require_floor(await self._attempt(check, "", pool, endpoint, left))
+            self.meets_floor._set()
+        finally:
+            call.address, call.connecting = check.address, check.connecting
+            turn.release()
 
     async def _defer(self, request: Request) -> bool:
         """Lets renewals reconnect first. Returns whether a deferred stream may open now."""
@@ -490,8 +521,7 @@ class Transport:
         # A failback moves only the session's stream. Other streams stay, so that their views remain current.
         if request.deferral:
             stops += (moved,)
-        # Timeouts start short to get past a silent member, and grow so that a slow cluster still succeeds.
-        growth = 2 ** min(max(request.timeouts - 1, 0), _DOUBLINGS_MAX)
+        growth = request.growth()
         breakers = (*stops, left) if pool is self._long else stops
         # The calls that wait for a login then find its connection open.
         if request.path == _LOGIN:
@@ -634,6 +664,17 @@ class Transport:
         return True
 
 
+def _require_floor(capabilities: Json) -> None:
+    version, level = capabilities.get("version"), capabilities.get("feature_level", 0)
+    if not version or not isinstance(level, int):
+        raise ConnectionError(f"the response to {CAPABILITIES} is not from Baton")
+    if level < _FLOOR_LEVEL:
+        raise Unsupported(
+            f"this client needs Baton {_FLOOR_VERSION} or later, but the cluster runs "
+            f"{capabilities.get('cluster_version') or version}: upgrade all members first"
+        )
+
+
 async def _exchange(connection: Connection, request: Request, token: str, served: bool) -> Json:
     """Sends one attempt and returns its response, or the first message of its stream."""
     request.note_send()
@@ -649,9 +690,11 @@ async def _exchange(connection: Connection, request: Request, token: str, served
     if isinstance(error.get("error"), dict):
         error = error["error"]
     failure = _refusal(error, f"HTTP status {connection.status}")
-    if connection.status == 404 and native and "reason" not in error and (isinstance(failure, _Refused) or not served):
-        raise _Refused("UNSUPPORTED", f"the server does not support {request.path}; upgrade batond")
-    if connection.status == 413 and not isinstance(failure, _Refused):
+    if isinstance(failure, _Refused):
+        raise failure
+    if connection.status == 404 and native and not served:
+        raise _Refused("UNSUPPORTED", f"the server does not serve {request.path}; check that it is a Baton member")
+    if connection.status == 413:
         # A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
         raise _Refused(
             "INVALID_ARGUMENT",
@@ -665,14 +708,15 @@ def _unwrap(message: Json) -> Json:
     result, error = message.get("result"), message.get("error")
     if isinstance(result, dict):
         return result
-    raise _refusal(error if isinstance(error, dict) else {}, "the response has neither a result nor an error")
+    raise _refusal(error if isinstance(error, dict) else {}, "the response has neither a result nor an error reason")
 
 
 def _refusal(error: Json, otherwise: str) -> Exception:
-    code = error.get("code")
-    if not isinstance(code, int) or not 0 < code <= 16:
+    """Returns a member's refusal, or else a connection error. A proxy's JSON can look similar."""
+    code, reason = error.get("code"), error.get("reason")
+    if not reason or not isinstance(code, int) or not 0 < code <= 16:
         return ConnectionError(otherwise)
-    return _Refused(str(error.get("reason") or _REASON_OF_CODE.get(code, "INTERNAL")), str(error.get("message", "")))
+    return _Refused(str(reason), str(error.get("message", "")))
 
 
 async def _consume(

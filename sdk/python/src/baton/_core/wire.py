@@ -13,10 +13,6 @@ from ..records import Data, Duration
 
 Json = dict[str, Any]
 
-JOB_OPTIONS = "job-options"
-JOB_RELATIONS = "job-relations"
-JOB_PIPELINES = "job-pipelines"
-
 _ERRORS: dict[str, type[errors.BatonError]] = {
     "INVALID_ARGUMENT": errors.Invalid,
     "NOT_FOUND": errors.NotFound,
@@ -47,6 +43,9 @@ def error_for(reason: str, message: str) -> errors.BatonError | None:
 
 def about[Error: errors.BatonError](resource: str, error: Error) -> Error:
     """Returns a copy of an error whose message names the resource, such as `lock 'deploy'`."""
+    # The cluster's release has nothing to do with the resource.
+    if isinstance(error, errors.Unsupported) and not error.reason:
+        return error
     # The server puts a name in double quotes.
     if resource in str(error) or resource.replace("'", '"') in str(error):
         return error
@@ -58,12 +57,6 @@ def about[Error: errors.BatonError](resource: str, error: Error) -> Error:
 def is_refusal(error: errors.BatonError) -> bool:
     """Returns whether an error is the server's definite response, which a retry would not change."""
     return isinstance(error, errors.Lost) or error.reason in _ERRORS
-
-
-def unsupported(capability: str, feature: str) -> errors.Unsupported:
-    return errors.Unsupported(
-        f"{feature} needs the capability {capability!r}, which the cluster lacks; upgrade all members"
-    )
 
 
 def loss(lost: Json) -> errors.Lost:

@@ -154,8 +154,7 @@ class _Child:
             if message["type"] == "run":
                 claim = _Claim(int(message["job"]["fencing_token"]), message["claim"])
                 self._is_busy = True
-                name, has_job_options, has_job_pipelines = message["origin"]
-                origin = Origin(name, has_job_options, has_job_pipelines, self._push_middleware)
+                origin = Origin(message["queue"], self._push_middleware)
                 self._jobs.put(_Job(message["job"], claim, origin, self))
             elif message["type"] == "claim":
                 claim.update(message["claim"])

@@ -70,6 +70,8 @@ class Standby:
 
     async def _renew_while_contended(self, engine: Engine) -> None:
         transport = Transport(engine.config)
+        # The client's own transport has checked the floor before it opened the session.
+        transport.meets_floor._set()
         # The first renewal opens the connection before the contention peaks.
         began = -math.inf
         try:

@@ -152,8 +152,7 @@ class _Child:
         claim, state = job._claim, _claim_state(job._claim)
         self.job = job
         self._reply = reply = asyncio.get_running_loop().create_future()
-        origin = [job.queue, job._origin.has_job_options, job._origin.has_job_pipelines]
-        self._send({"type": "run", "job": job._message, "claim": state, "origin": origin})
+        self._send({"type": "run", "job": job._message, "claim": state, "queue": job.queue})
         endings = (self.ended, job._overdue, job._abandoned)
         deadline = math.inf
         while not reply.done() and not any(ending.is_set() for ending in endings) and now() < deadline:

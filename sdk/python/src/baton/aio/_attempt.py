@@ -10,7 +10,7 @@ from .._core.log import log
 from .._core.timing import Interrupted, Signal, now, uncancellable, wait_any
 from .._core.transport import Request, request_id
 from .._core.wire import Json
-from ..errors import BatonError, Invalid, Lost, Postpone, QueueFull, Unsupported
+from ..errors import BatonError, Lost, Postpone
 from ..hooks import Operation, Outcome
 from . import _outcome
 from ._job import Job, Origin
@@ -27,8 +27,6 @@ _EXTENSION_TIMEOUT = 1.0
 _HUNG_AFTER = 2.0
 # Time for the task that waits for an abandoned thread or process to end.
 _DETACH_TIMEOUT = 0.1
-# Keeps a job whose follow-ups an older cluster has refused from running again in a tight loop.
-_QUEUE_FULL_DELAY_MS = 1000
 
 
 @dataclass(frozen=True)
@@ -37,7 +35,6 @@ class Terms(Origin):
 
     attempts: int = 0
     """0 selects the queue's policy."""
-    time_limit: float = math.inf
 
 
 class Attempt:
@@ -57,11 +54,10 @@ class Attempt:
         self._name = f"job {job.id} of queue {terms.queue!r}"
         # The server takes a worker's limit of 1 for a permanent failure, which would override the job's own limit.
         self._max_attempts: int = job._message.get("max_attempts") or terms.attempts
-        # 0 unless the server enforces a limit.
-        self._enforced_limit: float = job._message.get("time_limit_ms", 0) / 1000
-        self._limit = self._enforced_limit or terms.time_limit
+        # The server resolves the limit from the job, the worker and the policy, and enforces it too.
+        self._limit: float = job._message.get("time_limit_ms", 0) / 1000 or math.inf
         self._overdue = Lost(f"the job exceeded its time limit of {self._limit:g} s", "TIME_LIMIT")
-        # A server that sends no limit expects a suspect to run alone until it ends.
+        # Without a limit, a suspect runs alone until it ends.
         self._isolation: float = job._message.get("isolation_ms", math.inf) / 1000
         self._is_exclusive = bool(job._message.get("exclusive"))
         # The time of the claim, or of a suspect's start.
@@ -157,12 +153,12 @@ class Attempt:
         is_stale = not self.isolated and now() - self._started > _START_TIMEOUT and self._engine.pacer.is_congested()
         if is_stale or not self._may_start():
             return Verdict("return")
-        self._claim.limit(self._limit, self._overdue, slack=_EXTENSION_TIMEOUT if self._enforced_limit else 0)
+        self._claim.limit(self._limit, self._overdue, slack=_EXTENSION_TIMEOUT)
         self.admitted._set()
         try:
             await self._worker._handler(self.job)
         except Postpone as raised:
-            return _outcome.postponement(raised.delay, self._terms.has_job_options)
+            return _outcome.postponement(raised.delay)
         except Exception as raised:
             return Verdict("fail", raised)
         finally:
@@ -207,7 +203,7 @@ class Attempt:
 
     async def _extend(self) -> bool:
         """Adopts a time limit that an operator has extended. Returns whether there is one."""
-        if not self._enforced_limit or self._claim.lost.is_set():
+        if self._claim.lost.is_set():
             return False
         asked, body = now(), {"queue": self._terms.queue, "id": self.job.id}
         try:
@@ -245,19 +241,16 @@ class Attempt:
         if verdict.verb == "acknowledge":
             fields = _outcome.acknowledgement(self.job._effects)
         elif verdict.verb == "fail" and verdict.cause is not None:
-            fields = _outcome.failure(verdict.cause, self._max_attempts, with_stack_trace=self._terms.has_job_options)
+            fields = _outcome.failure(verdict.cause, self._max_attempts, with_stack_trace=True)
             worker._report(verdict.cause, logged=self.job._overdue.is_set(), queue=self._terms.queue)
         elif loss and not worker._enclosure.loss():
             self._report_loss(loss)
         if verdict.delay_ms:
-            fields["delay_ms" if verdict.verb == "return" else "retry_ms"] = verdict.delay_ms
+            fields["delay_ms"] = verdict.delay_ms
         # The server can refuse effects, which would fail the other acknowledgements of the same claim.
         is_plain = verdict.verb == "acknowledge" and not loss and not self.job._effects
         try:
-            if "follow_ups" in fields:
-                if fallback := await self._acknowledge_with_follow_ups({**self.job._identity(), **fields}):
-                    return await self._settle(fallback)
-            elif not (is_plain and await worker._acknowledge_with_claim(self.job)):
+            if not (is_plain and await worker._acknowledge_with_claim(self.job)):
                 await worker._deliver(f"/v1/queue/{verdict.verb}", {**self.job._identity(), **fields}, request_id())
         except BatonError as error:
             if not isinstance(error, Lost):
@@ -270,24 +263,6 @@ class Attempt:
                 await self._fail_refused(error)
             return self._classify(verdict, error)
         return self._classify(verdict, None)
-
-    async def _acknowledge_with_follow_ups(self, body: Json) -> Verdict | None:
-        """Returns the outcome to send instead if an older cluster refuses them for a full queue."""
-        if self._terms.has_job_pipelines:
-            body["exceed_capacity"] = True
-        try:
-            await self._worker._deliver("/v1/queue/acknowledge", body, request_id())
-        except Invalid as error:
-            # `then_push` does no IO, so it cannot check the capability.
-            if "unknown field" in str(error):
-                missing = wire.unsupported(wire.JOB_RELATIONS, "a follow-up with a tenant or a set")
-                raise Unsupported(str(missing), "UNSUPPORTED") from None
-            raise
-        except QueueFull as error:
-            refusal = QueueFull(f"job {self.job.id} will run again: its follow-ups were refused: {error}", error.reason)
-            self._worker._report(refusal, queue=self._terms.queue)
-            return Verdict("return", refusal, _QUEUE_FULL_DELAY_MS)
-        return None
 
     async def _fail_refused(self, refusal: BatonError) -> None:
         body = {**self.job._identity(), **_outcome.failure(refusal, self._max_attempts, with_stack_trace=False)}

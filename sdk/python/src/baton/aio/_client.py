@@ -8,6 +8,7 @@ from .._core import wire
 from .._core.claimant import Claimant
 from .._core.config import Options, load
 from .._core.engine import EngineRef
+from .._core.transport import CAPABILITIES
 from ..records import Capabilities, Health, SessionState
 from ._election import Election, check_listener
 from ._keys import Keys
@@ -181,8 +182,8 @@ class Client:
         return View(self._engine, "/v1/follow", {"prefix": prefix}, lambda message: dict(message.get("values", {})))
 
     async def capabilities(self) -> Capabilities:
-        """Returns the version, features and limits of the current endpoint."""
-        found = await self._engine().read("/v1/capabilities", {})
+        """Returns the version, features and limits of the current endpoint, even on an old cluster."""
+        found = await self._engine().read(CAPABILITIES, {})
         return Capabilities(
             found.get("version", ""),
             frozenset(found.get("features", ())),

@@ -29,11 +29,9 @@ _FOLLOW_UP_REMEDY = "push one follow-up whose handler pushes the rest"
 
 @dataclass(frozen=True)
 class Origin:
-    """The queue, cluster and client that a job was claimed from."""
+    """The queue and client that a job was claimed from."""
 
     queue: str = ""
-    has_job_options: bool = False
-    has_job_pipelines: bool = False
     push_middleware: tuple[PushMiddleware, ...] = ()
 
 
@@ -120,9 +118,8 @@ class BaseJob(ProcessLocal, ABC):
 
         The worker writes the latest value in the background, at most once a second. `percent` is clamped to 0-100.
         """
-        if self._origin.has_job_options:
-            clamped = int(min(percent, 100)) if percent > 0 else 0
-            self._publish_progress({"percent": clamped, "message": wire.display_text(str(message))})
+        clamped = int(min(percent, 100)) if percent > 0 else 0
+        self._publish_progress({"percent": clamped, "message": wire.display_text(str(message))})
 
     @abstractmethod
     def _publish_progress(self, progress: Json) -> None: ...
@@ -136,8 +133,7 @@ class BaseJob(ProcessLocal, ABC):
                 "store it elsewhere and output a reference"
             )
         self._check_running("set_output")
-        if self._origin.has_job_options:
-            self._effects["output"] = {"data": wire.encode("output", data)}
+        self._effects["output"] = {"data": wire.encode("output", data)}
 
     def then_push(self, queue: str, payload: Content, **options: Unpack[PushOptions]) -> None:
         """Adds a follow-up: a job that is pushed atomically with the acknowledgement of this one. Does no IO.
@@ -146,8 +142,6 @@ class BaseJob(ProcessLocal, ABC):
         refuses a follow-up, none is pushed and the attempt fails. A full queue accepts follow-ups,
         and the server then withholds the next jobs of this job's queue until there is room.
         """
-        if not self._origin.has_job_options:
-            raise wire.unsupported(wire.JOB_OPTIONS, "then_push")
         self._add_follow_ups("then_push", queue, [NewJob(payload, **options)])
 
     def then_push_batch(self, queue: str, parts: Iterable[NewJob | Content], then: Iterable[NewJob | Content]) -> str:
@@ -155,8 +149,6 @@ class BaseJob(ProcessLocal, ABC):
 
         The limits of `then_push` apply. A call that raises adds no follow-up.
         """
-        if not self._origin.has_job_pipelines:
-            raise wire.unsupported(wire.JOB_PIPELINES, "then_push_batch")
         batch = _push.Batch(parts, then)
         self._add_follow_ups("then_push_batch", queue, batch)
         return batch.set

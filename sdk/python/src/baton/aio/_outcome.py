@@ -22,12 +22,12 @@ class Verdict:
     verb: Literal["acknowledge", "fail", "return"]
     cause: BaseException | None = None
     delay_ms: int = 0
-    """For how long a `return` postpones the job, or a `fail` delays its retry."""
+    """For how long a `return` postpones the job."""
 
     @property
     def is_success(self) -> bool:
         """Whether this is an acknowledgement, or a postponement that the handler asked for."""
-        return self.verb == "acknowledge" or (self.verb == "return" and self.delay_ms > 0 and self.cause is None)
+        return self.verb == "acknowledge" or self.delay_ms > 0
 
 
 class ChildFailed(JobFailed):
@@ -40,12 +40,9 @@ class ChildFailed(JobFailed):
         self.stack_trace = stack_trace
 
 
-def postponement(delay: float, has_job_options: bool) -> Verdict:
+def postponement(delay: float) -> Verdict:
     # A delay of 0 would be a plain return, after which the job keeps its position.
-    delay_ms = max(wire.millis("delay", delay), 1)
-    if has_job_options:
-        return Verdict("return", delay_ms=delay_ms)
-    return Verdict("fail", wire.unsupported(wire.JOB_OPTIONS, "Postpone"), delay_ms)
+    return Verdict("return", delay_ms=max(wire.millis("delay", delay), 1))
 
 
 def reason(raised: BaseException) -> str:
@@ -76,7 +73,10 @@ def stack_trace(raised: BaseException) -> str:
 
 def acknowledgement(effects: Json) -> Json:
     """Returns the fields of AcknowledgeJob."""
-    return {**effects, "results": [{"key": key, "data": data} for key, data in effects.get("results", {}).items()]}
+    fields = {**effects, "results": [{"key": key, "data": data} for key, data in effects.get("results", {}).items()]}
+    if "follow_ups" in effects:
+        fields["exceed_capacity"] = True
+    return fields
 
 
 def failure(raised: BaseException, attempts: int, *, with_stack_trace: bool) -> Json:

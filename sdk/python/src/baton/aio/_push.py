@@ -19,16 +19,6 @@ from .._core.wire import Json
 from ..errors import Invalid
 from ..records import Content, Duration, NewJob, OnDuplicate, Pushed, PushedBatch, PushMiddleware
 
-# The fields of a job that need the capability `job-options`, and the option that sets each.
-GATED_OPTIONS = {
-    "headers": "headers",
-    "attempts": "attempts",
-    "time_limit_ms": "time_limit",
-    "start_ms": "start_at",
-    "on_duplicate": "on_duplicate",
-}
-# The fields of a job that need the capability `job-relations`.
-RELATIONS = ("tenant", "part_of", "after")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # Covers the numeric fields and the framing of one follow-up.
 _FOLLOW_UP_OVERHEAD = 128
@@ -204,7 +194,7 @@ def content(payload: Content, priority: int | None) -> Json:
 
 
 def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) -> Json:
-    """Returns the message NewJob. Omits the options that have their default, which then need no capability."""
+    """Returns the message NewJob. Omits the options that have their default."""
     body = content(job.payload, job.priority)
     body["group"], body["key"] = job.group, job.key
     if job.delay != 0:
@@ -217,7 +207,7 @@ def encode_job(queue: str, job: NewJob, middleware: Sequence[PushMiddleware]) ->
         body["start_ms"] = _start_millis(job.start_at)
     if job.on_duplicate != "SKIP":
         body["on_duplicate"] = wire.choice("on_duplicate", job.on_duplicate, get_args(OnDuplicate))
-    for field in RELATIONS:
+    for field in ("tenant", "part_of", "after"):
         if (name := getattr(job, field)) != "":
             body[field] = wire.text(field, name)
     if isinstance(job, _WaitingJob):

@@ -24,7 +24,6 @@ from ..errors import (
     QueueFull,
     QuotaExceeded,
     Unavailable,
-    Unsupported,
 )
 from ..records import (
     Content,
@@ -53,12 +52,6 @@ from ._push import PushOptions
 from ._worker import Handler, Middleware, Worker, WorkerOptions
 
 _POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention", "completed_retention", "rate_period")
-_GATED_SETTINGS = {
-    "completed_retention": wire.JOB_OPTIONS,
-    "rate_limit": wire.JOB_OPTIONS,
-    "rate_period": wire.JOB_OPTIONS,
-    "tenant_concurrency": wire.JOB_RELATIONS,
-}
 _BULK_WAIT = 25
 # A batch of up to this many bytes of JSON fits the server's default request limit, and is not split.
 _BATCH_BYTES = 2 << 20
@@ -106,7 +99,6 @@ class Queue:
 
     async def _push(self, job: Json, names: Collection[str]) -> Pushed:
         async def send() -> Pushed:
-            await self._require_options(job)
             return _pushed(await self._engine().write("/v1/queue/push", {"queue": self._name, **job}))
 
         batchable = None
@@ -116,9 +108,8 @@ class Queue:
 
     async def _push_together(self, jobs: list[Json]) -> list[Pushed] | None:
         try:
-            await self._require_options({field for job in jobs for field in job})
             response = await self._engine().write("/v1/queue/push-all", {"queue": self._name, "jobs": jobs})
-        except Denied, Invalid, QueueFull, QuotaExceeded, Unsupported:
+        except Denied, Invalid, QueueFull, QuotaExceeded:
             # These refusals have no effect, and may not apply to each job alone.
             return None
         if len(response.get("jobs", ())) != len(jobs):
@@ -129,8 +120,7 @@ class Queue:
         return await self._engine().call_order.run(names, lambda: self._push_parts(jobs, _BATCH_BYTES))
 
     async def _push_parts(self, jobs: Iterable[Json], batch_bytes: int) -> list[Pushed]:
-        parts, fields = await _split(jobs, batch_bytes)
-        await self._require_options(fields)
+        parts = await _split(jobs, batch_bytes)
         pushed: list[Pushed] = []
         for part in parts:
             request = Request("/v1/queue/push-all", {"queue": self._name, "jobs": part}, request_id(), write=True)
@@ -138,7 +128,7 @@ class Queue:
                 response = await self._engine().send(request)
             except BatonError as error:
                 is_too_large = isinstance(error, Invalid) and any(text in str(error) for text in _TOO_LARGE)
-                if is_too_large and len(parts) == 1 and len((await _split(part, 0))[0]) > 1:
+                if is_too_large and len(parts) == 1 and len(await _split(part, 0)) > 1:
                     return await self._push_parts(part, 0)
                 if pushed:
                     total = sum(map(len, parts))
@@ -147,15 +137,6 @@ class Queue:
                 raise
             pushed += map(_pushed, response.get("jobs", ()))
         return pushed
-
-    async def _require_options(self, fields: Collection[str]) -> None:
-        if "allow_empty_set" in fields:
-            await self._engine().require(wire.JOB_PIPELINES, "push_batch")
-        for field in fields:
-            if option := _push.GATED_OPTIONS.get(field):
-                await self._engine().require(wire.JOB_OPTIONS, f"a job with {option}")
-            elif field in _push.RELATIONS:
-                await self._engine().require(wire.JOB_RELATIONS, f"a job with {field}")
 
     async def job(self, job_id: str) -> JobInfo:
         """Returns a job in any state. An acknowledged job is found only within the policy's `completed_retention`."""
@@ -180,27 +161,10 @@ class Queue:
         self, state: JobState, error: str, tenant: str | None, job_set: str | None, after: str
     ) -> tuple[list[JobInfo], str]:
         """Returns one page and the cursor of the next."""
-        await self._require_state(state)
-        body = {"queue": self._name, "state": state, "after": after, **await self._filters(tenant, job_set)}
-        if error:
-            await self._engine().require(wire.JOB_OPTIONS, "filtering jobs by error")
-            body["error"] = error
+        wire.choice("state", state, get_args(JobState))
+        body = {"queue": self._name, "state": state, "after": after, "error": error, **_filters(tenant, job_set)}
         page = await self._engine().read("/v1/queue/jobs", body)
         return [job_info(job) for job in page.get("jobs", ())], page.get("next", "")
-
-    async def _filters(self, tenant: str | None, job_set: str | None) -> Json:
-        filters = {field: name for field, name in (("tenant", tenant), ("set", job_set)) if name is not None}
-        # An empty name, or a member that ignores the field, would select the whole queue.
-        for field, name in filters.items():
-            if not wire.text(field, name):
-                raise Invalid(f"{field} must not be empty; omit it to select all jobs")
-        if filters:
-            await self._engine().require(wire.JOB_PIPELINES, "filtering jobs by tenant or set")
-        return filters
-
-    async def _require_state(self, state: JobState) -> None:
-        if wire.choice("state", state, get_args(JobState)) == "COMPLETED":
-            await self._engine().require(wire.JOB_OPTIONS, "the state COMPLETED")
 
     async def wait(self, job_id: str, timeout: Duration | None = None) -> JobOutput | None:
         """Waits through retries and outages until a job is completed, and returns its output, if any.
@@ -211,7 +175,6 @@ class Queue:
         # The last response needs time to arrive.
         deadline, name = expiry + ATTEMPT_TIMEOUT, f"job {job_id!r} of queue {self._name!r}"
         try:
-            await self._engine().require(wire.JOB_OPTIONS, "wait", deadline=deadline)
             while True:
                 wait = min(max(expiry - now(), 0), LONG_POLL)
                 body = {"queue": self._name, "id": job_id, "wait_ms": wire.millis("timeout", wait)}
@@ -271,8 +234,8 @@ class Queue:
         if states is not None and not listed:
             return 0
         for state in listed:
-            await self._require_state(state)
-        response = await self._bulk_write("/v1/queue/purge", {"states": listed, **await self._filters(tenant, set)})
+            wire.choice("state", state, get_args(JobState))
+        response = await self._bulk_write("/v1/queue/purge", {"states": listed, **_filters(tenant, set)})
         return int(response.get("purged", 0))
 
     async def _bulk_write(self, path: str, fields: Json) -> Json:
@@ -285,8 +248,6 @@ class Queue:
         """Stores the specified settings and returns the whole policy. `reset` restores the others to their default."""
         fields = {}
         for name, value in vars(policy).items():
-            if value is not None and name in _GATED_SETTINGS:
-                await self._engine().require(_GATED_SETTINGS[name], f"a policy with {name}")
             if value is not None and name in _POLICY_DURATIONS:
                 fields[f"{name}_ms"] = wire.millis(name, value)
             elif value is not None:
@@ -309,10 +270,8 @@ class Queue:
         runs after the newer one.
         """
         selection: Json = {"all": True} if ids is None else {"ids": wire.many("ids", ids)}
-        # An older member rejects the field, even if it is false.
-        if force:
-            selection["force"] = True
-        return int((await self._bulk_write("/v1/queue/revive", selection)).get("revived", 0))
+        response = await self._bulk_write("/v1/queue/revive", {**selection, "force": bool(force)})
+        return int(response.get("revived", 0))
 
     async def cancel(self, job_id: str) -> bool:
         """Deletes a job in any state and returns whether it existed. A running handler is signalled."""
@@ -386,14 +345,22 @@ class Queue:
         await self.worker(handler, middleware=middleware, **options)._work()
 
 
+def _filters(tenant: str | None, job_set: str | None) -> Json:
+    filters = {field: name for field, name in (("tenant", tenant), ("set", job_set)) if name is not None}
+    # An empty name would select the whole queue.
+    for field, name in filters.items():
+        if not wire.text(field, name):
+            raise Invalid(f"{field} must not be empty; omit it to select all jobs")
+    return filters
+
+
 def _size(job: Json) -> int:
     return len(json.dumps(job, default=repr))
 
 
-async def _split(jobs: Iterable[Json], batch_bytes: int) -> tuple[list[list[Json]], set[str]]:
-    """Divides encoded jobs into requests. Also returns the fields that any of the jobs has."""
+async def _split(jobs: Iterable[Json], batch_bytes: int) -> list[list[Json]]:
+    """Divides encoded jobs into requests."""
     parts: list[list[Json]] = [[]]
-    fields: set[str] = set()
     total = part_size = 0
     for job in jobs:
         size = _size(job)
@@ -403,10 +370,9 @@ async def _split(jobs: Iterable[Json], batch_bytes: int) -> tuple[list[list[Json
             # Encoding millions of jobs must not hold up the session's renewals.
             await asyncio.sleep(0)
         parts[-1].append(job)
-        fields.update(job)
         part_size += size
         total += size
-    return parts if total > batch_bytes else [[job for part in parts for job in part]], fields
+    return parts if total > batch_bytes else [[job for part in parts for job in part]]
 
 
 def _stats(stats: Json) -> QueueStats:

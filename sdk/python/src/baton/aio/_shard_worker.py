@@ -3,7 +3,6 @@
 import asyncio
 import math
 import os
-import random
 import traceback
 from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from typing import Any
@@ -23,8 +22,6 @@ from ..records import Data
 from ._locks import Hold
 from ._worker import is_handler_of
 
-_RESTART_DELAY_MIN = 0.5
-_RESTART_DELAY_MAX = 30.0
 # How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up.
 _HANDLER_WAIT = 2.0
 
@@ -114,7 +111,6 @@ class ShardWorker(ProcessLocal):
             wire.seconds("stall_timeout", stall_timeout, positive=True)
         # The running handler of each shard, which can outlive its ownership.
         self._handlers: dict[str, asyncio.Task[Exception | None]] = {}
-        self._restart_delays: dict[str, float] = {}
         self._started = False
         self._error: Exception | None = None
         self._stopping = Signal()
@@ -253,7 +249,7 @@ class ShardWorker(ProcessLocal):
 
     async def _handle(self, sync: ShardSync, ownership: Ownership) -> str:
         """Runs the handler. Returns the error to report if it ended without being asked to."""
-        shard, began = Shard(self._engine, ownership), now()
+        shard = Shard(self._engine, ownership)
         if self._stall_timeout:
             ownership.expect_heartbeats(self._stall_timeout)
         with self._engine().handling(self, f"shard {shard.id!r} of group {self._group!r}", ownership):
@@ -268,7 +264,6 @@ class ShardWorker(ProcessLocal):
                 if self._handlers.get(shard.id) is handler:
                     del self._handlers[shard.id]
         raised = None if handler.cancelled() else handler.result()
-        last_delay = self._restart_delays.pop(shard.id, 0)
         if loss := ownership.error():
             log.warning("shard %r of group %r is lost: %s", shard.id, self._group, loss)
         asked = bool(loss) or ownership.stopping.is_set()
@@ -278,12 +273,6 @@ class ShardWorker(ProcessLocal):
             log.warning("the handler of shard %r of group %r returned without being asked to", shard.id, self._group)
         if asked:
             return ""
-        if not sync.tracks_failures:
-            # The stall timeout must not cut the backoff short.
-            ownership.expiry = math.inf
-            doubled = 2 * last_delay if now() - began < _RESTART_DELAY_MAX else 0
-            delay = self._restart_delays[shard.id] = min(max(doubled, _RESTART_DELAY_MIN), _RESTART_DELAY_MAX)
-            await ownership.stopping.wait(delay * random.uniform(0.5, 1.0))
         if raised:
             return "".join(traceback.format_exception_only(type(raised), raised)).strip()
         return "the handler returned early"

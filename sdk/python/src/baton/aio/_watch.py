@@ -13,15 +13,14 @@ from .._core.log import log
 from .._core.pickling import ProcessLocal
 from .._core.supervisor import supervise
 from .._core.timing import Interrupted, Signal, backoff, now, race, wait_any, wait_for_io
-from .._core.transport import Request
+from .._core.transport import CAPABILITIES, Request
 from .._core.wire import Json
 from ..errors import BatonError, Closed, ClusterReset, Compacted, Conflict, Denied, Invalid
 from ..records import KeyEvent
 
-# The silence after which the stream is reopened. A member sends a progress notification about every 2 s. One of an
-# earlier release responds only to the progress request that opens each stream.
+# The silence after which the stream is reopened. A member sends a progress notification about every 2 s.
 _SILENCE_TIMEOUT = 6.0
-# Keeps the transport from taking the silence of such a member for its failure.
+# Leaves the detection of silence to the watch, whose timeout grows.
 _KEEPALIVE = 600.0
 # The number of unread events at which the stream is suspended.
 _BUFFER_SIZE = 1000
@@ -44,7 +43,6 @@ class Watch(ProcessLocal):
         # The highest revision that the cluster is known to have reached, or 0 before the start.
         self._reached = 0
         self._cluster = ""
-        # Empty if the cluster's release does not report one.
         self._incarnation = ""
         self._silence_timeout = _SILENCE_TIMEOUT
         self._events: deque[KeyEvent] = deque()
@@ -144,7 +142,7 @@ class Watch(ProcessLocal):
 
         create = {**self._keys, "start_revision": str(self._position + 1), "progress_notify": True}
         request = Request("/v3/watch", {"create_request": create}, on_message=receive, on_break=fail)
-        request.trailer, request.keepalive = b'\n{"progress_request": {}}', _KEEPALIVE
+        request.keepalive = _KEEPALIVE
         stream, silent_at = asyncio.ensure_future(self._engine().send(request)), math.inf
         try:
             while len(self._events) < _BUFFER_SIZE:
@@ -186,10 +184,10 @@ class Watch(ProcessLocal):
     async def _verify(self) -> None:
         """Records the cluster's identity, and raises `ClusterReset` if it lacks the history that the watch has seen."""
         engine = self._engine()
-        incarnation = (await engine.read("/v1/capabilities", {})).get("cluster_incarnation", "")
+        incarnation = (await engine.read(CAPABILITIES, {})).get("cluster_incarnation", "")
         header = (await engine.read("/v3/kv/range", {"key": self._keys["key"], "count_only": True}))["header"]
         cluster, revision, cause = header.get("cluster_id", ""), int(header["revision"]), ""
-        if self._incarnation and incarnation not in ("", self._incarnation):
+        if self._reached and incarnation != self._incarnation:
             cause = "its incarnation has changed"
         elif self._reached and cluster != self._cluster:
             cause = "its ID has changed"
@@ -197,4 +195,4 @@ class Watch(ProcessLocal):
             cause = f"its revision went back from {self._reached} to {revision}"
         if cause:
             raise ClusterReset(f"{self._name} cannot continue, because the cluster was reset or restored: {cause}")
-        self._cluster, self._incarnation, self._reached = cluster, incarnation or self._incarnation, revision
+        self._cluster, self._incarnation, self._reached = cluster, incarnation, revision

@@ -293,11 +293,8 @@ class Worker(ProcessLocal):
                     await wait_any(now() + backoff(min(misses - 2, 1)), self._stopping)
             except Interrupted:
                 pass
-            except (Denied, Invalid, Unsupported, Closed) as error:
-                if not (self._terms and self._terms.has_job_options and "unknown field" in str(error)):
-                    raise
-                # An older server has taken over the endpoint.
-                self._terms = None
+            except Denied, Invalid, Unsupported, Closed:
+                raise
             except BatonError as error:
                 self._report(error)
                 await wait_any(now() + backoff(failures), self._stopping)
@@ -306,7 +303,6 @@ class Worker(ProcessLocal):
     async def _select(self) -> bool:
         """Waits until one of the queues has a job, and aims the next poll at it. Returns False if none has in time."""
         engine = self._engine()
-        await engine.require(wire.JOB_OPTIONS, "a worker with several queues", self._stopping)
         body = {"queues": self._weights, "wait_ms": LONG_POLL * 1000}
         request = Request("/v1/queue/select", body, deadline=math.inf, until=(self._stopping,), wait=LONG_POLL)
         response = await engine.send(request)
@@ -316,9 +312,9 @@ class Worker(ProcessLocal):
 
     def _poll_body(self, session: Session) -> Json:
         engine, terms = self._engine(), self._terms
-        # The first call claims nothing, because the other fields depend on its response.
+        # The first call claims nothing, because `attempts` depends on the policy in its response.
         most = engine.pacer.limit_claims(min(max(self._free_slots(), 0), self._max_claims)) if terms else 0
-        body = {
+        return {
             "queue": terms.queue if terms else self._queue,
             "session": session.id,
             "client_renews": True,
@@ -326,22 +322,14 @@ class Worker(ProcessLocal):
             "wait_ms": LONG_POLL * 1000 if most and not self._weights and not self._outbox.is_open else 0,
             "attempts": terms.attempts if terms else self._max_attempts or _DEFAULT_ATTEMPTS,
             "value": self._label,
+            "enforce_time_limit": True,
+            "time_limit_ms": min(wire.millis("time_limit", self._time_limit or 0), _UINT32_MAX),
+            "isolate": True,
         }
-        if terms and terms.has_job_options:
-            time_limit = min(wire.millis("time_limit", self._time_limit or 0), _UINT32_MAX)
-            body.update(enforce_time_limit=True, time_limit_ms=time_limit, isolate=True)
-        return body
 
     def _read_terms(self, queue: str, response: Json) -> Terms:
-        policy = response.get("policy", {})
-        return Terms(
-            queue,
-            bool(response.get("has_job_options")),
-            bool(response.get("has_job_pipelines")),
-            self._engine.push_middleware,
-            self._max_attempts or (0 if policy.get("attempts") else _DEFAULT_ATTEMPTS),
-            self._time_limit or int(policy.get("time_limit_ms", 0)) / 1000 or math.inf,
-        )
+        default_attempts = 0 if response.get("policy", {}).get("attempts") else _DEFAULT_ATTEMPTS
+        return Terms(queue, self._engine.push_middleware, self._max_attempts or default_attempts)
 
     async def _poll(self, session: Session) -> list[Attempt]:
         """Claims jobs and starts an attempt for each."""
