@@ -661,7 +661,7 @@ pub struct Overview {
     /// Counts of the resources that the caller may read.
     #[prost(message, optional, tag = "9")]
     pub totals: ::core::option::Option<Totals>,
-    /// Number of further voters that can fail without a loss of quorum. Absent in responses from earlier releases.
+    /// Number of further voters that can fail without a loss of quorum.
     #[prost(uint32, optional, tag = "10")]
     pub failure_tolerance: ::core::option::Option<u32>,
     /// Number of voters that autopilot maintains, or 0 without autopilot.
@@ -747,7 +747,7 @@ pub struct ClusterMember {
     /// Time since it last replied to the leader, or else to the responding member, in milliseconds. Absent if unknown.
     #[prost(uint64, optional, tag = "12")]
     pub last_contact_ms: ::core::option::Option<u64>,
-    /// Absent if it is unreachable or runs an earlier release.
+    /// Absent if it is unreachable.
     #[prost(message, optional, tag = "13")]
     pub resources: ::core::option::Option<MemberResources>,
 }
@@ -766,7 +766,7 @@ pub struct MemberResources {
     /// The delay that other work has recently caused for locks and renewals, in microseconds.
     #[prost(uint64, tag = "4")]
     pub lock_delay_us: u64,
-    /// The window for other work, as a share of its maximum in millionths. 0 from an earlier release.
+    /// The window for other work, as a share of its maximum in millionths.
     #[prost(uint32, tag = "5")]
     pub window_ppm: u32,
 }
@@ -1639,8 +1639,7 @@ pub struct PushJobRequest {
     /// the queue's policy applies as well. Default: unlimited.
     #[prost(uint64, tag = "8")]
     pub capacity: u64,
-    /// Metadata for middleware, such as a W3C `traceparent`. At most 64 headers and 8 KiB in total. This field and the following ones
-    /// need the capability `job-options`.
+    /// Metadata for middleware, such as a W3C `traceparent`. At most 64 headers and 8 KiB in total.
     #[prost(btree_map = "string, string", tag = "9")]
     pub headers: ::prost::alloc::collections::BTreeMap<
         ::prost::alloc::string::String,
@@ -1661,8 +1660,7 @@ pub struct PushJobRequest {
     #[prost(enumeration = "OnDuplicate", tag = "13")]
     pub on_duplicate: i32,
     /// Tenant of the job. Within a priority, tenants take turns, and the jobs without a tenant share
-    /// one turn. A follow-up's default is the tenant of the acknowledged job. This field and the
-    /// following ones need the capability `job-relations`.
+    /// one turn. A follow-up's default is the tenant of the acknowledged job.
     #[prost(string, tag = "14")]
     pub tenant: ::prost::alloc::string::String,
     /// Adds the job to the set with this name, in this queue. The job is an unfinished part of the set
@@ -1675,8 +1673,7 @@ pub struct PushJobRequest {
     /// `group`, a delay, or an `on_duplicate` other than `SKIP`.
     #[prost(string, tag = "16")]
     pub after: ::prost::alloc::string::String,
-    /// With `after`, accepts a set that has no parts, as for the last jobs of a batch. Needs the
-    /// capability `job-pipelines`.
+    /// With `after`, accepts a set that has no parts, as for the last jobs of a batch.
     #[prost(bool, tag = "17")]
     pub allow_empty_set: bool,
     /// Payload. Default: empty.
@@ -1841,7 +1838,7 @@ pub struct NextJobsRequest {
     #[prost(bool, tag = "10")]
     pub abandon: bool,
     /// With `client_renews`, makes the server enforce `time_limit_ms`, or else that of the policy: about 2 s after the limit, it fails
-    /// the attempt. This field and the next have no effect unless the response has `has_job_options`.
+    /// the attempt.
     #[prost(bool, tag = "11")]
     pub enforce_time_limit: bool,
     /// Whether the worker runs suspects alone. A job is a suspect if its workers have abandoned it twice, or once before its last
@@ -1870,10 +1867,10 @@ pub struct NextJobsResponse {
     /// Revision at which the acknowledgements and their results were committed. 0 if no job was acknowledged.
     #[prost(int64, tag = "6")]
     pub revision: i64,
-    /// Whether the cluster has the capability `job-options`.
+    /// Always true. Clients of 0.1.5 read it.
     #[prost(bool, tag = "7")]
     pub has_job_options: bool,
-    /// Whether the cluster has the capability `job-pipelines`.
+    /// Always true. Clients of 0.1.5 read it.
     #[prost(bool, tag = "8")]
     pub has_job_pipelines: bool,
 }
@@ -1904,7 +1901,7 @@ pub struct SelectQueueResponse {
     /// The policy that is stored with that queue, if any.
     #[prost(message, optional, tag = "2")]
     pub policy: ::core::option::Option<QueuePolicy>,
-    /// Whether the cluster has the capability `job-options`.
+    /// Always true. Clients of 0.1.5 read it.
     #[prost(bool, tag = "3")]
     pub has_job_options: bool,
 }
@@ -2004,13 +2001,12 @@ pub struct AcknowledgeJobRequest {
     #[prost(message, optional, tag = "5")]
     pub output: ::core::option::Option<JobOutput>,
     /// Jobs to push atomically with the acknowledgement, at most 1000. Nothing is pushed if the claim has been lost. If one is refused,
-    /// for example because its queue is full, the job stays claimed. Needs the capability `job-options`.
+    /// for example because its queue is full, the job stays claimed.
     /// After `QUEUE_FULL`, retry at least once a second: the server then extends an enforced time limit.
     #[prost(message, repeated, tag = "6")]
     pub follow_ups: ::prost::alloc::vec::Vec<FollowUp>,
     /// Pushes the follow-ups even if their queue is full. While that queue is over its capacity, this
-    /// queue delivers no jobs, unless the two are in a cycle. Quotas still apply. Needs the
-    /// capability `job-pipelines`.
+    /// queue delivers no jobs, unless the two are in a cycle. Quotas still apply.
     #[prost(bool, tag = "7")]
     pub exceed_capacity: bool,
 }
@@ -2143,7 +2139,7 @@ pub struct ReturnJobRequest {
     /// Fencing token of the claim.
     #[prost(int64, tag = "3")]
     pub fencing_token: i64,
-    /// Postpones the job by this many milliseconds. Needs the capability `job-options`.
+    /// Postpones the job by this many milliseconds.
     #[prost(uint64, tag = "4")]
     pub delay_ms: u64,
 }
@@ -2276,8 +2272,7 @@ pub struct QueuePolicy {
     /// Maximum number of jobs that are claimed at the same time, by all workers together. Default: unlimited.
     #[prost(uint32, optional, tag = "8")]
     pub concurrency: ::core::option::Option<u32>,
-    /// How long an acknowledged job and its output are kept, in milliseconds. Default: not at all. This field and the following ones
-    /// need the capability `job-options`.
+    /// How long an acknowledged job and its output are kept, in milliseconds. Default: not at all.
     #[prost(uint64, optional, tag = "9")]
     pub completed_retention_ms: ::core::option::Option<u64>,
     /// Maximum number of claims per `rate_period_ms`, by all workers together. After an idle period, this many can be made at once.
@@ -2288,7 +2283,7 @@ pub struct QueuePolicy {
     #[prost(uint64, optional, tag = "11")]
     pub rate_period_ms: ::core::option::Option<u64>,
     /// Maximum number of one tenant's jobs that are claimed at the same time. Does not limit jobs
-    /// without a tenant. Default: unlimited. Needs the capability `job-relations`.
+    /// without a tenant. Default: unlimited.
     #[prost(uint32, optional, tag = "12")]
     pub tenant_concurrency: ::core::option::Option<u32>,
 }
@@ -2428,8 +2423,7 @@ pub struct PurgeQueueRequest {
     /// States whose jobs to delete. Default: all states except `CLAIMED`.
     #[prost(enumeration = "JobState", repeated, tag = "2")]
     pub states: ::prost::alloc::vec::Vec<i32>,
-    /// Selects only the jobs of this tenant. This field and the next need the capability
-    /// `job-pipelines`: check it first, because an older member ignores them.
+    /// Selects only the jobs of this tenant.
     #[prost(string, tag = "3")]
     pub tenant: ::prost::alloc::string::String,
     /// Selects only the parts of this set, and the jobs that wait or have waited for it.
@@ -2463,8 +2457,7 @@ pub struct ListJobsRequest {
     /// empty and still have a cursor.
     #[prost(string, tag = "6")]
     pub error: ::prost::alloc::string::String,
-    /// Selects only the jobs of this tenant. This field and the next need the capability
-    /// `job-pipelines`: check it first, because an older member ignores them.
+    /// Selects only the jobs of this tenant.
     #[prost(string, tag = "7")]
     pub tenant: ::prost::alloc::string::String,
     /// Selects only the parts of this set, and the jobs that wait or have waited for it.
@@ -3512,8 +3505,7 @@ pub struct AcquireRequest {
     #[prost(int64, tag = "1")]
     pub session: i64,
     /// ID of the hold. Required. Use a counter that starts at 1 for each session, and skip no ID. The
-    /// call fails with `STALE_HOLD_ID` if this ID has ended, or if more than 4,096 higher IDs have. In
-    /// a cluster with older members, one higher ID that has ended is enough.
+    /// call fails with `STALE_HOLD_ID` if this ID has ended, or if more than 4,096 higher IDs have.
     #[prost(uint64, tag = "2")]
     pub id: u64,
     /// Worker to register. Required for a `shard_group`. Replaces any worker with the same ID.
@@ -3540,8 +3532,8 @@ pub struct AcquireRequest {
     pub instance: ::core::option::Option<Instance>,
     #[prost(string, tag = "16")]
     pub member: ::prost::alloc::string::String,
-    /// Priority of a candidate in an `election`, as in `HoldRequest`. Check for the capability `session-priorities` first, because
-    /// older members ignore this field. A waiting candidate is elected while `WatchSession` is open, or by `HandOver`. If another
+    /// Priority of a candidate in an `election`, as in `HoldRequest`.
+    /// A waiting candidate is elected while `WatchSession` is open, or by `HandOver`. If another
     /// hold of the session waits in this election with the same priority, the call waits up to 2 s for its release, and then
     /// fails with `CONFLICT`. That error has no effect, so the call can be retried with the same ID.
     #[prost(uint32, optional, tag = "19")]
@@ -3865,7 +3857,7 @@ pub mod lost {
     )]
     #[repr(i32)]
     pub enum Code {
-        /// The member runs an older version that does not report a code.
+        /// Never sent.
         Unspecified = 0,
         /// The session's lease has expired or was revoked.
         SessionExpired = 1,
@@ -4212,7 +4204,7 @@ pub struct SyncShardsResponse {
     /// when the client sent this request. An ownership is safe until the earlier of this deadline and the session's.
     #[prost(uint32, tag = "5")]
     pub safe_ms: u32,
-    /// Whether the cluster has the capability `job-options`.
+    /// Always true. Clients of 0.1.5 read it.
     #[prost(bool, tag = "6")]
     pub has_job_options: bool,
 }
@@ -4244,7 +4236,7 @@ pub struct ReleaseShardsRequest {
     #[prost(message, repeated, tag = "3")]
     pub shards: ::prost::alloc::vec::Vec<OwnedShard>,
     /// Reason that the worker gives up these shards, if its handler has failed, hangs or has returned early. The shards then move to
-    /// other workers if possible. Truncated to 1000 characters. Ignored without the capability `job-options`.
+    /// other workers if possible. Truncated to 1000 characters.
     #[prost(string, tag = "4")]
     pub error: ::prost::alloc::string::String,
 }
@@ -4315,9 +4307,7 @@ pub enum OnDuplicate {
     /// Like `RUN_AFTER`, but an existing job that is not claimed gets the new payload, headers, limits and start time, and its attempts
     /// are reset. It keeps its ID, priority, group and tenant.
     /// A claimed job is superseded: however its attempt ends, it is deleted. So is a dead job with the
-    /// key. Below feature level 20, a superseded job that fails is dead-lettered instead.
-    /// Below feature level 17, a claimed job keeps its retries, and a job gets only the payload if it was last delayed without the
-    /// capability `job-options` or by a plain transaction, or if it is blocked in another group than that of the push.
+    /// key.
     Replace = 2,
 }
 impl OnDuplicate {
@@ -4493,7 +4483,8 @@ pub mod baton_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Lists the features that this member and its cluster support. Needs neither a quorum nor a permission.
+        /// Returns the release and the limits of this member, and the feature level of its cluster. Needs no
+        /// permission, and a quorum only while a member runs an older release.
         ///
         /// POST /v1/capabilities
         pub async fn get_capabilities(
@@ -7182,7 +7173,8 @@ pub mod baton_server {
     /// Generated trait containing gRPC methods that should be implemented for use with BatonServer.
     #[async_trait]
     pub trait Baton: std::marker::Send + std::marker::Sync + 'static {
-        /// Lists the features that this member and its cluster support. Needs neither a quorum nor a permission.
+        /// Returns the release and the limits of this member, and the feature level of its cluster. Needs no
+        /// permission, and a quorum only while a member runs an older release.
         ///
         /// POST /v1/capabilities
         async fn get_capabilities(
