@@ -1,47 +1,68 @@
-//! Data directories and backups that releases wrote at cluster feature levels 9, 13, 16, 17 and 20.
+//! Data directories and backups that releases wrote at cluster feature levels 9 to 21.
 //! The fixtures are in `server/tests/released/`.
+
+mod every_command;
+mod three_members;
 
 use std::path::Path;
 use std::process::Command;
 
-use baton_test_cluster::process::Cluster;
+use baton_test_cluster::process::{Cluster, Member};
 use baton_test_cluster::programs::tool;
 
 use crate::support::{Tool, baton, restore};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../server/tests/released");
 
-/// Returns a cluster of one member that has not started, with the archive unpacked in its directory.
-fn unpack(level: u32) -> Cluster {
+/// Returns a cluster that has not started, with the archive `name` unpacked in its directory.
+fn unpack_archive(name: &str, members: usize) -> Cluster {
     tool("curl");
     tool("jq");
-    let cluster = Cluster::new(&baton().flag("--enable-v2"), 1).expect("a directory");
+    let cluster = Cluster::new(&baton().flag("--enable-v2"), members).expect("a directory");
     let status = Command::new("tar")
         .arg("-xzf")
-        .arg(Path::new(FIXTURES).join(format!("format-1-level-{level}.tar.gz")))
+        .arg(Path::new(FIXTURES).join(format!("{name}.tar.gz")))
         .current_dir(cluster.directory())
         .status();
     assert!(status.expect("tar runs").success());
     cluster
 }
 
+fn unpack(level: u32) -> Cluster {
+    unpack_archive(&format!("format-1-level-{level}"), 1)
+}
+
+/// Makes the unpacked directory `name` the data directory of a member.
+fn install(cluster: &Cluster, name: &str, member: usize) {
+    let data = cluster.members[member].data_directory();
+    std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
+}
+
 fn lines(text: &str) -> Vec<String> {
     text.lines().map(str::to_owned).collect()
 }
 
-/// Returns the output of `describe` under the release that wrote the data directory `name`.
+/// Returns what a `describe-*` script printed under the release that wrote the archive.
 fn expected(cluster: &Cluster, name: &str) -> Vec<String> {
     let path = cluster.directory().join(format!("expected-{name}.txt"));
     lines(&std::fs::read_to_string(path).expect("the expected output"))
 }
 
-/// Starts the member and returns the output of `describe`.
-async fn describe(cluster: &mut Cluster, level: u32) -> Vec<String> {
-    let member = &mut cluster.members[0];
+async fn start(member: &mut Member) {
     member.start().expect("the member starts");
     member.serves().await.expect("the member serves");
-    let output = Command::new(Path::new(FIXTURES).join(format!("describe-level-{level}")))
-        .arg(member.url())
+}
+
+/// Starts the member and returns the output of its level's script.
+async fn describe(cluster: &mut Cluster, level: u32) -> Vec<String> {
+    start(&mut cluster.members[0]).await;
+    run_describe(cluster, &format!("level-{level}"), 0)
+}
+
+/// Returns the output of the script `describe-{name}` for a running member.
+fn run_describe(cluster: &Cluster, name: &str, member: usize) -> Vec<String> {
+    let output = Command::new(Path::new(FIXTURES).join(format!("describe-{name}")))
+        .arg(cluster.members[member].url())
         .current_dir(cluster.directory())
         .env("BATONCTL", env!("CARGO_BIN_EXE_batonctl"))
         .stderr(std::process::Stdio::inherit())
@@ -51,10 +72,9 @@ async fn describe(cluster: &mut Cluster, level: u32) -> Vec<String> {
 }
 
 async fn assert_opens_intact(name: &str) {
-    for level in [9, 13, 16, 17, 20] {
+    for level in [9, 13, 16, 17, 20, 21] {
         let mut cluster = unpack(level);
-        let data = cluster.members[0].data_directory();
-        std::fs::rename(cluster.directory().join(name), data).expect("a data directory");
+        install(&cluster, name, 0);
         assert_eq!(
             describe(&mut cluster, level).await,
             expected(&cluster, name)
@@ -128,4 +148,10 @@ async fn a_backup_restores_batched_and_replaced_jobs() {
 #[ignore = "needs curl and jq"]
 async fn a_backup_restores_tombstones_tenants_and_sets() {
     assert_backup_restores_intact(20).await;
+}
+
+#[tokio::test]
+#[ignore = "needs curl and jq"]
+async fn a_backup_restores_overfilled_queues_and_empty_batches() {
+    assert_backup_restores_intact(21).await;
 }
