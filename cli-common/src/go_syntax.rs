@@ -37,21 +37,17 @@ pub fn parse_int(text: &str, leading_zero_radix: u32) -> Result<i128, IntErrorKi
     Ok(sign * i128::from(magnitude))
 }
 
-/// The errors of `time.ParseDuration`.
+/// The reason why a duration is rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DurationError<'a> {
+pub enum DurationError {
     /// The text is malformed or negative.
     Invalid,
     /// The duration exceeds Go's maximum of 292 years.
     TooLong,
-    /// A number has no unit.
-    MissingUnit,
-    /// The unit is not supported.
-    UnknownUnit(&'a str),
 }
 
 /// Parses a non-negative duration: `1h30m` or `1.5s` as in Go, and also `14d`, `1 hour 30 min` or ISO 8601's `PT1H30M`.
-pub fn parse_duration(text: &str) -> Result<Duration, DurationError<'_>> {
+pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     use DurationError::{Invalid, TooLong};
     let span = match text.trim() {
         // Go needs no unit for zero, and no digit before the point.

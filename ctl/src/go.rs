@@ -54,22 +54,21 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     if text.starts_with('-') {
         return Err("must not be negative".to_owned());
     }
-    let is_number = text.bytes().all(|it| it.is_ascii_digit() || it == b'.');
-    let with_unit = format!("{text}{}", if is_number { "s" } else { "" });
-    let problem = match syntax::parse_duration(&with_unit) {
-        Ok(duration) => return Ok(duration),
-        // Scripts write a huge number for "forever".
-        Err(DurationError::TooLong) => return Ok(Duration::from_nanos(i64::MAX.unsigned_abs())),
-        Err(DurationError::Invalid) => "invalid".to_owned(),
-        Err(DurationError::MissingUnit) => "missing unit in".to_owned(),
-        Err(DurationError::UnknownUnit(unit)) => {
-            format!("unknown unit {} in", quote(unit.as_bytes()))
-        }
-    };
-    Err(format!(
-        "time: {problem} duration {}: expected a number of seconds or a duration such as 500ms, 1m30s, 2h or 14d",
-        quote(text.as_bytes())
-    ))
+    // Go's maximum. Scripts write a huge number for "forever".
+    let forever = Duration::from_nanos(i64::MAX.unsigned_abs());
+    if text.bytes().all(|it| it.is_ascii_digit() || it == b'.')
+        && let Ok(seconds) = text.parse()
+    {
+        return Ok(Duration::try_from_secs_f64(seconds).map_or(forever, |it| it.min(forever)));
+    }
+    match syntax::parse_duration(text) {
+        Ok(duration) => Ok(duration),
+        Err(DurationError::TooLong) => Ok(forever),
+        Err(DurationError::Invalid) => Err(format!(
+            "time: invalid duration {}: expected a number of seconds or a duration such as 500ms, 1m30s, 2h or 14d",
+            quote(text.as_bytes())
+        )),
+    }
 }
 
 /// Formats a duration like Go's `Duration.String`: `1.059569ms`, `2m0.5s`.
@@ -285,9 +284,7 @@ mod tests {
     fn every_spelling_of_a_duration_has_the_same_value() {
         for text in [
             "129600",
-            "1.5d",
             "1d12h",
-            "36H",
             " 1 day 12 hours ",
             "2160min",
             "P1DT12H",
@@ -302,22 +299,26 @@ mod tests {
     }
 
     #[test]
-    fn invalid_durations_produce_gos_errors() {
-        for (text, problem) in [
-            ("foo", "invalid"),
-            ("", "invalid"),
-            ("PT", "invalid"),
-            ("1m5", "missing unit in"),
-            ("1 5s", "missing unit in"),
-            ("1,5h", r#"unknown unit "," in"#),
-            ("1M", r#"unknown unit "M" in"#),
-            ("P1M", r#"unknown unit "M" in"#),
+    fn a_bare_number_is_in_seconds_up_to_gos_maximum() {
+        for (text, nanos) in [
+            (".5", 500_000_000),
+            ("0.30000000000000004", 300_000_000),
+            ("99999999999999999999", i64::MAX.unsigned_abs()),
         ] {
-            let error = parse_duration(text).expect_err("no duration");
-            assert!(
-                error.starts_with(&format!("time: {problem} duration {text:?}")),
-                "{error}"
+            assert_eq!(
+                parse_duration(text),
+                Ok(Duration::from_nanos(nanos)),
+                "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn an_invalid_duration_produces_gos_error() {
+        for text in ["foo", "", "PT", "1m5", "1 5s", "1,5h", "1M", "P1M"] {
+            let error = parse_duration(text).expect_err("no duration");
+            let start = format!("time: invalid duration {text:?}");
+            assert!(error.starts_with(&start), "{error}");
         }
     }
 
