@@ -28,8 +28,7 @@ use crate::support::hold::{
     until_leases_are, with_ttl,
 };
 use crate::support::{
-    Fixture, TIMEOUT, grant, next_message, queued_leases, read_queue, until, until_queue_is,
-    until_queue_len,
+    Fixture, grant, next_message, queued_leases, read_queue, until, until_queue_is, until_queue_len,
 };
 
 async fn ask_to_release(client: &Client, lock: &str, reason: &str) -> AskToReleaseResponse {
