@@ -4,7 +4,7 @@ import { foreground, isAborted, race, throwIfAborted, TIMED_OUT, type Signals } 
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
 import { ALLOWANCE, Deadline } from "./deadline.js";
-import { Busy, Closed, Deadlock, Denied, hasReason, Invalid, Lost, Unavailable, Unsupported } from "./errors.js";
+import { Busy, Closed, Deadlock, Denied, hasReason, Lost, Unavailable } from "./errors.js";
 import { ACQUIRE_PATH, describe, Grant, observeResource, queuesOf, type Resource } from "./grant.js";
 import type { Outcome } from "./hooks.js";
 import { RELEASE_PATH, STEADY, type Session } from "./session.js";
@@ -135,9 +135,6 @@ class Acquisition {
       // The reason of a signal may be the expiry of another session.
       if (!isCancelled) session.endIfExpired(error);
       await grant.release(isCancelled || error instanceof Unavailable ? 0 : this.#withdrawalTime());
-      if (error instanceof Invalid && error.message.includes('unknown field "priority"')) {
-        throw new Unsupported("the server does not support priorities; upgrade batond", { reason: "UNSUPPORTED" });
-      }
       if (error instanceof Deadlock && request.timeout === 0) throw this.#busy();
       if (!(error instanceof Lost) || (error.code !== "SUSPENDED" && !session.isLost())) throw error;
       return undefined;

@@ -1,11 +1,10 @@
 // One attempt at a job: from its claim to the delivery of its outcome.
 
 import { isAborted, onAbort, race, TIMED_OUT } from "./async.js";
-import { unsupported } from "./capability.js";
 import { Claim, type Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { Closed, describeError, hasReason, Invalid, Lost, messageOf, OutcomeUnknown, printable, QueueFull } from "./errors.js";
+import { Closed, describeError, hasReason, Lost, messageOf, OutcomeUnknown, printable } from "./errors.js";
 import { observe, type Outcome } from "./hooks.js";
 import { Job, JobFailed, Postpone } from "./job.js";
 import type { Encoding } from "./payload.js";
@@ -24,8 +23,6 @@ const STACK_TRACE_MAX = 16_000;
 const CAUSES_MAX = 100;
 /** Time that a handler has to return after its time limit or the cancellation of its job. */
 const HUNG_AFTER = 2000;
-/** Keeps a job whose follow-ups an older cluster has refused out of a tight loop. */
-const QUEUE_FULL_DELAY = 1000;
 
 /** @internal The parts of a worker that its attempts use. */
 export interface Host {
@@ -162,21 +159,18 @@ export class Attempt {
     claim.session.removeClaim(claim);
   }
 
-  get #isEnforced(): boolean {
-    return Boolean(this.#message.time_limit_ms);
-  }
-
+  /** The server resolves the limit from those of the job, the worker and the policy. */
   get #limit(): number {
-    return this.#message.time_limit_ms || this.#terms.timeLimit;
+    return this.#message.time_limit_ms || Infinity;
   }
 
   /** Returns the time by which a late start shortens the limit, so that the handler is signalled before the job is redelivered. */
   #lateness(): number {
-    return this.#isEnforced ? Math.max(now() - this.#began - START_WITHIN, 0) : 0;
+    return Math.max(now() - this.#began - START_WITHIN, 0);
   }
 
   #setLimit(ms: number): void {
-    this.claim.setLimit(ms, this.#isEnforced ? EXTENSION_TIMEOUT : 0, () => this.#overdue());
+    this.claim.setLimit(ms, EXTENSION_TIMEOUT, () => this.#overdue());
   }
 
   #overdue(): Lost {
@@ -223,7 +217,7 @@ export class Attempt {
   /** Adopts a time limit that an operator has extended. Returns whether there is one. */
   async #adoptExtension(): Promise<boolean> {
     const { claim } = this;
-    if (!this.#isEnforced || claim.dismissal?.error.code === "TIME_LIMIT") return false;
+    if (claim.dismissal?.error.code === "TIME_LIMIT") return false;
     const [asked, body] = [now(), { queue: claim.queue, id: claim.id }];
     const info = await this.#host.core.transport
       .call<wire.JobInfo>("/v1/queue/job", body, { timeout: EXTENSION_TIMEOUT })
@@ -277,34 +271,16 @@ export class Attempt {
   async #acknowledge(loss: Lost | undefined): Promise<[Outcome, unknown?]> {
     // The server can refuse effects, which would fail the other acknowledgements of the same call.
     if (!loss && this.claim.effects.isEmpty && (await this.#host.acknowledgeWithClaim(this))) return ["ok"];
-    const { effects } = this.claim;
     try {
-      await this.#send("acknowledge", effects.toFields(this.#terms));
+      await this.#send("acknowledge", this.claim.effects.toFields());
       return ["ok"];
-    } catch (refusal) {
-      if (refusal instanceof QueueFull) return this.#returnRefused(refusal, loss);
-      // `thenPush` does no IO, so it cannot check the capability.
-      const isTooNew = refusal instanceof Invalid && refusal.message.includes("unknown field") && effects.hasFollowUps;
-      const error = isTooNew ? unsupported("job-relations", "a follow-up with a tenant or a set") : refusal;
+    } catch (error) {
       await this.#failRefused(error);
       throw loss && (error instanceof Lost || error instanceof Closed) ? loss : error;
     }
   }
 
-  /** Unlike `#postpone`, this never fails the job, because its handler has succeeded. */
-  async #returnRefused(full: QueueFull, loss: Lost | undefined): Promise<[Outcome, unknown]> {
-    const message = `the follow-ups were refused, so the job will run again: ${full.message}`;
-    this.#report(new QueueFull(message, { reason: full.reason }));
-    await this.#send("return", { delay_ms: QUEUE_FULL_DELAY });
-    return loss ? ["lost", loss] : ["cancelled", full];
-  }
-
   async #postpone(delay: number): Promise<[Outcome]> {
-    if (!this.#terms.hasJobOptions) {
-      const error = unsupported("job-options", "Postpone");
-      await this.#failRefused(new JobFailed(describeError(error), { retryIn: delay }));
-      throw error;
-    }
     try {
       // Without a delay, the job would keep its position and run again at once.
       await this.#send("return", { delay_ms: Math.max(delay, 1) });
@@ -327,7 +303,7 @@ export class Attempt {
       // A worker's limit of 1 would dead-letter the job in spite of its own limit.
       attempts: chosen?.permanent ? 1 : this.#message.max_attempts || this.#terms.attempts,
       retry_ms: chosen?.retryIn,
-      stack_trace: this.#terms.hasJobOptions ? stackTrace : undefined,
+      stack_trace: stackTrace,
     });
   }
 

@@ -15,7 +15,7 @@ export const BATCHED_PATHS = [
   "/v1/session/acquire",
   "/v1/session/release",
 ];
-/** The HTTP statuses with which an older member or a proxy refuses a batch, although it may accept its calls. */
+/** The HTTP statuses with which a proxy refuses a batch, although it may accept its calls. */
 export const BATCH_REFUSALS = [400, 401, 403, 404, 405, 413, 501];
 /** A longer request is sent alone. This keeps a batch below nginx's default limit of 1 MiB, even at three bytes per character. */
 export const BATCHED_LENGTH_MAX = 4096;

@@ -13,9 +13,6 @@ export interface Terms {
   /** The field `attempts` of a request, in which undefined selects the policy's limit. */
   attempts: number | undefined;
   maxAttempts: number;
-  timeLimit: number;
-  hasJobOptions: boolean;
-  hasJobPipelines: boolean;
 }
 
 /** @internal A claim on a job, until its handler has returned. */

@@ -13,6 +13,7 @@ import { Semaphore, type SemaphoreOptions } from "./semaphore.js";
 import { OPEN_PATH, RENEW_PATH } from "./session.js";
 import { resolveSettings, type ClientOptions } from "./settings.js";
 import { ShardGroup, type ShardConfig } from "./shard-group.js";
+import { CAPABILITIES_PATH } from "./transport.js";
 import * as validate from "./validate.js";
 import { Worker, type Route, type WorkerOptions } from "./worker.js";
 
@@ -156,9 +157,10 @@ export class Client implements AsyncDisposable {
     return new Config(this.#core, prefix);
   }
 
+  /** Returns what the current endpoint supports, even if the cluster is too old for the client. */
   async capabilities(): Promise<Capabilities> {
     type Response = Partial<Capabilities> & { min_ttl_ms?: number; max_request_bytes?: string };
-    const response = await this.#core.transport.call<Response>("/v1/capabilities", {});
+    const response = await this.#core.transport.call<Response>(CAPABILITIES_PATH, {});
     const { version = "", features = [], paths = [], min_ttl_ms: minTtl = 0 } = response;
     return { version, features, paths, minTtl, maxRequestBytes: Number(response.max_request_bytes ?? 0) };
   }

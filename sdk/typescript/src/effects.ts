@@ -22,10 +22,6 @@ export class Effects {
     return this.results.length + this.#followUps.length === 0 && !this.#output;
   }
 
-  get hasFollowUps(): boolean {
-    return this.#followUps.length > 0;
-  }
-
   setOutput(output: Content): void {
     const size = contentSize(output);
     if (size > OUTPUT_BYTES_MAX) {
@@ -57,12 +53,13 @@ export class Effects {
     this.#followUpBytes = total;
   }
 
-  /** Returns the fields of `AcknowledgeJobRequest`. A cluster without the capability keeps no output. */
-  toFields({ hasJobOptions, hasJobPipelines }: { hasJobOptions: boolean; hasJobPipelines: boolean }): object {
+  /** Returns the fields of `AcknowledgeJobRequest`. */
+  toFields(): object {
     return {
       results: this.results,
-      ...(hasJobOptions && { output: this.#output, follow_ups: this.#followUps }),
-      ...(hasJobPipelines && this.hasFollowUps && { exceed_capacity: true }),
+      output: this.#output,
+      follow_ups: this.#followUps,
+      exceed_capacity: this.#followUps.length > 0,
     };
   }
 }

@@ -22,16 +22,6 @@ const LARGE_BODY = 1 << 20;
 /** Some proxies never send `100 Continue`. */
 const CONTINUE_TIMEOUT = 500;
 
-/** Reasons for the errors of a release that sends only gRPC codes. */
-const REASONS_BY_CODE = new Map([
-  [3, "INVALID_ARGUMENT"],
-  [4, "OUTCOME_UNKNOWN"],
-  [7, "PERMISSION_DENIED"],
-  [12, "UNSUPPORTED"],
-  [14, "OUTCOME_UNKNOWN"],
-  [16, "UNAUTHENTICATED"],
-]);
-
 /** An error that a member sent. */
 export class Refusal extends Error {
   constructor(
@@ -296,13 +286,12 @@ export class Exchange {
   async #whole(incoming: http.IncomingMessage): Promise<object> {
     const message = parse(await readBody(incoming));
     if (incoming.statusCode === 200 && message) return message;
-    const details = isObject(message?.error) ? message.error : message;
     const refusal = refusalIn(message);
-    const isUnknownRoute = incoming.statusCode === 404 && this.#path.startsWith("/v1/") && details?.reason === undefined;
-    if (isUnknownRoute && (refusal || !this.#wasServed)) {
-      throw new Refusal("UNSUPPORTED", `${this.#path} is not served; upgrade the member`);
+    if (refusal) throw refusal;
+    if (incoming.statusCode === 404 && this.#path.startsWith("/v1/") && !this.#wasServed) {
+      throw new Refusal("UNSUPPORTED", `the server does not serve ${this.#path}; check that it is a Baton member`);
     }
-    if (incoming.statusCode === 413 && !refusal) {
+    if (incoming.statusCode === 413) {
       // A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
       const advice = "send less data, or raise the proxy's limit, such as nginx's client_max_body_size";
       throw new Refusal(
@@ -310,7 +299,7 @@ export class Exchange {
         `a proxy refused the request to ${this.#path} as too large (HTTP status 413); ${advice}`,
       );
     }
-    throw refusal ?? new Error(`HTTP status ${incoming.statusCode ?? 0} without a Baton response`);
+    throw new Error(`HTTP status ${incoming.statusCode ?? 0} without a Baton response`);
   }
 
   #expect(what: string, ms: number): void {
@@ -358,7 +347,7 @@ function parse(text: string): Record<string, unknown> | undefined {
 
 export function refusalIn(body: Record<string, unknown> | undefined): Refusal | undefined {
   const { code, message, reason } = (isObject(body?.error) ? body.error : body) ?? {};
-  // A proxy's JSON error may have an HTTP status in `code`.
-  if (typeof code !== "number" || code > 16 || typeof message !== "string") return undefined;
-  return new Refusal(typeof reason === "string" ? reason : (REASONS_BY_CODE.get(code) ?? "INTERNAL"), message);
+  // A proxy's JSON error may have a `reason`, or a gRPC code or an HTTP status in `code`.
+  if (typeof code !== "number" || code < 1 || code > 16) return undefined;
+  return typeof reason === "string" && typeof message === "string" ? new Refusal(reason, message) : undefined;
 }

@@ -73,7 +73,7 @@ export class OutcomeUnknown extends BatonError {
   override readonly name = "OutcomeUnknown";
 }
 
-/** The cluster runs a release that lacks the feature. */
+/** The cluster is older than this client supports, or is not Baton. */
 export class Unsupported extends BatonError {
   override readonly name = "Unsupported";
 }

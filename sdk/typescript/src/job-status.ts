@@ -1,6 +1,5 @@
 // Looking up a job, and waiting for its result.
 
-import { requireCapability } from "./capability.js";
 import { now } from "./clock.js";
 import type { Core, WaitOptions } from "./core.js";
 import { BatonError, Busy, NotFound, Unavailable } from "./errors.js";
@@ -113,14 +112,13 @@ export async function lookUp(
 export async function waitForEnd(core: Core, job: { queue: string; id: string }, options: WaitOptions): Promise<wire.JobInfo> {
   const deadline = now() + (options.timeout ?? Infinity);
   const remaining = (): number => Math.max(Math.ceil(deadline - now()), 0);
-  // A short timeout limits the wait for the job, but leaves time to fail over.
-  const limits = (): CallOptions => ({ timeout: remaining() + 2 * ATTEMPT_TIMEOUT, signals: [options.signal] });
   const late = `job ${job.id} of queue ${show(job.queue)} has not finished within ${options.timeout ?? Infinity} ms`;
   try {
-    await requireCapability(core, "job-options", "wait", limits());
     do {
       const wait = Math.min(remaining(), POLL_WAIT);
-      const info = await lookUp(core, "wait", { ...job, wait_ms: wait }, { ...limits(), wait, retryBody: job });
+      // A short timeout limits the wait for the job, but leaves time to fail over.
+      const limits = { timeout: remaining() + 2 * ATTEMPT_TIMEOUT, signals: [options.signal] };
+      const info = await lookUp(core, "wait", { ...job, wait_ms: wait }, { ...limits, wait, retryBody: job });
       if (info.state === "COMPLETED" || info.state === "DEAD") return info;
     } while (remaining() > 0);
   } catch (cause) {

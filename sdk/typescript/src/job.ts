@@ -1,6 +1,5 @@
 // Jobs as handlers and operators see them.
 
-import { unsupported } from "./capability.js";
 import type { Claim, Terms } from "./claim.js";
 import type { Core } from "./core.js";
 import { runEffect } from "./effect.js";
@@ -75,7 +74,6 @@ export class Job<T> extends JobInfo<T> {
   readonly #core: Core;
   readonly #claim: Claim;
   readonly #encoding: Encoding;
-  readonly #terms: Terms;
   #progress: ProgressReporter | undefined;
 
   /** @internal */
@@ -94,7 +92,6 @@ export class Job<T> extends JobInfo<T> {
     this.#core = core;
     this.#claim = claim;
     this.#encoding = encoding;
-    this.#terms = terms;
   }
 
   /** Milliseconds until the claim is lost unless a renewal succeeds, capped by the time limit. 0 once `signal` has aborted. */
@@ -130,8 +127,7 @@ export class Job<T> extends JobInfo<T> {
 
   /** Publishes the job's progress for `Queue.job`. Never throws: the latest value is written in the background, at most once a second. */
   reportProgress(percent: number, message = ""): void {
-    if (this.#terms.hasJobOptions)
-      (this.#progress ??= new ProgressReporter(this.#core.transport, this.#claim)).report(percent, message);
+    (this.#progress ??= new ProgressReporter(this.#core.transport, this.#claim)).report(percent, message);
   }
 
   /**
@@ -151,7 +147,6 @@ export class Job<T> extends JobInfo<T> {
   ): void {
     const target = this.#target(queue);
     validate.options(options, PUSH_RULES);
-    if (!this.#terms.hasJobOptions) throw unsupported("job-options", "thenPush");
     const job = encodeJob(target, { ...options, payload }, this.#core.settings.pushMiddleware);
     this.#claim.amend().addFollowUps(target.name, [job], this.headers);
   }
@@ -166,7 +161,6 @@ export class Job<T> extends JobInfo<T> {
     then: readonly NewJob<Target extends Queue<infer Payload> ? Payload : unknown>[],
   ): string {
     const target = this.#target(queue);
-    if (!this.#terms.hasJobPipelines) throw unsupported("job-pipelines", "thenPushBatch");
     const { set, jobs } = encodeBatch(target, parts, then, this.#core.settings.pushMiddleware);
     this.#claim.amend().addFollowUps(target.name, jobs, this.headers);
     return set;

@@ -105,20 +105,7 @@ export const NEW_JOBS = validate.listOf((job, field) => {
   validate.options(job as NewJob<unknown>, { ...PUSH_RULES, payload: () => undefined });
 });
 
-/** The fields that need a capability. The newer one comes first, because it implies the older. */
-const GATED = [
-  { field: "allow_empty_set", feature: "pushBatch", capability: "job-pipelines" },
-  { field: "tenant", feature: "the option tenant", capability: "job-relations" },
-  { field: "part_of", feature: "the option partOf", capability: "job-relations" },
-  { field: "after", feature: "the option after", capability: "job-relations" },
-  { field: "start_ms", feature: "the option startAt", capability: "job-options" },
-  { field: "on_duplicate", feature: "the option onDuplicate", capability: "job-options" },
-  { field: "attempts", feature: "the option attempts", capability: "job-options" },
-  { field: "time_limit_ms", feature: "the option timeLimit", capability: "job-options" },
-  { field: "headers", feature: "the option headers", capability: "job-options" },
-] as const;
-
-/** @internal Applies the middleware, and omits default values, so that they need no capability. */
+/** @internal Applies the middleware, and omits default values, which mean "not set". */
 export function encodeJob(
   queue: { name: string; encoding: Encoding },
   job: NewJob<unknown>,
@@ -170,11 +157,6 @@ export function encodeBatch(
     ...then.map((job, index) => encode(job, `then[${index}].payload`, { after: set, allow_empty_set: true })),
   ];
   return { set, jobs };
-}
-
-/** @internal Returns the option of `jobs` that needs the newest capability, if any needs one. */
-export function gatedOption(jobs: readonly EncodedJob[]): (typeof GATED)[number] | undefined {
-  return GATED.find(({ field }) => jobs.some((job) => job[field] !== undefined));
 }
 
 /** @internal Returns the names under which a push is ordered among others. A queue's name contains no slash. */

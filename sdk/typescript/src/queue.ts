@@ -3,7 +3,6 @@
 import { BATCHED_LENGTH_MAX } from "./batch.js";
 import { pushInParts } from "./bulk.js";
 import type { Batchable } from "./call-order.js";
-import { requireCapability, type Capability } from "./capability.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Invalid, OutcomeUnknown, precedesDeduplication, QueueFull } from "./errors.js";
 import { JobInfo } from "./job.js";
@@ -12,7 +11,6 @@ import { encodePayload, type Encoding } from "./payload.js";
 import {
   encodeBatch,
   encodeJob,
-  gatedOption,
   groupOrderName,
   NEW_JOBS,
   orderNames,
@@ -121,7 +119,7 @@ const BULK_CALL = { wait: 20_000 };
 /** To the server, an empty name selects every job. */
 const NAME_FILTERS = { tenant: validate.nonEmpty, set: validate.nonEmpty };
 const STATE = validate.oneOf("AVAILABLE", "CLAIMED", "DELAYED", "BLOCKED", "DEAD", "COMPLETED");
-const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; needs?: Capability }> = {
+const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule }> = {
   attempts: { field: "attempts", rule: validate.integer(1) },
   backoff: { field: "backoff_ms", rule: validate.duration },
   backoffMax: { field: "backoff_max_ms", rule: validate.duration },
@@ -130,10 +128,10 @@ const POLICY: Record<keyof QueuePolicy, { field: string; rule: validate.Rule; ne
   capacity: { field: "capacity", rule: validate.integer(0, Number.MAX_SAFE_INTEGER) },
   deadRetention: { field: "dead_retention_ms", rule: validate.duration },
   concurrency: { field: "concurrency", rule: validate.integer(1) },
-  completedRetention: { field: "completed_retention_ms", rule: validate.duration, needs: "job-options" },
-  rateLimit: { field: "rate_limit", rule: validate.integer(1), needs: "job-options" },
-  ratePeriod: { field: "rate_period_ms", rule: validate.duration, needs: "job-options" },
-  tenantConcurrency: { field: "tenant_concurrency", rule: validate.integer(1), needs: "job-relations" },
+  completedRetention: { field: "completed_retention_ms", rule: validate.duration },
+  rateLimit: { field: "rate_limit", rule: validate.integer(1) },
+  ratePeriod: { field: "rate_period_ms", rule: validate.duration },
+  tenantConcurrency: { field: "tenant_concurrency", rule: validate.integer(1) },
 };
 const SETTINGS = Object.keys(POLICY) as (keyof QueuePolicy)[];
 
@@ -207,12 +205,10 @@ export class Queue<T> {
   async *jobs(filter: JobFilter = {}): AsyncGenerator<JobStatus<T>, void> {
     validate.options(filter, { state: STATE, error: validate.text, ...NAME_FILTERS });
     const { state = "AVAILABLE", error, tenant, set } = filter;
-    await this.#checkFilter({ states: [state], tenant, set });
-    if (error) await requireCapability(this.#core, "job-options", "the filter error");
     type Page = { jobs?: wire.JobInfo[]; next?: string };
     let page: Page = {};
     do {
-      const body = { queue: this.name, state, error: error || undefined, tenant, set, after: page.next };
+      const body = { queue: this.name, state, error, tenant, set, after: page.next };
       page = await this.#core.transport.call<Page>("/v1/queue/jobs", body);
       for (const info of page.jobs ?? []) yield new JobStatus(info, this.encoding);
     } while (page.next);
@@ -290,7 +286,6 @@ export class Queue<T> {
     if (isFilter && !tenant && !set) throw new Invalid("invalid filter: must have a tenant or a set; omit it to purge all jobs");
     // To the server, an empty list means the default.
     if (states?.length === 0) return 0;
-    await this.#checkFilter({ states, tenant, set });
     return Number((await this.#write<{ purged?: string }>("purge", { states, tenant, set }, BULK_CALL)).purged ?? 0);
   }
 
@@ -298,10 +293,6 @@ export class Queue<T> {
   async setPolicy(changes: QueuePolicyChanges): Promise<QueuePolicy> {
     const rules = Object.fromEntries(SETTINGS.map((name) => [name, validate.nullable(POLICY[name].rule)]));
     validate.options(changes, rules as Record<keyof QueuePolicy, validate.Rule>);
-    for (const name of SETTINGS) {
-      const { needs } = POLICY[name];
-      if (needs && changes[name] !== undefined) await requireCapability(this.#core, needs, `the setting ${name}`);
-    }
     const { policy } = await this.#write<{ policy?: Numbers }>("policy", {
       policy: Object.fromEntries(SETTINGS.map((name) => [POLICY[name].field, changes[name] ?? undefined])),
       unset: SETTINGS.filter((name) => changes[name] === null).map((name) => POLICY[name].field),
@@ -332,8 +323,7 @@ export class Queue<T> {
     validate.options(options, { force: validate.flag });
     if (ids !== "all") validate.listOf(validate.nonEmpty)(ids, "ids");
     if (ids.length === 0) return 0;
-    // An older member rejects `force`, even if it is false.
-    const fields = { ...(ids === "all" ? { all: true } : { ids }), force: options.force || undefined };
+    const fields = { ...(ids === "all" ? { all: true } : { ids }), force: options.force };
     return (await this.#write<{ revived?: number }>("revive", fields, BULK_CALL)).revived ?? 0;
   }
 
@@ -398,13 +388,7 @@ export class Queue<T> {
   }
 
   #pushInOrder<R>(jobs: readonly EncodedJob[], send: () => Promise<R>, batchable?: Batchable<EncodedJob, R>): Promise<R> {
-    return this.#core.callOrder.run(orderNames(this.name, jobs), () => this.#ifSupported(jobs, send), batchable);
-  }
-
-  async #ifSupported<R>(jobs: readonly EncodedJob[], send: () => Promise<R>): Promise<R> {
-    const gated = gatedOption(jobs);
-    if (gated) await requireCapability(this.#core, gated.capability, gated.feature);
-    return send();
+    return this.#core.callOrder.run(orderNames(this.name, jobs), send, batchable);
   }
 
   async #pushAll(jobs: object[]): Promise<Pushed[]> {
@@ -418,7 +402,7 @@ export class Queue<T> {
 
   async #pushTogether(jobs: EncodedJob[]): Promise<Pushed[]> {
     try {
-      const pushed = await this.#ifSupported(jobs, () => this.#pushAll(jobs));
+      const pushed = await this.#pushAll(jobs);
       if (pushed.length === jobs.length) return pushed;
     } catch (error) {
       // These refusals have no effect, and may not apply to each job alone.
@@ -426,12 +410,6 @@ export class Queue<T> {
       throw error;
     }
     throw new OutcomeUnknown("the response to a batch lacks a result");
-  }
-
-  async #checkFilter({ states = [], tenant, set }: PurgeFilter): Promise<void> {
-    // An older member would ignore the names, and select every job.
-    if (tenant || set) await requireCapability(this.#core, "job-pipelines", "filtering jobs by tenant or set");
-    if (states.includes("COMPLETED")) await requireCapability(this.#core, "job-options", "the state COMPLETED");
   }
 
   #write<Response extends object>(action: string, fields: object, options?: CallOptions): Promise<Response> {

@@ -114,8 +114,7 @@ export class Session {
     this.#info = settings.info;
     this.#ttl = lease.ttl;
     this.#incarnation = lease.incarnation;
-    this.grace = lease.incarnation ? settings.sessionGrace : 0;
-    if (this.grace < settings.sessionGrace) this.warn("ignoring sessionGrace, which the server does not support; upgrade batond");
+    this.grace = settings.sessionGrace;
     this.stopMargin = Math.max(settings.stopMargin, lease.ttl - lease.safeMs);
     this.resumeTimeout = Math.max(this.grace, this.stopMargin);
     this.#lease = { sent: lease.sent, safeMs: lease.ttl - this.stopMargin };
@@ -368,9 +367,9 @@ export class Session {
     if (safeMs - sent.elapsed() > this.#lease.safeMs - this.#lease.sent.elapsed()) this.#lease = { sent, safeMs };
   }
 
-  /** A backup can contain the session without its later holds. An older member reports nothing. */
+  /** A backup can contain the session without its later holds. A bogus response must not end it. */
   #isRestored(incarnation: string | undefined): boolean {
-    return Boolean(incarnation && this.#incarnation) && incarnation !== this.#incarnation;
+    return Boolean(incarnation) && incarnation !== this.#incarnation;
   }
 
   #startStandby(): void {

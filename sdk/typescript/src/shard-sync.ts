@@ -16,7 +16,6 @@ interface SyncResponse extends Renewal {
   version?: string;
   unchanged?: boolean;
   is_member?: boolean;
-  has_job_options?: boolean;
 }
 
 /** Whether an error ends a worker. */
@@ -27,8 +26,6 @@ export function isFinal(error: unknown): boolean {
 
 /** Follows the shards that the server grants to a worker. Calls `own` once for each ownership, and releases it with the resulting error. */
 export class ShardSync {
-  /** Whether the server records failures, and backs off before it grants a failed shard again. */
-  tracksFailures = false;
   /** Includes finished ownerships, which must not start again while the server lists them. */
   #listed = new Map<string, Ownership>();
   /** One promise for each ownership that is not released yet. */
@@ -112,7 +109,6 @@ export class ShardSync {
 
   #apply(response: SyncResponse): void {
     const extension = { sent: response.sent, safeMs: response.safe_ms ?? 0 };
-    this.tracksFailures = response.has_job_options ?? false;
     if (!response.unchanged) {
       const gone = this.#listed;
       this.#listed = new Map();
@@ -161,7 +157,7 @@ export class ShardSync {
     const send = (options: CallOptions, fields = {}): Promise<object> =>
       this.core.transport.call("/v1/shards/release", { ...body, ...fields }, options);
     try {
-      await send({ timeout: Infinity, signals: [session.period] }, error && this.tracksFailures ? { error } : {});
+      await send({ timeout: Infinity, signals: [session.period] }, error ? { error } : {});
     } catch {
       // An outage is not the worker's failure, and must not make the server delay the shards.
       session.cleanUp(send);

@@ -14,9 +14,6 @@ import { isFinal, ShardSync } from "./shard-sync.js";
 import { detached, enclosing, Tenure } from "./tenure.js";
 import * as validate from "./validate.js";
 
-/** Bounds of the backoff before the release of a shard whose handler has failed, if the server does not back off. */
-const RESTART_DELAY_MIN = 500;
-const RESTART_DELAY_MAX = 30_000;
 /** How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up. */
 const HANDLER_WAIT = 2000;
 
@@ -51,7 +48,6 @@ export class ShardWorker {
   readonly #stopping = new AbortController();
   /** The running handler of each shard, which can outlive its ownership. */
   readonly #handlers = new Map<string, Promise<unknown>>();
-  readonly #restartDelays = new Map<string, number>();
   #failure: { error: unknown } | undefined;
 
   constructor(core: Core, group: string, handler: ShardHandler, options: ShardWorkerOptions) {
@@ -156,7 +152,7 @@ export class ShardWorker {
 
   /** Runs the handler. Returns the error to report if it has ended without being asked to. */
   async #handle(ownership: Ownership, sync: ShardSync): Promise<string> {
-    const [shard, began] = [new Shard(this.#core, ownership), now()];
+    const shard = new Shard(this.#core, ownership);
     ownership.expectHeartbeats(this.#stallTimeout);
     const handled = this.#core
       .perform(ownership, () => this.#handler(shard))
@@ -174,13 +170,7 @@ export class ShardWorker {
     if (failure && !(shard.signal.aborted && isSignal(failure.error))) {
       this.#warn(`the handler of ${name} failed: ${messageOf(failure.error)}`);
     } else if (!shard.signal.aborted) this.#warn(`the handler of ${name} returned without being asked to`);
-    if (shard.signal.aborted || now() - began >= RESTART_DELAY_MAX) this.#restartDelays.delete(shard.id);
     if (shard.signal.aborted) return "";
-    if (!sync.tracksFailures) {
-      const delay = Math.min(Math.max(2 * (this.#restartDelays.get(shard.id) ?? 0), RESTART_DELAY_MIN), RESTART_DELAY_MAX);
-      this.#restartDelays.set(shard.id, delay);
-      await sleep(delay, [shard.signal]);
-    }
     return failure ? describeError(failure.error) || "the handler failed" : "the handler returned early";
   }
 

@@ -20,12 +20,16 @@ import {
 import { BATCH_REFUSALS, BATCHED_LENGTH_MAX, BATCHED_PATHS, Batcher, encodeBatch, resultAt } from "./batch.js";
 import { now, Stopwatch } from "./clock.js";
 import { Endpoint, Failure, POOL_SIZE, Refusal, type Exchange, type Lane } from "./endpoint.js";
-import { Closed, hasReason, OutcomeUnknown, precedesDeduplication, serverError, Unavailable } from "./errors.js";
+import { Closed, hasReason, OutcomeUnknown, precedesDeduplication, serverError, Unavailable, Unsupported } from "./errors.js";
 import type { Settings } from "./settings.js";
 import type { StandbyRequest } from "./standby.js";
 import { base64, encode } from "./wire.js";
 
 const debug = debuglog("baton");
+
+/** The oldest cluster that this client supports. */
+const FLOOR = { level: 22, version: "0.2.0" };
+export const CAPABILITIES_PATH = "/v1/capabilities";
 
 /** Timeout of the first attempt at an endpoint. It doubles with each timeout there, so that a slow cluster still succeeds. */
 export const ATTEMPT_TIMEOUT = 1500;
@@ -41,7 +45,7 @@ const CONGESTION_DELAY_MAX = 5000;
 const REOPEN_JITTER = 200;
 /** A client returns to its preferred endpoint after one to three times this long without a failover. */
 const FAILBACK_DELAY = 15_000;
-/** Time for which calls are sent alone after an older member or a proxy has refused a batch. */
+/** Time for which calls are sent alone after a proxy has refused a batch. */
 const UNBATCHED_PERIOD = 60_000;
 /** Interval between the keepalives of a stream, except for a session with a short TTL. */
 export const KEEPALIVE_INTERVAL = 10_000;
@@ -77,11 +81,11 @@ export interface CallOptions {
   isTimed?: boolean;
   /** Runs after a failed attempt that may have taken effect. */
   onDoubt?: () => void;
-  /** A second message of a bidirectional stream. */
-  trailer?: object;
+  /** Sends no token, and fails over after a response without a version, which is not Baton's. */
+  isFloorCheck?: boolean;
 }
 
-export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground" | "trailer"> {
+export interface StreamOptions extends Pick<CallOptions, "timeout" | "signals" | "isBackground"> {
   keepaliveInterval?: number;
   /** Maximum time for which each attempt first waits until the current endpoint has served another call. */
   deferral?: number;
@@ -220,6 +224,9 @@ export class Transport {
   /** The most recent token, until the server rejects it for a renewal. */
   #renewalToken: string | undefined;
   #login: Promise<void> | undefined;
+  #floorCheck: Promise<void> | undefined;
+  /** Set for good, so that renewals and failovers never wait for a check. */
+  #meetsFloor = false;
   #responded = -Infinity;
   #wasServed = false;
   #unbatchedUntil = -Infinity;
@@ -300,8 +307,7 @@ export class Transport {
 
   #start(path: string, body: object, options: CallOptions): Call {
     const timeout = options.timeout ?? this.#settings.commandTimeout + (options.wait ?? 0);
-    const text = encode(body) + (options.trailer ? `\n${encode(options.trailer)}` : "");
-    return new Call(path, text, options, [...(options.signals ?? []), this.closed], now() + timeout);
+    return new Call(path, encode(body), options, [...(options.signals ?? []), this.closed], now() + timeout);
   }
 
   /** Like `unary`, but a late success or final refusal of an earlier attempt also ends the call. */
@@ -349,16 +355,20 @@ export class Transport {
       return { error };
     }
     if (isPoll) this.#polls.add(attempt);
-    const outcome = this.#receive(attempt);
+    const outcome = this.#receive(call, attempt);
     if (!call.isSteady) return await outcome;
     const timely = await Promise.race([outcome, timeOut(call, attempt.exchange)]);
     if (!timely) void outcome.then(call.onLate);
     return timely ?? { attempt, error: new Failure("timeout", true, `no response within ${call.attemptTimeout} ms`) };
   }
 
-  async #receive(attempt: Attempt): Promise<Outcome> {
+  async #receive(call: Call, attempt: Attempt): Promise<Outcome> {
     try {
-      return { attempt, response: await attempt.exchange.message() };
+      const response = await attempt.exchange.message();
+      if (call.options.isFloorCheck && !("version" in response && response.version)) {
+        throw new Failure("broken", true, `the response to ${call.path} has no version`);
+      }
+      return { attempt, response };
     } catch (error) {
       return { attempt, error };
     } finally {
@@ -491,15 +501,48 @@ export class Transport {
     }
   }
 
-  /** Logs in if necessary, and throws if the call must not make another attempt. */
+  /** Checks the floor and logs in if necessary. Throws if the call must not make an attempt. */
   async #prepare(call: Call): Promise<void> {
     for (;;) {
       throwIfAborted(call.signals);
       if (call.remaining() <= 0) throw this.#giveUp(call);
-      if (this.#tokenFor(call.path) !== undefined || call.path === LOGIN_PATH) return;
+      if (!this.#meetsFloor && call.path.startsWith("/v1/") && call.path !== CAPABILITIES_PATH) {
+        await this.#awaitFloorCheck(call);
+        continue;
+      }
+      if (this.#tokenFor(call.path) !== undefined || call.path === LOGIN_PATH || call.options.isFloorCheck) return;
       this.#login ??= this.#logIn().finally(() => (this.#login = undefined));
       if ((await race(this.#login, call.signals, call.remaining())) === TIMED_OUT) throw this.#giveUp(call);
     }
+  }
+
+  /** Starts a check, or waits for that of a concurrent call. */
+  async #awaitFloorCheck(call: Call): Promise<void> {
+    if (!this.#floorCheck) {
+      return (this.#floorCheck = this.#checkFloor(call).finally(() => (this.#floorCheck = undefined)));
+    }
+    // Another call's deadline or cancellation must not end this one, which then starts a check.
+    const verdict = this.#floorCheck.catch((error: unknown) => {
+      if (error instanceof Unsupported) throw error;
+    });
+    await race(verdict, call.signals, call.remaining());
+  }
+
+  /**
+   * Throws unless the cluster is new enough, because an older member can ignore a field such as the
+   * filter of a purge. The check has the call's limits, but cannot put its outcome in doubt.
+   */
+  async #checkFloor(call: Call): Promise<void> {
+    type Response = { version: string; cluster_version?: string; feature_level?: number };
+    const limits = { timeout: call.remaining(), signals: call.signals };
+    const options = { ...limits, isFloorCheck: true, isUrgent: true, isBackground: true };
+    const response = await this.call<Response>(CAPABILITIES_PATH, {}, options);
+    this.#meetsFloor = (response.feature_level ?? 0) >= FLOOR.level;
+    if (this.#meetsFloor) return;
+    const found = response.cluster_version || response.version;
+    throw new Unsupported(
+      `this client needs Baton ${FLOOR.version} or later, but the cluster runs ${found}: upgrade all members first`,
+    );
   }
 
   #tokenFor(path: string): string | undefined {
@@ -520,9 +563,9 @@ export class Transport {
 
   #send(call: Call, breakOff: Signals, headers: Record<string, string>): Attempt {
     throwIfAborted(call.signals);
-    const { requestId, fencingToken, renewalTimeout, wait = 0, isTimed } = call.options;
+    const { requestId, fencingToken, renewalTimeout, wait = 0, isTimed, isFloorCheck } = call.options;
     const route = this.#route;
-    const token = this.#tokenFor(call.path);
+    const token = isFloorCheck ? undefined : this.#tokenFor(call.path);
     call.slowdown = this.slowdown;
     if (requestId !== undefined) headers["Grpc-Metadata-Baton-Request-Id"] = requestId;
     if (fencingToken !== undefined) headers["Grpc-Metadata-Baton-Fencing-Token"] = fencingToken.toString();

@@ -3,17 +3,14 @@
 import { foreground, race, sleep, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
 import { now } from "./clock.js";
 import { BatonError, ClusterReset, Compacted, Conflict, Denied, isPermanent } from "./errors.js";
-import { backoff, type Transport } from "./transport.js";
+import { backoff, CAPABILITIES_PATH, type Transport } from "./transport.js";
 import { show } from "./validate.js";
 import type { KeyValue } from "./values.js";
 import { int64, toKeyValue, type Kv, type Response } from "./wire.js";
 
-/**
- * The silence after which the stream is reopened. A member sends a progress notification about every 2 s. One of an earlier release
- * responds only to the progress request that opens each stream.
- */
+/** The silence after which the stream is reopened. A member reports progress about every 2 s. */
 const SILENCE_TIMEOUT = 6000;
-/** Keeps the transport from taking the silence of such a member for its failure. */
+/** Leaves the detection of silence to the watch, whose timeout grows. */
 const KEEPALIVE_INTERVAL = 600_000;
 
 /** A change of a key. The events of one transaction share a revision. A deletion has an empty value. */
@@ -48,7 +45,6 @@ export class KeyWatch {
   #reached = 0n;
   #silenceTimeout = SILENCE_TIMEOUT;
   #cluster: string | undefined;
-  /** Undefined if the cluster's release does not report one. */
   #incarnation: string | undefined;
 
   constructor(transport: Transport, range: KeyRange, signal: AbortSignal | undefined) {
@@ -88,11 +84,7 @@ export class KeyWatch {
     const stop = new AbortController();
     const create_request = { ...this.#range, start_revision: this.#position + 1n, progress_notify: true };
     const options = { signals: [...this.#signals, stop.signal], keepaliveInterval: KEEPALIVE_INTERVAL, isSingleAttempt: true };
-    const stream = this.#transport.stream<WatchResponse>(
-      "/v3/watch",
-      { create_request },
-      { ...options, trailer: { progress_request: {} } },
-    );
+    const stream = this.#transport.stream<WatchResponse>("/v3/watch", { create_request }, options);
     try {
       for (let timeout = Infinity; ; timeout = this.#silenceTimeout) {
         const result = await race(stream.next(), [], timeout);
@@ -142,10 +134,10 @@ export class KeyWatch {
     const reset = (cause: string): Error =>
       new ClusterReset(`${this.#name} cannot continue, because the cluster was reset or restored: ${cause}`);
     const options = { signals: this.#signals };
-    const capabilities = await this.#transport.call<{ cluster_incarnation?: string }>("/v1/capabilities", {}, options);
+    const capabilities = await this.#transport.call<{ cluster_incarnation?: string }>(CAPABILITIES_PATH, {}, options);
     const { header } = await this.#transport.call<Response>("/v3/kv/range", { key: this.#range.key, count_only: true }, options);
-    const [incarnation, revision] = [capabilities.cluster_incarnation ?? this.#incarnation, int64(header?.revision)];
-    if (incarnation !== (this.#incarnation ?? incarnation)) throw reset("its incarnation has changed");
+    const [incarnation, revision] = [capabilities.cluster_incarnation, int64(header?.revision)];
+    if (this.#reached > 0n && incarnation !== this.#incarnation) throw reset("its incarnation has changed");
     if (this.#reached > 0n && header?.cluster_id !== this.#cluster) throw reset("its ID has changed");
     if (revision < this.#reached) throw reset(`its revision went back from ${this.#reached} to ${revision}`);
     [this.#cluster, this.#incarnation, this.#reached] = [header?.cluster_id, incarnation, revision];

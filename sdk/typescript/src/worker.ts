@@ -4,7 +4,6 @@ import { randomUUID } from "node:crypto";
 
 import { after, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
 import { Attempt, START_WITHIN, type Host, type Source } from "./attempt.js";
-import { requireCapability } from "./capability.js";
 import type { Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
@@ -90,9 +89,7 @@ export interface WorkerOptions<T = unknown> {
 interface NextResponse {
   jobs?: wire.Job[];
   lost?: string[];
-  policy?: { attempts?: number; time_limit_ms?: number };
-  has_job_options?: boolean;
-  has_job_pipelines?: boolean;
+  policy?: { attempts?: number };
 }
 
 /** Processes the jobs of one or more queues until it is stopped. It survives outages and session loss, and keeps the process alive. */
@@ -312,7 +309,6 @@ export class Worker<T = unknown> implements AsyncDisposable {
   /** Waits until one of the queues has a job, and claims from that queue. */
   async #selectAndClaim(): Promise<void> {
     const signals = [this.#stopping.signal];
-    await requireCapability(this.#core, "job-options", "a worker with several queues", { signals });
     const body = { queues: this.#weights, wait_ms: POLL_WAIT };
     const options = { wait: POLL_WAIT, timeout: Infinity, signals };
     const response = await this.#core.transport.call<NextResponse & { queue?: string }>("/v1/queue/select", body, options);
@@ -331,7 +327,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   async #claim(source: Source, cap: number, wait: number): Promise<Attempt[]> {
     const signals = [this.#stopping.signal];
     const session = await this.#core.sessions.current(signals, this.#core.settings.commandTimeout);
-    // The fields of a claim depend on the policy and on the cluster's capabilities.
+    // The fields of a claim depend on the policy.
     const body = { queue: source.queue, session: session.id, client_renews: true, most: 0 };
     this.#terms ??= this.#readTerms(await this.#core.transport.call<NextResponse>(NEXT_PATH, body, { signals }));
     const most = Math.min(cap, this.#free, this.#batchMax);
@@ -375,7 +371,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
       most,
       attempts: terms.attempts,
       value: this.#core.settings.label,
-      ...(terms.hasJobOptions && { enforce_time_limit: true, time_limit_ms: this.#options.timeLimit, isolate: true }),
+      enforce_time_limit: true,
+      time_limit_ms: this.#options.timeLimit,
+      isolate: true,
     };
   }
 
@@ -386,15 +384,9 @@ export class Worker<T = unknown> implements AsyncDisposable {
     return response.jobs?.map((job) => new Attempt(this.#host, session, source, terms, job)) ?? [];
   }
 
-  #readTerms({
-    policy = {},
-    has_job_options: hasJobOptions = false,
-    has_job_pipelines: hasJobPipelines = false,
-  }: NextResponse): Terms {
+  #readTerms({ policy = {} }: NextResponse): Terms {
     const attempts = this.#options.attempts ?? (policy.attempts ? undefined : DEFAULT_ATTEMPTS);
-    const maxAttempts = attempts ?? policy.attempts ?? DEFAULT_ATTEMPTS;
-    const timeLimit = this.#options.timeLimit ?? policy.time_limit_ms ?? Infinity;
-    return { attempts, maxAttempts, timeLimit, hasJobOptions, hasJobPipelines };
+    return { attempts, maxAttempts: attempts ?? policy.attempts ?? DEFAULT_ATTEMPTS };
   }
 
   /** Claims jobs. If the poll fails, returns whatever it claimed to the queue, since a claim lasts as long as the session. */
@@ -413,10 +405,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
         (response) => giveBack(claim(response)),
         () => undefined,
       );
-      if (!(terms.hasJobOptions && error instanceof Invalid && error.message.includes("unknown field"))) throw error;
-      // An older server has taken over the endpoint.
-      this.#terms = undefined;
-      return [];
+      throw error;
     }
   }
 

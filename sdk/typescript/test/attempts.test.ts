@@ -135,19 +135,6 @@ test("a claim that is gone is logged as information", async (t) => {
   assert.deepEqual(levels, ["info"]);
 });
 
-test("a worker goes on if an older server refuses its poll", async (t) => {
-  let isRefused = false;
-  const proxy = await mock(t, (call) => {
-    if (isRefused || !call.body.isolate) return call.forward();
-    isRefused = true;
-    call.reply(400, { code: 3, message: 'unknown field "isolate"', reason: "INVALID_ARGUMENT" });
-  });
-  const queue = await newQueue(t, { endpoints: proxy.endpoint });
-  const worker = queue.work(Boolean);
-  await queue.push(1);
-  await Promise.race([worker.done, drained(queue)]);
-});
-
 test("plain JavaScript can assign a job's signal", async (t) => {
   const [queue, { signal }] = [await newQueue(t), new AbortController()];
   await queue.push(1);

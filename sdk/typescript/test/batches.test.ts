@@ -3,7 +3,20 @@ import { test } from "node:test";
 
 import { Busy } from "baton-client";
 
-import { connect, drained, interceptOnce, mock, newQueue, post, reaches, unique, until, type Call } from "./support.js";
+import {
+  CAPABILITIES,
+  connect,
+  drained,
+  interceptOnce,
+  member,
+  mock,
+  newQueue,
+  post,
+  reaches,
+  unique,
+  until,
+  type Call,
+} from "./support.js";
 
 const PUSH_BATCH = "/v1/queue/push/batch";
 const range = (length: number): number[] => Array.from({ length }, (_, index) => index);
@@ -13,7 +26,7 @@ test("the first of a burst of pushes is sent at once, and the others share a req
   const proxy = await mock(t, (call) => call.forward());
   const queue = await newQueue(t, { endpoints: proxy.endpoint });
   const pushed = await Promise.all(range(20).map((payload) => queue.push(payload)));
-  assert.deepEqual(proxy.calls.map(({ path }) => path).sort(), ["/v1/queue/push", PUSH_BATCH]);
+  assert.deepEqual(proxy.calls.map(({ path }) => path).sort(), [CAPABILITIES, "/v1/queue/push", PUSH_BATCH]);
   assert.deepEqual(await Promise.all(pushed.map(async ({ id }) => (await queue.job(id)).payload)), range(20));
 });
 
@@ -22,7 +35,7 @@ test("pushes to a group share a request up to a repeated key", async (t) => {
   const queue = await newQueue(t, { endpoints: proxy.endpoint });
   const pushed = await Promise.all(["a", "b", "c", "b", "d"].map((key, payload) => queue.push(payload, { group: "g", key })));
   assert.deepEqual(
-    proxy.calls.map(({ body }) => (body.jobs as unknown[]).length),
+    proxy.calls.filter(({ body }) => body.jobs).map(({ body }) => (body.jobs as unknown[]).length),
     [3, 2],
   );
   assert.deepEqual(await Promise.all(pushed.map(async ({ id }) => (await queue.job(id)).payload)), [0, 1, 2, 1, 4]);
@@ -58,7 +71,7 @@ test("a refusal fails only its own call of a batch", async (t) => {
 const FAULTS: Record<string, (call: Call) => void> = {
   "its response is lost": (call) => call.dropResponse(),
   "its response has no results": (call) => call.reply(200, {}),
-  "an older member refuses it": (call) => call.reply(404, { code: 5, message: "Not Found", reason: "UNSUPPORTED" }),
+  "a proxy does not allow its path": (call) => call.reply(404, "<html>Not Found</html>"),
   "a proxy refuses its size": (call) => call.reply(413, "<html>Too Large</html>"),
 };
 
@@ -72,13 +85,15 @@ for (const [name, fault] of Object.entries(FAULTS)) {
 
 test("a backlog of batches that are being served is not an outage", async (t) => {
   // At this pace, the backlog lasts for 4 s.
-  const slow = await mock(t, (call) => setTimeout(() => call.reply(200, { results: range(64).map(() => ({ result: {} })) }), 500));
+  const slow = await member(t, (call) =>
+    setTimeout(() => call.reply(200, { results: range(64).map(() => ({ result: {} })) }), 500),
+  );
   const queue = await newQueue(t, { endpoints: slow.endpoint, commandTimeout: 3000 });
   await assert.doesNotReject(Promise.all(range(2000).map((payload) => queue.push(payload))));
 });
 
 test("the pushes of a batch without a response are OutcomeUnknown", async (t) => {
-  const queue = await newQueue(t, { endpoints: (await mock(t, () => undefined)).endpoint, commandTimeout: 1000 });
+  const queue = await newQueue(t, { endpoints: (await member(t, () => undefined)).endpoint, commandTimeout: 1000 });
   await Promise.all(range(3).map((payload) => assert.rejects(queue.push(payload), { name: "OutcomeUnknown" })));
 });
 

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Busy, Invalid, JobDead, Lost, Postpone, Unsupported, type Job, type Middleware } from "baton-client";
+import { Busy, Invalid, JobDead, Lost, Postpone, type Job, type Middleware } from "baton-client";
 
-import { aborted, connect, drained, Gate, mock, newQueue, post, reaches, unique, until } from "./support.js";
+import { aborted, connect, drained, Gate, mock, newQueue, reaches, unique, until } from "./support.js";
 
 test("wait returns the output, and the completed job lists its follow-ups", async (t) => {
   const client = await connect(t);
@@ -170,27 +170,4 @@ test("info shows the policy and a pause", async (t) => {
   assert.deepEqual(await queue.info(), { stats: await queue.stats(), policy, paused: true, oldestAge: undefined, heldBackBy: "" });
   await queue.resume();
   assert.equal((await queue.info()).paused, false);
-});
-
-test("without the capability, job options are Unsupported, and a handler's output is not sent", async (t) => {
-  const proxy = await mock(t, (call) => {
-    if (call.path === "/v1/capabilities") call.reply(200, {});
-    else if (call.path !== "/v1/queue/next" || call.body.abandon) call.forward();
-    else void post(call.path, { ...call.body, wait_ms: 50 }).then((it) => call.reply(200, { ...it, has_job_options: false }));
-  });
-  const client = await connect(t, { endpoints: proxy.endpoint });
-  const queue = client.queue(unique());
-  await assert.rejects(queue.push(1, { headers: { a: "b" } }), Unsupported);
-  await assert.rejects(client.workQueues([queue.route(Boolean), client.queue(unique()).route(Boolean)]).done, Unsupported);
-  await queue.push(1, { headers: {}, attempts: 0, onDuplicate: "SKIP" });
-  const worker = queue.work((job) => {
-    job.setOutput(1);
-    assert.throws(() => job.thenPush(queue, 2), Unsupported);
-    if (job.attempt === 1) throw new Postpone(1);
-  });
-  await drained(queue);
-  await worker.stop();
-  const fields = (verb: string): string => Object.keys(proxy.calls.find(({ path }) => path.endsWith(verb))?.body ?? {}).join();
-  assert.equal(fields("/fail"), "queue,id,fencing_token,reason,attempts,retry_ms");
-  assert.equal(fields("/acknowledge"), "queue,id,fencing_token,results");
 });

@@ -3,7 +3,21 @@ import { test } from "node:test";
 
 import { Lost, Unavailable } from "baton-client";
 
-import { aborted, badGateway, connect, faulty, Gate, hang, mock, passDeadline, queued, skip, unique, until } from "./support.js";
+import {
+  aborted,
+  badGateway,
+  connect,
+  faulty,
+  Gate,
+  hang,
+  member,
+  mock,
+  passDeadline,
+  queued,
+  skip,
+  unique,
+  until,
+} from "./support.js";
 
 /** Timeouts that outlast a test, so that they cannot be what ends a call. */
 const UNHURRIED = { ttl: 3_600_000, commandTimeout: 3_600_000 };
@@ -45,7 +59,7 @@ test("a cancelled wait does not wait for its release", async (t) => {
 
 test("a barrier wait whose stream is down is not Busy", async (t) => {
   let streams = 0;
-  const fake = await mock(t, (call) => (streams++ === 0 ? call.response.end('{"result":{}}\n') : call.refuse("UNAVAILABLE")));
+  const fake = await member(t, (call) => (streams++ === 0 ? call.response.end('{"result":{}}\n') : call.refuse("UNAVAILABLE")));
   await assert.rejects((await connect(t, { endpoints: fake.endpoint })).barrier("b").wait({ timeout: 2000 }), Unavailable);
 });
 

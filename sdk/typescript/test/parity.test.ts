@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { createInterface } from "node:readline";
 import { test } from "node:test";
 
-import { Busy, Closed, Compacted, Conflict, Lost, OutcomeUnknown, Unavailable, Unsupported, type KeyEvent } from "baton-client";
+import { Busy, Closed, Compacted, Conflict, Lost, OutcomeUnknown, Unavailable, type KeyEvent } from "baton-client";
 
 import { aborted, connect, expireSession, Gate, interceptOnce, mock, post, unique, until, waiters } from "./support.js";
 
@@ -187,15 +187,6 @@ test("a watch fails if its events were compacted", async (t) => {
   const fromRevision = await kv.put(key, "1");
   await post("/v3/kv/compaction", { revision: String(await kv.put(key, "2")) });
   await assert.rejects(nextEvent(await kv.watch(key, { fromRevision })), Compacted);
-});
-
-test("a priority is Unsupported on an older server", async (t) => {
-  const refusal = { code: 3, message: 'unknown field "priority"', reason: "INVALID_ARGUMENT" };
-  const proxy = await interceptOnce(t, "/v1/session/acquire", (call) => call.reply(400, refusal));
-  await assert.rejects(
-    (await connect(t, { endpoints: proxy.endpoint })).election(unique()).campaign("a", { priority: 1 }),
-    Unsupported,
-  );
 });
 
 test("a refused handover keeps the term, and one in doubt loses it", async (t) => {

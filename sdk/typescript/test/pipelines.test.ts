@@ -3,35 +3,21 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 
-import { Invalid, QueueFull, Unsupported, type ClientOptions, type Job, type Queue } from "baton-client";
+import { Invalid, type Job, type Queue } from "baton-client";
 
-import { drained, faulty, newQueue, post, reaches, until, type Faulty } from "./support.js";
+import { drained, faulty, newQueue, reaches, until } from "./support.js";
 
 const PARTS = [{ payload: "a" }, { payload: "b" }];
 const THEN = [{ payload: "whole" }];
 
-/** Starts a proxy that hides the capability, as in a cluster with older members. */
-async function older(t: TestContext): Promise<Faulty> {
-  const proxy = await faulty(t);
-  proxy.faults.set("/v1/capabilities", (call) => call.reply(200, { features: ["job-options", "job-relations"] }));
-  proxy.faults.set("/v1/queue/next", (call) => {
-    if (call.body.abandon) return call.forward();
-    post(call.path, { ...call.body, wait_ms: 50 }).then(
-      (response) => call.reply(200, { ...response, has_job_pipelines: false }),
-      () => call.response.destroy(),
-    );
-  });
-  return proxy;
-}
-
 /** Runs a job that has one attempt, and a follow-up for a full queue. */
-async function overfill(t: TestContext, options?: ClientOptions) {
-  const [queue, full, errors] = [await newQueue(t, options), await newQueue(t), [] as unknown[]];
+async function overfill(t: TestContext) {
+  const [queue, full] = [await newQueue(t), await newQueue(t)];
   await full.setPolicy({ capacity: 1 });
   await full.push("filler", { delay: 3_600_000 });
   await queue.push("job", { attempts: 1 });
-  const worker = queue.work((job) => job.thenPush(full, "next"), { onError: (error) => errors.push(error) });
-  return { queue, full, worker, errors };
+  queue.work((job) => job.thenPush(full, "next"));
+  return { queue, full };
 }
 
 /** Runs one job through `handle`, and rethrows what `handle` throws. */
@@ -55,28 +41,6 @@ test("a follow-up exceeds the capacity", async (t) => {
 test("info names the overfilled queue", async (t) => {
   const { queue, full } = await overfill(t);
   await until(async () => (await queue.info()).heldBackBy === full.name);
-});
-
-test("a job that an older cluster refuses is returned with a delay", async (t) => {
-  const { endpoint, calls } = await older(t);
-  await overfill(t, { endpoints: endpoint });
-  await until(() => calls.some(({ path, body }) => path === "/v1/queue/return" && body.delay_ms === 1000));
-});
-
-test("a job that an older cluster refuses keeps its only attempt", async (t) => {
-  const { full, errors } = await overfill(t, { endpoints: (await older(t)).endpoint });
-  await until(() => errors[0] instanceof QueueFull);
-  await full.purge(["DELAYED"]);
-  await reaches(full, { available: 1 });
-});
-
-test("a refused return does not fail the job", async (t) => {
-  const { endpoint, calls, faults } = await older(t);
-  faults.set("/v1/queue/return", (call) => call.reply(400, { code: 3, message: "refused", reason: "INVALID_ARGUMENT" }));
-  const { worker, errors } = await overfill(t, { endpoints: endpoint });
-  await until(() => errors[1] instanceof Invalid);
-  await worker.stop();
-  assert.ok(!calls.some(({ path }) => path.startsWith("/v1/queue/fail")));
 });
 
 test("the waiting jobs run after the parts", async (t) => {
@@ -154,15 +118,6 @@ test("a refused batch adds no follow-up", async (t) => {
   assert.equal((await target.stats()).available, 0);
 });
 
-test("batches need the capability", async (t) => {
-  const queue = await newQueue(t, { endpoints: (await older(t)).endpoint });
-  await assert.rejects(queue.pushBatch(PARTS, THEN), Unsupported);
-  await assert.rejects(
-    inHandler(queue, (job) => job.thenPushBatch(queue, PARTS, THEN)),
-    Unsupported,
-  );
-});
-
 /** Pushes two batches, and returns the second one. */
 async function twoBatches(t: TestContext) {
   const queue = await newQueue(t);
@@ -191,12 +146,6 @@ test("an empty or missing name is invalid", async (t) => {
     await assert.rejects(queue.purge(filter), Invalid);
   }
   await assert.rejects(Array.fromAsync(queue.jobs({ set: "" })), Invalid);
-});
-
-test("filters need the capability", async (t) => {
-  const queue = await newQueue(t, { endpoints: (await older(t)).endpoint });
-  await assert.rejects(queue.purge({ set: "s" }), Unsupported);
-  await assert.rejects(Array.fromAsync(queue.jobs({ tenant: "t" })), Unsupported);
 });
 
 test("revive outlasts the timeout of an ordinary call", async (t) => {

@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Unsupported, type JobInfo } from "baton-client";
+import type { JobInfo } from "baton-client";
 
-import { drained, faulty, newQueue, reaches, until } from "./support.js";
+import { drained, newQueue, reaches, until } from "./support.js";
 
 test("a queue shows its tenants and sets", async (t) => {
   const queue = await newQueue(t);
@@ -50,31 +50,3 @@ test("only force revives a superseded job", async (t) => {
   await drained(queue);
   assert.deepEqual([await queue.revive([id]), await queue.revive([id], { force: true })], [0, 1]);
 });
-
-test("revive omits force unless it is true", async (t) => {
-  const { endpoint, calls } = await faulty(t);
-  await (await newQueue(t, { endpoints: endpoint })).revive("all", { force: false });
-  assert.deepEqual(Object.keys(calls.find(({ path }) => path === "/v1/queue/revive")?.body ?? {}), ["queue", "all"]);
-});
-
-test("pushes and policies need the capability", async (t) => {
-  const { endpoint, faults } = await faulty(t);
-  faults.set("/v1/capabilities", (call) => call.reply(200, { features: ["job-options"] }));
-  const queue = await newQueue(t, { endpoints: endpoint });
-  await queue.push(1, { attempts: 1, tenant: "" });
-  for (const option of ["tenant", "partOf", "after"]) {
-    await assert.rejects(queue.push(1, { attempts: 1, [option]: "a" }), Unsupported);
-  }
-  await assert.rejects(queue.setPolicy({ rateLimit: 1, tenantConcurrency: 1 }), Unsupported);
-});
-
-for (const reason of ["INVALID_ARGUMENT", "UNSUPPORTED"]) {
-  test(`a follow-up is Unsupported after ${reason}`, async (t) => {
-    const { endpoint, faults } = await faulty(t);
-    faults.set("/v1/queue/acknowledge", (call) => call.reply(400, { code: 3, message: "unknown field", reason }));
-    const queue = await newQueue(t, { endpoints: endpoint });
-    const { id } = await queue.push(1, { attempts: 1 });
-    queue.work((job) => job.thenPush(queue, 2, { tenant: "t" }));
-    await assert.rejects(queue.wait(id), { name: "JobDead", message: /Unsupported/ });
-  });
-}

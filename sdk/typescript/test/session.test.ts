@@ -10,6 +10,7 @@ import {
   expireSession,
   Gate,
   interceptOnce,
+  member,
   mock,
   post,
   server,
@@ -110,7 +111,7 @@ test("after a failover, the session's stream reopens only once the endpoint has 
 test("a waiter logs the server's warning whenever it changes", async (t) => {
   const statuses = [...["a", "a", "b", undefined, "b"].map((warning) => ({ state: "WAITING", warning })), { state: "HELD" }];
   const [log, joined] = [[] as string[], new Gate()];
-  const fake = await mock(t, (call) => {
+  const fake = await member(t, (call) => {
     if (call.path === ACQUIRE) joined.open();
     if (call.path !== WATCH) return call.reply(200, { session: "1", ttl_ms: 60_000, safe_ms: 54_000 });
     const holds = statuses.map((status) => ({ id: "1", ...status }));
@@ -124,7 +125,7 @@ test("a waiter logs the server's warning whenever it changes", async (t) => {
 });
 
 test("a loss names the lock, and its session in hexadecimal", async (t) => {
-  const fake = await mock(t, (call) => {
+  const fake = await member(t, (call) => {
     if (call.path === ACQUIRE) call.reply(200, { id: "1", state: "HELD", fencing_token: "1" });
     else if (call.path === "/v1/session/open") call.reply(200, { session: "255", ttl_ms: 1000, safe_ms: 900 });
     else if (call.path !== WATCH) call.refuse("UNAVAILABLE");
@@ -140,7 +141,7 @@ test("a session ID above 2^53 is sent back exactly", async (t) => {
     "/v1/session/open": { session, ttl_ms: 60_000, safe_ms: 54_000 },
     [ACQUIRE]: { state: "HELD", fencing_token: "9007199254740993" },
   };
-  const fake = await mock(t, (call) => call.path === WATCH || call.reply(200, responses[call.path] ?? {}));
+  const fake = await member(t, (call) => call.path === WATCH || call.reply(200, responses[call.path] ?? {}));
   const { locks } = await connect(t, { endpoints: fake.endpoint });
   assert.equal(await locks.request("a", (lock) => lock.token), 9007199254740993n);
   assert.equal(fake.calls.find((call) => call.path === RELEASE)?.body.session, session);
@@ -173,7 +174,7 @@ for (const [timeout, outcomes] of [
 ] as const) {
   test(`a backlog of acquisitions with timeout ${timeout} is never busy, and fails only at that timeout`, async (t) => {
     // At this pace, 200 requests take the connection pool more than 6 s.
-    const fake = await mock(t, (call) => {
+    const fake = await member(t, (call) => {
       if (call.path === ACQUIRE) setTimeout(() => call.reply(200, { state: "HELD", fencing_token: "1" }), 500);
       else if (call.path.endsWith("/batch")) call.reply(404, "Not Found");
       else if (call.path === WATCH) call.refuse("OVERLOADED");
@@ -299,11 +300,11 @@ test("many holds share a bounded number of connections, and close leaves none", 
   await until(async () => (await proxy.connections()) === 0);
 });
 
-test("a first lock logs in, opens its session and acquires on one connection", async (t) => {
+test("a first lock checks the floor, logs in, opens its session and acquires on one connection", async (t) => {
   const proxy = await mock(t, (call) => call.forward());
   const { locks } = await connect(t, { endpoints: proxy.endpoint, user: "root", password: "s3cret" });
   await locks.acquire(unique());
-  const calls = proxy.calls.filter(({ path }) => /(authenticate|open|acquire)$/.test(path));
-  assert.equal(calls.length, 3);
+  const calls = proxy.calls.filter(({ path }) => /(capabilities|authenticate|open|acquire)$/.test(path));
+  assert.equal(calls.length, 4);
   assert.equal(new Set(calls.map(({ response }) => response.req.socket)).size, 1);
 });

@@ -12,7 +12,7 @@ import { inspect } from "node:util";
 import { Client, Denied, type ClientOptions } from "baton-client";
 import { TestServer } from "baton-client/testing";
 
-import { connect, mock, post, run, unique } from "./support.js";
+import { connect, member, mock, post, run, unique } from "./support.js";
 
 function clientWith(variables: Record<string, string>, options?: ClientOptions): Client {
   Object.assign(process.env, variables);
@@ -53,7 +53,7 @@ test("only a misspelled variable gets a warning, and only once", async () => {
 });
 
 test("a denied session names the lock", async (t) => {
-  const fake = await mock(t, (call) => call.refuse("PERMISSION_DENIED"));
+  const fake = await member(t, (call) => call.refuse("PERMISSION_DENIED"));
   const { locks } = await connect(t, { endpoints: fake.endpoint });
   await assert.rejects(locks.acquire("deploy"), { name: "Denied", reason: "PERMISSION_DENIED", message: /lock "deploy"/ });
 });
@@ -62,8 +62,9 @@ test("a session has the TTL from the environment, and a label with the host and 
   const proxy = await mock(t, (call) => call.forward());
   await using client = clientWith({ BATON_TTL: "1m30.5s" }, { endpoints: proxy.endpoint });
   await client.locks.request(unique(), Boolean);
-  assert.equal(proxy.calls[0]?.body.ttl_ms, 90_500);
-  assert.ok(String(proxy.calls[0].body.label).endsWith(`@${hostname()} pid ${process.pid}: settings.test.js`));
+  const open = proxy.calls.find(({ path }) => path === "/v1/session/open");
+  assert.equal(open?.body.ttl_ms, 90_500);
+  assert.ok(String(open.body.label).endsWith(`@${hostname()} pid ${process.pid}: settings.test.js`));
 });
 
 test("invalid settings name the field and the rule", () => {

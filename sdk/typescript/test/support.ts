@@ -136,6 +136,13 @@ export async function mock(t: TestContext, handle: (call: Call) => void): Promis
   return { endpoint: `127.0.0.1:${port}`, calls, connections: promisify(listener.getConnections.bind(listener)) };
 }
 
+export const CAPABILITIES = "/v1/capabilities";
+
+/** Like `mock`, but passes the client's check of the cluster's release. */
+export function member(t: TestContext, handle: (call: Call) => void): Promise<Mock> {
+  return mock(t, (call) => (call.path === CAPABILITIES ? call.forward() : handle(call)));
+}
+
 /** Starts a proxy that gives the first call to `path` to `handle`, and forwards all others. */
 export function interceptOnce(t: TestContext, path: string, handle: (call: Call) => void): Promise<Mock> {
   let isDone = false;

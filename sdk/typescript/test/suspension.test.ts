@@ -83,15 +83,6 @@ test("a hold does not resume in another incarnation", async (t) => {
   await assert.rejects(lock.resume(), { code: "SESSION_EXPIRED" });
 });
 
-test("a server that reports no incarnation gets no suspension", async (t) => {
-  const { client, suspend, faults } = await suspendable(t);
-  faults.set("/v1/session/open", (call) => call.reply(200, { session: "1", ttl_ms: 20_000, safe_ms: 18_000 }));
-  faults.set(RENEW, hang).set(WATCH, hang);
-  await client.health({ timeout: Infinity });
-  await suspend();
-  assert.equal(client.state, "lost");
-});
-
 test("the end of the grace period is a loss", async (t) => {
   const { client, suspend } = await suspendable(t, { sessionGrace: 60_000 });
   const lock = await client.locks.acquire(unique());

@@ -6,7 +6,7 @@ import { test } from "node:test";
 
 import { Unavailable, Unsupported } from "baton-client";
 
-import { connect, Gate, interceptOnce, mock, refusingEndpoint, server, unique, until, type Call } from "./support.js";
+import { connect, Gate, interceptOnce, member, mock, refusingEndpoint, server, unique, until, type Call } from "./support.js";
 
 const FAULTS: Record<string, (call: Call) => void> = {
   silence: () => undefined,
@@ -17,16 +17,20 @@ const FAULTS: Record<string, (call: Call) => void> = {
   "HTML with status 200": (call) => call.reply(200, "<html></html>"),
   "a truncated body": (call) => call.response.writeHead(200, { "Content-Length": 99 }).write("{", () => call.response.destroy()),
   "an unknown route": (call) => call.reply(404, { code: 5, message: "Not Found" }),
+  "a gRPC code without a reason": (call) => call.reply(403, { code: 7, message: "denied" }),
+  UNSUPPORTED: (call) => call.refuse("UNSUPPORTED"),
   UNAVAILABLE: (call) => call.refuse("UNAVAILABLE"),
 };
 
 for (const [name, fault] of Object.entries(FAULTS)) {
-  test(`calls and streams fail over after ${name}`, async (t) => {
-    const endpoints = [(await mock(t, fault)).endpoint, (await server()).endpoint];
-    const [caller, streamer] = [await connect(t, { endpoints }), await connect(t, { endpoints })];
-    const [value] = await Promise.all([caller.counter(unique()).add(), streamer.barrier(unique()).wait()]);
-    assert.equal(value, 1n);
-  });
+  for (const [when, start] of Object.entries({ "in the floor check": mock, "after the floor check": member })) {
+    test(`calls and streams fail over ${when}: ${name}`, async (t) => {
+      const endpoints = [(await start(t, fault)).endpoint, (await server()).endpoint];
+      const [caller, streamer] = [await connect(t, { endpoints }), await connect(t, { endpoints })];
+      const [value] = await Promise.all([caller.counter(unique()).add(), streamer.barrier(unique()).wait()]);
+      assert.equal(value, 1n);
+    });
+  }
 }
 
 test("a body over the server's limit is Invalid", async (t) => {
@@ -118,18 +122,18 @@ test("a member that is slower than the first attempt's timeout still serves the 
 });
 
 test("a route that no endpoint has is Unsupported", async (t) => {
-  const old = await mock(t, (call) => call.reply(404, "Not Found"));
-  await assert.rejects((await connect(t, { endpoints: old.endpoint })).locks.acquire("a"), Unsupported);
+  const other = await mock(t, (call) => call.reply(404, "Not Found"));
+  await assert.rejects((await connect(t, { endpoints: other.endpoint })).locks.acquire("a"), Unsupported);
 });
 
-test("once the cluster has served a call, a proxy's 404 is retried but an older member's is Unsupported", async (t) => {
+test("once the cluster has served a call, a proxy's 404 is retried but a member's is Unsupported", async (t) => {
   const responses: [number, object | string][] = [
     [200, { value: "7" }],
     [404, "<html>Not Found</html>"],
     [200, { value: "8" }],
   ];
-  const proxy = await mock(t, (call) => {
-    const [status, body] = responses.shift() ?? [404, { code: 5, message: "Not Found" }];
+  const proxy = await member(t, (call) => {
+    const [status, body] = responses.shift() ?? [404, { code: 5, message: "Not Found", reason: "UNSUPPORTED" }];
     call.reply(status, body);
   });
   const counter = (await connect(t, { endpoints: proxy.endpoint })).counter("c");
@@ -147,23 +151,23 @@ test("a final error keeps the server's reason and is not retried", async (t) => 
 });
 
 test("leaving an endpoint moves its streams to the next one", async (t) => {
-  const frozen = await mock(t, (call) =>
+  const frozen = await member(t, (call) =>
     call.path === "/v1/barrier/wait" ? call.response.write('{"result":{}}\n') : call.refuse("UNAVAILABLE"),
   );
   const client = await connect(t, { endpoints: [frozen.endpoint, (await server()).endpoint] });
   const waiting = client.barrier(unique()).wait({ timeout: 15_000 });
-  await until(() => frozen.calls.length > 0);
-  await client.capabilities();
+  await until(() => frozen.calls.some(({ path }) => path === "/v1/barrier/wait"));
+  await client.kv.get("a");
   await assert.doesNotReject(waiting);
 });
 
 test("one failed call leaves the long polls at a working endpoint alone", async (t) => {
-  const proxy = await interceptOnce(t, "/v1/capabilities", (call) => call.refuse("UNAVAILABLE"));
+  const proxy = await interceptOnce(t, "/v1/counter", (call) => call.refuse("UNAVAILABLE"));
   const client = await connect(t, { endpoints: proxy.endpoint });
   const queue = client.queue(unique());
   const polls = new Promise((resolve) => queue.work(() => resolve(proxy.calls.filter(({ body }) => body.most).length)));
   await until(async () => (await queue.stats()).idleWorkers === 1);
-  await client.capabilities();
+  await client.counter(unique()).get();
   await queue.push(1);
   assert.equal(await polls, 1);
 });
@@ -186,7 +190,7 @@ test("an observer drops duplicates, and accepts a lower revision after a reconne
   const line = (revision: number, value: string): string =>
     `${JSON.stringify({ result: { revision: String(revision), leader: { value, fencing_token: String(revision) } } })}\n`;
   const bodies = [line(5, "b") + line(5, "b"), line(3, "a") + line(7, "c")];
-  const fake = await mock(t, (call) => call.reply(200, bodies.shift() ?? ""));
+  const fake = await member(t, (call) => call.reply(200, bodies.shift() ?? ""));
   const seen = [];
   for await (const leader of (await connect(t, { endpoints: fake.endpoint })).election("e").observe()) {
     if (seen.push(leader?.value) === 3) break;
@@ -197,7 +201,7 @@ test("an observer drops duplicates, and accepts a lower revision after a reconne
 test("a stream is decoded across chunks that split a character", async (t) => {
   const bytes = Buffer.from('{"result":{"values":{"k":"🔒"},"revision":"1"}}\n');
   const cut = bytes.indexOf("🔒") + 2;
-  const fake = await mock(t, ({ response }) => {
+  const fake = await member(t, ({ response }) => {
     response.write(bytes.subarray(0, cut));
     setTimeout(() => response.write(bytes.subarray(cut)), 20);
   });

@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { connect, mock, until } from "./support.js";
+import { connect, member, mock, until } from "./support.js";
 
 test("an observer follows a cluster whose revision went back", async (t) => {
   const responses = [{ revision: "50", leader: { value: "old" } }];
-  const cluster = await mock(t, (call) => call.reply(200, `${JSON.stringify({ result: responses.pop() ?? { revision: "2" } })}\n`));
+  const cluster = await member(t, (call) =>
+    call.reply(200, `${JSON.stringify({ result: responses.pop() ?? { revision: "2" } })}\n`),
+  );
   const observer = (await connect(t, { endpoints: cluster.endpoint })).election("e").observe();
   assert.equal((await observer.next()).value?.value, "old");
   assert.equal((await observer.next()).value, null);
@@ -20,7 +22,7 @@ test("a configuration is not current during an outage, and logs each change once
   assert.equal(config.isCurrent, true);
   isUp = false;
   for (const call of proxy.calls) call.response.destroy();
-  await until(() => proxy.calls.length > 3);
+  await until(() => proxy.calls.length > 4);
   assert.equal(config.isCurrent, false);
   isUp = true;
   await until(() => config.isCurrent);
