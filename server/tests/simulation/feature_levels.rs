@@ -63,6 +63,7 @@ fn no_member_is_added_below_the_floor() {
         let add = pb::MemberAddRequest {
             peer_ur_ls: vec!["http://new:2380".into()],
             is_learner: true,
+            is_observer: false,
         };
         let mut members = ClusterClient::new(services(&cluster, old));
         let refusal = members.member_add(add).await.unwrap_err();
