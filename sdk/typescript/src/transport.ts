@@ -521,9 +521,10 @@ export class Transport {
     if (!this.#floorCheck) {
       return (this.#floorCheck = this.#checkFloor(call).finally(() => (this.#floorCheck = undefined)));
     }
-    // Another call's deadline or cancellation must not end this one, which then starts a check.
+    // Only the floor's error, which has no reason, is shared. After any other, such as the first
+    // call's cancellation, this call starts its own check.
     const verdict = this.#floorCheck.catch((error: unknown) => {
-      if (error instanceof Unsupported) throw error;
+      if (error instanceof Unsupported && !error.reason) throw error;
     });
     await race(verdict, call.signals, call.remaining());
   }
