@@ -3,6 +3,8 @@
 use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, Range, RangeBounds};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use batond_base::chaos::{Point, reach};
 use batond_storage::wal::{self as wal, Log};
@@ -19,11 +21,29 @@ use super::types::{
 /// Maximum size of one read and of one replication message: large enough to fill a link, small enough to interleave.
 const CHUNK_BYTES: usize = 1 << 20;
 
+/// How far the state store is known to be durable, which bounds purges. Clones share the value.
+#[derive(Clone, Default)]
+pub(super) struct Stored(Arc<AtomicU64>);
+
+impl Stored {
+    /// Records that the state store has synced the entries up to `last`.
+    pub(super) fn advance(&self, last: Option<LogId>) {
+        let end = last.map_or(0, |id| id.index + 1);
+        self.0.fetch_max(end, Ordering::Relaxed);
+    }
+
+    /// Returns the index of the first entry that may not be durable in the state store.
+    fn end(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
 /// openraft's log reader and writer. One handle serves as both, because [`Log`] orders its operations.
 #[derive(Clone)]
 pub struct LogStore {
     log: Log,
     hides_committed: bool,
+    pub(super) stored: Stored,
 }
 
 impl LogStore {
@@ -31,6 +51,7 @@ impl LogStore {
         Self {
             log,
             hides_committed: false,
+            stored: Stored::default(),
         }
     }
 
@@ -144,6 +165,17 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         reach(Point::VoteBeforeSave).await;
         let (vote, saved) = (vote_to_wal(vote), self.log.state().vote);
         let voted = |vote: wal::Vote| (vote.term, vote.member_id);
+        if let Some(saved) = saved {
+            assert!(
+                vote.term >= saved.term,
+                "the term must not decrease: {vote:?} follows {saved:?}"
+            );
+            // A committed vote names the elected leader, which need not be this member's choice.
+            assert!(
+                vote.term > saved.term || vote.committed || vote.member_id == saved.member_id,
+                "a member must vote once per term: {vote:?} follows {saved:?}"
+            );
+        }
         if vote.committed && saved.map(voted) == Some(voted(vote)) {
             // Only the committed flag changed. It needs no sync, because the member learns it again after a crash.
             self.log.save_vote(vote, Box::new(|_| {}));
@@ -187,11 +219,24 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             );
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         }
+        // The commit index is written lazily, so after a restart it can be behind the state store.
+        let stored = self.stored.end();
+        if last.map_or(0, |id| id.index + 1) < stored {
+            let text = format!(
+                "cannot truncate the Raft log after {last:?}: entries below {stored} are applied"
+            );
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+        }
         Self::durable(|done| self.log.truncate_after(last, done)).await
     }
 
     /// Does not wait for the disk, which would stall Raft. Purged entries may reappear after a crash.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let stored = self.stored.end();
+        assert!(
+            upto.index < stored,
+            "a purge must not pass the state store's {stored} durable entries, but ends at {upto}"
+        );
         let (tx, mut refused) = oneshot::channel();
         let done = move |result| {
             let _ = tx.send(result);
@@ -207,16 +252,36 @@ mod tests {
     use batond_storage::SimDisk;
     use batond_storage::wal::{Driver, LogOptions};
 
-    use super::super::types::{EncodedCommand, log_id};
+    use super::super::types::{EncodedCommand, Term, log_id};
     use super::*;
 
-    #[tokio::test]
-    async fn the_entries_to_apply_are_complete_but_hold_no_commands() {
+    fn empty_store() -> LogStore {
         let driver = Driver::Task {
             sync: Box::new(|| Box::pin(std::future::ready(()))),
         };
-        let log = Log::open(SimDisk::new(1), LogOptions::default(), driver).unwrap();
-        let mut store = LogStore::new(log);
+        LogStore::new(Log::open(SimDisk::new(1), LogOptions::default(), driver).unwrap())
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "a member must vote once per term")]
+    async fn a_second_vote_in_a_term_is_detected() {
+        let mut store = empty_store();
+        store.save_vote(&Vote::new(Term(2), 1)).await.unwrap();
+        store.save_vote(&Vote::new(Term(2), 3)).await.unwrap();
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "the state store's 5 durable entries")]
+    async fn a_purge_ahead_of_the_state_store_is_detected() {
+        let mut store = empty_store();
+        let [stored, next] = [4, 5].map(|index| log_id(log::LogId { term: 1, index }));
+        store.stored.advance(Some(stored));
+        store.purge(next).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn the_entries_to_apply_are_complete_but_hold_no_commands() {
+        let mut store = empty_store();
         let entries = (0..5).map(|index| Entry {
             log_id: log_id(log::LogId { term: 1, index }),
             payload: EntryPayload::Normal(EncodedCommand(vec![0; CHUNK_BYTES].into())),

@@ -49,7 +49,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 
 use crate::peer::{CallError, PeerStream, Peers};
-use log_store::LogStore;
+use log_store::{LogStore, Stored};
 use network::Network;
 use snapshot::{Received, Snapshot, SnapshotData};
 use state_machine::StateMachine;
@@ -150,6 +150,7 @@ pub(crate) struct Raft {
     seed: u64,
     apply_loop: Arc<ApplyLoop>,
     log: WeakLog,
+    stored: Stored,
     changes: changes::Changes,
     /// See [`log_limit`].
     span_ends: watch::Receiver<u64>,
@@ -226,6 +227,9 @@ impl Raft {
         let config = Arc::new(config(&options)?);
         // The log is purged up to the snapshot, so the store must be durable. A killed process may have left it unsynced.
         apply_loop.store.sync()?;
+        let mut log_store = LogStore::new(log.clone());
+        let stored = log_store.stored.clone();
+        stored.advance(apply_loop.applied.borrow().map(log_id));
         let heartbeat_interval = options.heartbeat_interval;
         let timers = Arc::new(Timers::new(heartbeat_interval, options.election_timeout));
         let sending = Arc::default();
@@ -239,7 +243,7 @@ impl Raft {
         });
         let state_machine = StateMachine {
             snapshots,
-            log: LogStore::new(log.clone()),
+            log: log_store.clone(),
             apply_loop: Arc::clone(&apply_loop),
             sending: Arc::clone(&sending),
             postponed_since: None,
@@ -256,8 +260,6 @@ impl Raft {
             timers: Arc::clone(&timers),
         };
         let seed = options.seed;
-        let weak_log = log.downgrade();
-        let mut log_store = LogStore::new(log);
         // openraft would apply the committed entries before it starts. It learns the commit index
         // from the leader's next append, or from `restore_commit_index` before a snapshot.
         if !apply_loop.state.loaded().has(0) {
@@ -274,7 +276,8 @@ impl Raft {
             floor: options.floor,
             seed,
             apply_loop,
-            log: weak_log,
+            log: log.downgrade(),
+            stored,
             span_ends,
             span_bytes_min,
             purges,
@@ -289,6 +292,13 @@ impl Raft {
         let limit_log = async {
             self.apply_loop.state.loaded().until_keys().await;
             let state_bytes = pausable(async { self.apply_loop.state.read().size_bytes() }).await;
+            // openraft's first snapshot includes the entries that it replayed at the start. They
+            // must be durable in the state store before the log is purged up to that snapshot.
+            let applied = *self.apply_loop.applied.borrow();
+            if self.apply_loop.flusher.snapshot().await.is_err() {
+                return;
+            }
+            self.stored.advance(applied.map(log_id));
             let span = log_limit::span_bytes(self.span_bytes_min, state_bytes);
             let ends = self.span_ends.clone();
             tokio::select! {

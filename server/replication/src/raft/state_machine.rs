@@ -15,7 +15,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use tokio::sync::{RwLock, watch};
 
 use super::log_limit::{Spans, Taken};
-use super::log_store::LogStore;
+use super::log_store::{LogStore, Stored};
 use super::snapshot::{Snapshot, SnapshotData};
 use super::types::{
     EncodedCommand, LogId, SnapshotMeta, StoredMembership, TypeConfig, log_id, log_id_to_proto,
@@ -63,6 +63,7 @@ pub fn snapshot_of(view: Arc<dyn batond_storage::Snapshot>) -> io::Result<Snapsh
 /// Builds a snapshot by flushing the state store and taking a view of it.
 pub struct SnapshotBuilder {
     flusher: Flusher,
+    stored: Stored,
     snapshots: watch::Sender<Taken>,
     /// See [`Taken::catchup_bytes`].
     catchup_bytes: u64,
@@ -74,6 +75,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         reach(Point::SnapshotBuild).await;
         let snapshot = snapshot_of(self.flusher.snapshot().await?)?;
+        self.stored.advance(snapshot.meta.last_log_id);
         let index = snapshot.meta.last_log_id.map(|id| id.index);
         tracing::info!(index, "saved snapshot");
         self.snapshots.send_replace(Taken {
@@ -175,6 +177,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         };
         SnapshotBuilder {
             flusher: self.apply_loop.flusher.clone(),
+            stored: self.log.stored.clone(),
             snapshots: self.snapshots.clone(),
             catchup_bytes: state_bytes.min(self.spans.bytes_min),
         }
@@ -197,7 +200,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         };
         let prepared =
             prepared.ok_or_else(|| io::Error::other("the same snapshot was installed twice"))?;
-        self.apply_loop.install(last, prepared).await
+        self.apply_loop.install(last, prepared).await?;
+        self.log.stored.advance(meta.last_log_id);
+        Ok(())
     }
 
     /// Returns a fresh view, which is at least as new as the last snapshot. No view is retained, because an open view keeps the
