@@ -70,6 +70,11 @@ impl State {
         self.command_level = command.level;
         self.dedup_rules = DedupRules::of(command);
         let outcome = self.run(term, command, response_context, &mut changes);
+        debug_assert!(
+            outcome.is_ok() || changes.events.is_empty(),
+            "a failed command must not consume revision {}: {outcome:?}",
+            self.revision
+        );
         self.alarms.uses_reserve = false;
         self.command_level = 0;
         self.dedup_rules = DedupRules::default();
@@ -289,6 +294,11 @@ impl State {
     }
 
     fn compact_to(&mut self, revision: i64, changes: &mut Changes) {
+        let allowed = self.compact_revision..=self.revision;
+        debug_assert!(
+            allowed.contains(&revision),
+            "the compact revision must stay in {allowed:?}, but would be {revision}"
+        );
         self.compact_revision = revision;
         changes.rows.push(rows::compact_revision(revision));
         changes.effects.push(Effect::Compacted { revision });

@@ -43,6 +43,10 @@ impl State {
         let (removed, next) = self
             .index
             .compact(revision, cursor.from.as_ref(), max.max(1));
+        debug_assert!(
+            removed.iter().all(|change| change.main <= revision),
+            "a compaction at revision {revision} must keep all later changes"
+        );
         cursor.done = next.is_none();
         cursor.from = next;
         let rows = removed

@@ -115,6 +115,15 @@ fn insert(keys: &mut Keys, entry: KeyEntry) {
     }
 }
 
+/// Checks that a put follows the key's history. Otherwise a fencing token could repeat.
+fn debug_assert_newer(rev: Rev, entry: &KeyEntry) {
+    debug_assert!(
+        entry.newest().rev() < rev,
+        "a key's revisions must increase: {rev:?} follows {:?}",
+        entry.newest().rev()
+    );
+}
+
 /// Returns the slot of the first key that satisfies a lower bound.
 fn start(keys: &Keys, bound: Bound<&[u8]>) -> Slot {
     match bound {
@@ -377,6 +386,7 @@ impl Index {
             Ok(place) => {
                 let entry = self.live.get_mut(place);
                 self.rewritten += usize::from(entry.older().is_empty());
+                debug_assert_newer(rev, entry);
                 let value = entry.push(&change, value);
                 self.values.remove(value.as_deref());
                 if let Some(before) = before {
@@ -390,6 +400,7 @@ impl Index {
                         self.deleted_key_bytes -= kv.key.len();
                         self.rewritten += 1;
                         repeated = entry.newest().main == rev.main;
+                        debug_assert_newer(rev, &entry);
                         entry.push(&change, value);
                         entry
                     }

@@ -66,7 +66,9 @@ impl<'a> NextRevision<'a> {
             if event.kv.lease != 0 {
                 // Copy the key, which outlives this row and the request's frame.
                 let key = Bytes::copy_from_slice(&request.key);
-                leases.attach(event.kv.lease, key);
+                let id = event.kv.lease;
+                let is_attached = leases.attach(id, key);
+                debug_assert!(is_attached, "a key's lease must exist, but {id:x} does not");
             }
         }
         let previous = event.previous.as_ref().filter(|_| request.prev_kv);
@@ -187,12 +189,17 @@ impl State {
             return false;
         };
         self.unbind_session(id, changes);
+        let attached = lease.keys.len();
         changes.rows.push(rows::removed_lease(id));
         changes.effects.push(Effect::LeaseRevoked { id });
         let mut next = NextRevision::begin(self, changes);
         for key in lease.keys {
             next.delete_key(key);
         }
+        debug_assert!(
+            next.events.len() == attached && next.events.iter().all(|it| it.lease_before() == id),
+            "the end of lease {id:x} must delete its {attached} keys and no others"
+        );
         next.commit();
         true
     }

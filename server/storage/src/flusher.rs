@@ -118,6 +118,7 @@ impl Flusher {
             queued: queued.clone(),
             unsynced: 0,
             generation: 0,
+            revision: None,
             is_settled: false,
         };
         (Self { jobs, queued }, work)
@@ -248,6 +249,8 @@ pub struct Work {
     unsynced: u64,
     /// Number of times that the store's content was replaced.
     generation: u64,
+    /// The revision of the last rows that entries have queued in this generation.
+    revision: Option<i64>,
     /// The store is prepared for shutdown, and no writes may follow.
     is_settled: bool,
 }
@@ -314,6 +317,7 @@ impl Work {
                     if self.is_settled {
                         continue;
                     }
+                    self.assert_in_order(revision, generation);
                     // Skip stale rows: while a new state is being installed, compaction may still delete rows of the old one.
                     if generation == self.generation {
                         batch.extend(rows);
@@ -328,6 +332,10 @@ impl Work {
                 Job::Snapshot(tx) => {
                     self.write(&mut batch, &mut batch_bytes, &mut batch_revision)?;
                     self.sync()?;
+                    assert!(
+                        batch.is_empty() && self.unsynced == 0,
+                        "a snapshot must be durable, because the WAL is purged up to it"
+                    );
                     let _ = tx.send((self.store.snapshot(), self.generation));
                 }
                 Job::Replace { content, done } => {
@@ -335,6 +343,7 @@ impl Work {
                     content.install()?;
                     self.unsynced = 0;
                     self.generation += 1;
+                    self.revision = None;
                     let _ = done.send(Ok(()));
                 }
                 Job::Run(work) => work(),
@@ -346,6 +355,20 @@ impl Work {
             }
         }
         self.write(&mut batch, &mut batch_bytes, &mut batch_revision)
+    }
+
+    /// Checks that the rows of entries arrive in apply order, and are never dropped as stale.
+    fn assert_in_order(&mut self, revision: Option<i64>, generation: u64) {
+        let Some(revision) = revision else { return };
+        assert_eq!(
+            generation, self.generation,
+            "the rows of revision {revision} must belong to the store's generation"
+        );
+        let previous = self.revision.replace(revision);
+        assert!(
+            previous <= self.revision,
+            "rows must be flushed in apply order: revision {revision} follows {previous:?}"
+        );
     }
 
     fn write(
@@ -427,6 +450,16 @@ mod tests {
         }
         assert!(store.get(Table::Rev, b"before").unwrap().is_some());
         assert!(store.get(Table::Rev, b"after").unwrap().is_none());
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "rows must be flushed in apply order")]
+    async fn rows_out_of_apply_order_are_detected() {
+        let (flusher, work) = Flusher::new(Arc::new(MemStore::new()), Hooks::none());
+        flusher.write(vec![put("newer")], Some(3), 0);
+        flusher.write(vec![put("older")], Some(2), 0);
+        drop(flusher);
+        work.run().await;
     }
 
     fn put(key: &'static str) -> RowChange {

@@ -341,7 +341,12 @@ impl ApplyLoop {
         let Some(last) = entries.last().map(|e| e.id) else {
             return Ok(());
         };
-        let before = self.applied.borrow().map_or(0, |id| id.term);
+        // `check_order` has passed, so only a second writer can have moved the position.
+        let (first, before) = (entries[0].id, *self.applied.borrow());
+        assert!(
+            before.is_none_or(|before| before.index + 1 == first.index),
+            "entries must be applied without gaps or repeats: {first:?} follows {before:?}"
+        );
         let mut events: Vec<Arc<RevisionEvents>> = Vec::new();
         let mut effects = Vec::new();
         let mut rows: Vec<RowChange> = Vec::new();
@@ -416,7 +421,7 @@ impl ApplyLoop {
             self.waiters.complete(id, outcome);
         }
         self.applied.send_replace(Some(last));
-        if last.term > before {
+        if last.term > before.map_or(0, |id| id.term) {
             self.waiters.term_applied(last.term);
         }
         Ok(())
@@ -555,6 +560,11 @@ impl ApplyLoop {
         let compact_revision = state.compact_revision();
         let replaced = {
             let mut current = core_thread::write_state(&self.state).await;
+            assert_eq!(
+                *self.applied.borrow(),
+                applied,
+                "no entry may be applied while the snapshot at {last:?} is installed"
+            );
             self.lease_view.reset(&state);
             self.hashes.resume(hash, revision);
             *self.membership.lock() = membership;

@@ -586,6 +586,15 @@ impl Inner {
 
     /// Checks, before a batch is acknowledged, that recovery would reproduce what callers have seen.
     fn assert_consistent(&self) {
+        assert!(
+            self.failed.is_none(),
+            "a failed WAL must acknowledge nothing"
+        );
+        let (durable, last) = (self.content.state.last, self.state.last);
+        assert!(
+            self.pending_truncations > 0 || durable <= last,
+            "the durable log must not pass the accepted log: {durable:?} is after {last:?}"
+        );
         if self.queue.is_empty() {
             assert_eq!(
                 self.content.state, self.state,
@@ -602,10 +611,23 @@ impl Inner {
     fn accept(&mut self, record: &Record) {
         let state = &mut self.state;
         match record {
-            Record::Entry(entry) => state.last = Some(entry.id),
+            Record::Entry(LogEntry { id, .. }) => {
+                // Reads find a cached entry by its offset.
+                let cached = self.tail.entries.back().map(|entry| entry.id);
+                assert!(
+                    cached.is_none_or(|cached| cached.index + 1 == id.index),
+                    "cached entries must be contiguous: {id:?} follows {cached:?}"
+                );
+                state.last = Some(*id);
+            }
             Record::Vote(vote) => state.vote = Some(*vote),
             Record::Commit(id) => state.committed = state.committed.max(Some(*id)),
             Record::Truncate(last) => {
+                let ends = next_after(state.purged)..=next_after(state.last);
+                assert!(
+                    ends.contains(&next_after(*last)),
+                    "a truncation must end inside the log: {last:?} is outside {state:?}"
+                );
                 state.last = *last;
                 self.pending_truncations += 1;
             }

@@ -286,6 +286,12 @@ impl<D: Disk> Writer<D> {
         if inner.pending_truncations == 0 {
             let durable = next_after(inner.content.state.last);
             inner.tail.shrink(durable, shared.tail_bytes);
+            let first_cached = inner.tail.entries.front().map(|entry| entry.id.index);
+            let cached = first_cached.unwrap_or(next_after(inner.state.last));
+            assert!(
+                cached <= durable.max(next_after(inner.state.purged)),
+                "entries {durable}..{cached} must stay cached until they are durable"
+            );
         }
         Ok(())
     }

@@ -18,6 +18,11 @@ pub(super) struct Cadence {
 }
 
 impl Cadence {
+    /// Returns the time of the last renewal.
+    pub(super) fn last(&self) -> Option<Instant> {
+        self.last
+    }
+
     /// Records a renewal, and returns whether it is late.
     pub(super) fn observe(&mut self, now: Instant, ttl: Duration) -> bool {
         let Some(last) = self.last.replace(now) else {

@@ -162,6 +162,16 @@ impl Lease {
         u64::try_from(left).ok().map(|left| left.saturating_add(1))
     }
 
+    /// Checks that the deadline covers the TTL that the last renewal promised to the holder.
+    fn assert_promise_kept(&self, id: i64) {
+        let promised = self.cadence.last().map(|renewed| renewed + self.ttl);
+        assert!(
+            promised.is_none_or(|promised| promised <= self.deadline),
+            "lease {id:x} must last until {promised:?}, but its deadline is {:?}",
+            self.deadline
+        );
+    }
+
     /// Resets the deadline to a full TTL from now.
     fn extend(&mut self) {
         // Never shorten the extension that a new leader granted.
@@ -228,7 +238,12 @@ impl Primary {
             let lease = self.leases.get_mut(&id).filter(|lease| lease.timer == at);
             let lease = lease.expect("a timer outlived its lease");
             assert!(at <= lease.deadline, "a timer is later than its deadline");
+            lease.assert_promise_kept(id);
             if lease.deadline <= now {
+                assert!(
+                    self.complete,
+                    "lease {id:x} must not expire before all leases are loaded"
+                );
                 lease.timer = lease.deadline;
                 lease.ending = true;
                 due.lease_ids.push(id);
@@ -280,7 +295,13 @@ impl Lessor {
     /// Prepares to lead `term`, and starts tracking the leases in applied [effects](Self::effects). Call it once the first entry
     /// of the term is applied, so that no lease from an earlier term is missed.
     pub fn prepare(&self, term: u64) {
-        *self.primary.lock() = Some(Primary {
+        let mut primary = self.primary.lock();
+        let led = primary.as_ref().map(|primary| primary.term);
+        assert!(
+            led < Some(term),
+            "only a new term may discard deadlines: term {term} follows {led:?}"
+        );
+        *primary = Some(Primary {
             term,
             ..Primary::default()
         });
@@ -310,6 +331,12 @@ impl Lessor {
         let (announced, renewed) = (self.announced.lock(), self.renewed_early.lock());
         let now = Instant::now();
         let mut last = None;
+        // Loading replaces a lease, so it would revive one whose expiry has been proposed.
+        assert!(
+            !primary.complete,
+            "leases must be loaded before the deadlines of term {} are enforced",
+            primary.term
+        );
         for (id, ttl) in leases {
             let full = ttl + self.election_timeout + GRACE;
             let mut lease = self.new_lease(ttl, now + full);
@@ -502,6 +529,7 @@ impl Lessor {
                 let mut primary = self.primary.lock();
                 let primary = primary.as_mut().filter(|primary| primary.complete);
                 let primary = primary.ok_or(NotPrimary)?;
+                let now = Instant::now();
                 if primary.extend(id) {
                     self.queued.notify_one();
                 }
@@ -513,7 +541,12 @@ impl Lessor {
                     primary.announcements.committed + primary.announcements.uncommitted.len();
                 assert!(lease.retracted_at <= queued, "a retraction was lost");
                 if !lease.ending && primary.announcements.committed >= lease.retracted_at {
-                    let is_late = lease.cadence.observe(Instant::now(), lease.ttl);
+                    assert!(
+                        !primary.quiet.contains(&id),
+                        "lease {id:x} must not be renewed while its remaining time is announced"
+                    );
+                    let is_late = lease.cadence.observe(now, lease.ttl);
+                    lease.assert_promise_kept(id);
                     self.congestion.record(is_late);
                     return Ok(self.acknowledge(lease.ttl));
                 }
@@ -1137,6 +1170,19 @@ mod tests {
         );
         let ends = ends(&lessor, Duration::from_secs(33)).await;
         assert_eq!(ends.len(), 100_000);
+    }
+
+    #[tokio::test(start_paused = true)]
+    #[should_panic(expected = "lease 7 must last until")]
+    async fn a_deadline_before_the_promised_one_is_detected() {
+        let lessor = Lessor::new(ELECTION);
+        lead(&lessor, 1, [(7, 10)]);
+        tokio::time::advance(seconds(5)).await;
+        assert_eq!(lessor.renew(7).await, Ok(10));
+        if let Some(primary) = lessor.primary.lock().as_mut() {
+            primary.leases.get_mut(&7).unwrap().deadline -= seconds(1);
+        }
+        ends(&lessor, seconds(30)).await;
     }
 
     #[test]

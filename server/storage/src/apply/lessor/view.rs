@@ -124,6 +124,15 @@ impl LeaseView {
                 _ => None,
             };
         }
+        debug_assert!(
+            effects.iter().all(|effect| match *effect {
+                Effect::LeaseGranted { id, .. } | Effect::LeaseRevoked { id } => {
+                    self.ttl(id) == state.lease(id).map(|lease| lease.time_to_live())
+                }
+                _ => true,
+            }),
+            "renewals must see the state's leases after {effects:?}"
+        );
         if !is_auth_enabled {
             return;
         }
