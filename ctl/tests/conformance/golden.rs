@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use std::process::Command;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use baton_recipes_core::hold_commands::ACQUIRE_BYTES_MAX;
 use baton_test_cluster::process::Cluster;
 use serde_json::Value;
 
@@ -77,14 +78,14 @@ async fn each_interface_joins_a_wait_queue_with_its_released_transaction() {
     let mut found = String::new();
     // `batonctl` stands for the Rust library.
     for driver in ["lock_service", "grpc", "session", "cli"] {
-        let program = match driver {
-            // From feature level 19 on, a session proposes commands instead.
-            "session" => baton().launched_by(["env", "BATON_CHAOS_LEVEL=17"]),
-            _ => baton(),
+        let name = match driver {
+            // A session proposes a command instead, unless the request is large.
+            "session" => format!("{NAME}{}", "-".repeat(ACQUIRE_BYTES_MAX)),
+            _ => NAME.to_owned(),
         };
-        let cluster = Cluster::start(&program, 1).await.unwrap();
+        let cluster = Cluster::start(&baton(), 1).await.unwrap();
         run_on(&cluster, driver, async |t: Test| {
-            let (t, mut seen) = (t.named(NAME), 0);
+            let (t, mut seen) = (t.named(&name), 0);
             for resource in resources(driver) {
                 for is_try in [false, true] {
                     let holder = match is_try {
@@ -101,7 +102,7 @@ async fn each_interface_joins_a_wait_queue_with_its_released_transaction() {
                     writeln!(
                         found,
                         "# {driver} {verb} {resource:?}\n{}",
-                        txns[seen..].join("\n")
+                        txns[seen..].join("\n").replace(&name, NAME)
                     )
                     .unwrap();
                     seen = txns.len();
