@@ -14,9 +14,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::connection::{Connector, Dialer, Raw, connector};
 use crate::core::{Core, RequestPolicy, call};
-use crate::counters::CounterApi;
 use crate::endpoints::Endpoints;
-use crate::jobs::JobApi;
+use crate::floor::Floor;
 use crate::mailbox::Mailbox;
 use crate::namespace::Namespace;
 use crate::parts::Parts;
@@ -34,8 +33,6 @@ pub(crate) struct Shared {
     next_watch: AtomicU64,
     /// Channel to the lease renewal task, which is spawned on first use.
     renewals: Mutex<Option<mpsc::UnboundedSender<renewals::RenewalRequest>>>,
-    pub(crate) job_api: Mutex<JobApi>,
-    pub(crate) counter_api: Mutex<CounterApi>,
 }
 
 /// A client for a Baton or etcd cluster. Cloning is cheap, and clones share their connections, streams and auth token.
@@ -178,6 +175,7 @@ impl Client {
             dialer,
             token,
             incarnation: Default::default(),
+            floor: Floor::default(),
         };
         Ok(Self::of(core, namespace))
     }
@@ -189,8 +187,6 @@ impl Client {
                 watches: Mutex::new(None),
                 next_watch: AtomicU64::new(0),
                 renewals: Mutex::new(None),
-                job_api: Mutex::default(),
-                counter_api: Mutex::default(),
             }),
             namespace,
             error_context: None,
@@ -210,6 +206,7 @@ impl Client {
             dialer: core.dialer.clone(),
             token: core.token.another(),
             incarnation: Default::default(),
+            floor: Floor::default(),
         };
         Ok(Self::of(core, self.namespace.clone()))
     }
@@ -229,6 +226,7 @@ impl Client {
             dialer: core.dialer.clone(),
             token: Token::given(token.as_ref())?,
             incarnation: Default::default(),
+            floor: Floor::default(),
         };
         Ok(Self::of(core, self.namespace.clone()))
     }
@@ -310,6 +308,7 @@ impl Client {
         RequestPolicy {
             effect: retry::effect(rpc),
             require_leader: true,
+            needs_floor: matches!(rpc, Rpc::BatonRead | Rpc::BatonChange),
             limit: Some(self.shared.core.options.request_timeout),
         }
     }
@@ -461,7 +460,8 @@ impl Client {
     }
 
     /// Returns a connection for use with the generated gRPC clients in [`pb`]. It sends the client's auth token but does not
-    /// apply the namespace. Requests are not retried, and fail if the connection fails.
+    /// apply the namespace. Requests are not retried, and fail if the connection fails. Call
+    /// [`has_baton_api`](Self::has_baton_api) before a `baton.v1` request.
     ///
     /// # Errors
     /// [`Error::Unavailable`] if no endpoint is reachable, or [`Error::Refused`] if the server rejects the credentials.

@@ -54,7 +54,7 @@ impl Client {
         &self,
         peer_urls: Vec<String>,
     ) -> Result<pb::MemberAddResponse, Error> {
-        // etcd and earlier releases would ignore the role and add a learner.
+        // etcd reports level 0, and would ignore the role and add a learner.
         let level = self.status().await?.level;
         if level < OBSERVERS_LEVEL {
             return Err(Error::Invalid(format!(

@@ -9,6 +9,7 @@ use tonic::{Response, Status};
 
 use crate::connection::{Connection, Dialer, Raw};
 use crate::endpoints::{Endpoint, Endpoints, backoff};
+use crate::floor::Floor;
 use crate::incarnation::Incarnation;
 use crate::retry::{self, Effect, Failure, Next};
 use crate::token::{Token, TokenError};
@@ -41,6 +42,8 @@ pub(crate) struct RequestPolicy {
     pub(crate) effect: Effect,
     /// Whether a member without a leader should reject the request immediately, so that the client fails over.
     pub(crate) require_leader: bool,
+    /// Whether the request may be sent only to a cluster that has met the [`Floor`].
+    pub(crate) needs_floor: bool,
     /// Timeout for all attempts together. With `None`, for blocking and long-running requests, the call times out only if no
     /// endpoint accepts it for `request_timeout`.
     pub(crate) limit: Option<Duration>,
@@ -53,6 +56,7 @@ pub(crate) struct Core {
     pub(crate) dialer: Arc<Dialer>,
     pub(crate) token: Token,
     pub(crate) incarnation: Incarnation,
+    pub(crate) floor: Floor,
 }
 
 impl Core {
@@ -62,6 +66,10 @@ impl Core {
         F: Fn(Raw) -> Fut,
         Fut: Future<Output = Result<Response<T>, Status>>,
     {
+        let policy = match policy.needs_floor && !self.floor.is_met() {
+            true => self.check_floor(policy).await?,
+            false => policy,
+        };
         let started = Instant::now();
         let deadline = policy.limit.map(|limit| started + limit);
         // The last time an endpoint was processing the request.

@@ -24,7 +24,7 @@ impl Client {
             prefix: prefix.into(),
             lock: lock.into(),
         };
-        let policy = self.policy(Rpc::GuardChange);
+        let policy = self.policy(Rpc::OperatorChange);
         call!(self, policy, BatonClient.add_guard(request)).map(drop)
     }
 
@@ -36,7 +36,7 @@ impl Client {
         let request = v1::RemoveGuardRequest {
             prefix: prefix.into(),
         };
-        let policy = self.policy(Rpc::GuardChange);
+        let policy = self.policy(Rpc::OperatorChange);
         call!(self, policy, BatonClient.remove_guard(request)).map(drop)
     }
 
@@ -46,7 +46,7 @@ impl Client {
     /// See [`Error`].
     pub async fn guards(&self) -> Result<Vec<v1::Guard>, Error> {
         let request = v1::ListGuardsRequest {};
-        let policy = self.policy(Rpc::Guards);
+        let policy = self.policy(Rpc::OperatorRead);
         let response = call!(self, policy, BatonClient.list_guards(request))?;
         Ok(response.guards)
     }
@@ -58,7 +58,7 @@ impl Client {
     /// See [`Error`].
     pub async fn keep_history(&self, count: u32) -> Result<(), Error> {
         let request = v1::KeepHistoryRequest { count };
-        let policy = self.policy(Rpc::GuardChange);
+        let policy = self.policy(Rpc::OperatorChange);
         call!(self, policy, BatonClient.keep_history(request)).map(drop)
     }
 
@@ -78,6 +78,10 @@ impl Client {
             after,
             newest_first: false,
         };
-        call!(self, self.policy(Rpc::Guards), BatonClient.history(request))
+        call!(
+            self,
+            self.policy(Rpc::OperatorRead),
+            BatonClient.history(request)
+        )
     }
 }

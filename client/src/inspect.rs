@@ -15,7 +15,7 @@ macro_rules! reads {
             /// # Errors
             /// See [`Error`].
             pub async fn $name(&self, request: v1::$request) -> Result<v1::$response, Error> {
-                call!(self, self.policy(Rpc::Guards), BatonClient.$name(request))
+                call!(self, self.policy(Rpc::OperatorRead), BatonClient.$name(request))
             }
         )*}
     };

@@ -4,35 +4,18 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use baton_proto::v1;
-use tokio::time::Instant;
 use tonic::metadata::{AsciiMetadataValue, MetadataKey};
 use tonic::{Request, Response, Status};
 use v1::baton_client::BatonClient;
 
 use crate::connection::Raw;
-use crate::core::{RequestPolicy, call};
+use crate::core::RequestPolicy;
 use crate::endpoints::Choice;
 use crate::retry::Rpc;
 use crate::simulation::chance;
-use crate::{Client, Error, Refusal};
-
-/// How long a cluster is assumed to lack the RPCs before it is probed again, because it may have been upgraded.
-pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(10);
+use crate::{Client, Error};
 
 const UNRESPONSIVE: &str = "the endpoint stopped responding";
-
-/// The result of the last probe for the job queue RPCs.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) enum JobApi {
-    #[default]
-    Unknown,
-    Present,
-    /// The cluster also has the capability `job-options`.
-    WithOptions,
-    /// The cluster also has the capabilities `job-options` and `job-relations`.
-    WithRelations,
-    AbsentUntil(Instant),
-}
 
 /// The ID of a write. Any member deduplicates a retry that has the same ID, and returns the first response.
 ///
@@ -73,106 +56,6 @@ pub(crate) fn service(via: Raw) -> BatonClient<Raw> {
 }
 
 impl Client {
-    /// Returns whether [`next_jobs`](Self::next_jobs), [`push_jobs`](Self::push_jobs) and [`fail_job`](Self::fail_job) are
-    /// available. They are unavailable on etcd, behind its gRPC proxy, in a namespace, or until every member of a Baton cluster has them.
-    ///
-    /// The first call sends a probe that names `queue` and has no effect. The client caches the result.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] if no endpoint responds.
-    pub async fn has_job_api(&self, queue: &str) -> Result<bool, Error> {
-        if self.is_namespaced() {
-            return Ok(false);
-        }
-        match *self.shared.job_api.lock() {
-            JobApi::Present | JobApi::WithOptions | JobApi::WithRelations => return Ok(true),
-            JobApi::AbsentUntil(until) if Instant::now() < until => return Ok(false),
-            JobApi::AbsentUntil(_) | JobApi::Unknown => {}
-        }
-        // Boxed, so that the rare probe does not enlarge the future of every caller.
-        Box::pin(self.probe_job_api(queue)).await
-    }
-
-    async fn probe_job_api(&self, queue: &str) -> Result<bool, Error> {
-        let probe = v1::NextJobsRequest {
-            queue: queue.to_owned(),
-            most: Some(0),
-            client_renews: true,
-            ..v1::NextJobsRequest::default()
-        };
-        let policy = self.policy(Rpc::Range);
-        match call!(self, policy, BatonClient.next_jobs(probe)) {
-            Ok(_) => *self.shared.job_api.lock() = JobApi::Present,
-            // A gateway in front of etcd may refuse an unknown RPC with any code.
-            Err(Error::Refused(_)) => {
-                self.job_api_is_absent();
-                return Ok(false);
-            }
-            Err(error) => return Err(error),
-        }
-        Ok(true)
-    }
-
-    /// Returns whether the cluster has the capability `job-options`. A cluster without it ignores the fields that need it.
-    ///
-    /// The client caches only a positive result.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] if no endpoint responds.
-    pub async fn has_job_options(&self) -> Result<bool, Error> {
-        if self.is_namespaced() {
-            return Ok(false);
-        }
-        if matches!(
-            *self.shared.job_api.lock(),
-            JobApi::WithOptions | JobApi::WithRelations
-        ) {
-            return Ok(true);
-        }
-        let is_present = self.has_capability("job-options").await?;
-        if is_present {
-            *self.shared.job_api.lock() = JobApi::WithOptions;
-        }
-        Ok(is_present)
-    }
-
-    /// Like [`has_job_options`](Self::has_job_options), for the capability `job-relations`:
-    /// tenants and sets of jobs.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] if no endpoint responds.
-    pub async fn has_job_relations(&self) -> Result<bool, Error> {
-        if self.is_namespaced() {
-            return Ok(false);
-        }
-        if matches!(*self.shared.job_api.lock(), JobApi::WithRelations) {
-            return Ok(true);
-        }
-        let is_present = self.has_capability("job-relations").await?;
-        if is_present {
-            *self.shared.job_api.lock() = JobApi::WithRelations;
-        }
-        Ok(is_present)
-    }
-
-    /// Whether the cluster has the capability `job-pipelines`, for batches that may be empty.
-    ///
-    /// # Errors
-    /// [`Error::Unavailable`] if no endpoint responds.
-    pub async fn has_job_pipelines(&self) -> Result<bool, Error> {
-        Ok(!self.is_namespaced() && self.has_capability("job-pipelines").await?)
-    }
-
-    pub(crate) async fn has_capability(&self, feature: &str) -> Result<bool, Error> {
-        let (request, policy) = (v1::GetCapabilitiesRequest {}, self.policy(Rpc::Range));
-        let features = match call!(self, policy, BatonClient.get_capabilities(request)) {
-            Ok(capabilities) => capabilities.features,
-            Err(Error::Refused(refusal)) if !refusal.is_rate_limited() => Vec::new(),
-            Err(error) => return Err(error),
-        };
-        Ok(features.iter().any(|name| name == feature))
-    }
-
     /// Acknowledges jobs and claims the next ones in one commit. A request that waits for a job does not time out while an
     /// endpoint is serving it.
     ///
@@ -251,7 +134,7 @@ impl Client {
         request: &v1::StartJobRequest,
     ) -> Result<v1::StartJobResponse, Error> {
         let send = |via| async move { service(via).start_job(request.clone()).await };
-        self.job_call(self.policy(Rpc::Put), send).await
+        self.job_call(self.policy(Rpc::BatonChange), send).await
     }
 
     /// Gives a claimed job a new time limit. Safe to retry.
@@ -263,7 +146,7 @@ impl Client {
         request: &v1::ExtendJobRequest,
     ) -> Result<v1::ExtendJobResponse, Error> {
         let send = |via| async move { service(via).extend_job(request.clone()).await };
-        self.job_call(self.policy(Rpc::Put), send).await
+        self.job_call(self.policy(Rpc::BatonChange), send).await
     }
 
     /// Stores the progress of a running job. Safe to retry.
@@ -275,7 +158,7 @@ impl Client {
         request: &v1::ReportProgressRequest,
     ) -> Result<v1::ReportProgressResponse, Error> {
         let send = |via| async move { service(via).report_progress(request.clone()).await };
-        self.job_call(self.policy(Rpc::Put), send).await
+        self.job_call(self.policy(Rpc::BatonChange), send).await
     }
 
     /// Returns a job once it is completed or dead, or in any state after `wait_ms`.
@@ -311,7 +194,7 @@ impl Client {
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
-        let mut policy = self.policy(Rpc::Range);
+        let mut policy = self.policy(Rpc::BatonRead);
         policy.limit = policy.limit.filter(|_| wait_ms == 0);
         let wait = Duration::from_millis(wait_ms.into());
         let limit = wait.saturating_add(self.shared.core.options.request_timeout);
@@ -331,7 +214,7 @@ impl Client {
     /// Limits the first attempt like that of a read, so that a retry at another endpoint arrives while `id` is remembered.
     pub(crate) fn job_policy(&self, id: &RequestId) -> RequestPolicy {
         let core = &self.shared.core;
-        let mut policy = self.policy(Rpc::Put);
+        let mut policy = self.policy(Rpc::BatonChange);
         if !id.is_used.swap(true, Ordering::Relaxed) && core.endpoints.count() > 1 {
             policy.limit = policy.limit.min(Some(core.options.attempt_timeout));
         }
@@ -350,26 +233,12 @@ impl Client {
             let why = "the job queue RPCs do not support a namespace: use a client without one";
             return Err(Error::Invalid(why.to_owned()));
         }
-        let core = &self.shared.core;
-        let result = core.call(policy, send).await;
-        let refusal = result.as_ref().err().and_then(Error::refusal);
-        if refusal.is_some_and(Refusal::is_unimplemented) {
-            // The endpoints differ, as a member and a proxy do. A retry must reach another endpoint.
-            self.job_api_is_absent();
-            let endpoint = core.endpoints.preferred();
-            let why = format!("{}: no job queue RPCs", endpoint.address);
-            core.endpoints.overloaded(&endpoint, why);
-        }
-        result
+        self.shared.core.call(policy, send).await
     }
 
     /// Whether the client prepends a [namespace](Self::namespaced) to its keys.
     pub fn is_namespaced(&self) -> bool {
         !self.namespace.with(b"").is_empty()
-    }
-
-    fn job_api_is_absent(&self) {
-        *self.shared.job_api.lock() = JobApi::AbsentUntil(Instant::now() + PROBE_INTERVAL);
     }
 
     /// Resolves when another request to the endpoint in use times out, which a call that is waiting would not notice.

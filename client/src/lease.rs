@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
-use baton_proto::v1::{self, baton_client::BatonClient};
 use pb::lease_client::LeaseClient;
 use tokio::sync::oneshot;
 
 use crate::core::call;
 use crate::renewals::{Renewal, RenewalRequest};
 use crate::retry::Rpc;
-use crate::{BootInstant, Client, Error};
+use crate::{Client, Error};
 
 impl Client {
     /// Grants a lease. `ttl` is rounded up to whole seconds and to the server's minimum, and the response contains the granted
@@ -95,24 +94,6 @@ impl Client {
             }),
             Err(_) => Err(self.shared.core.unavailable(limit)),
         }
-    }
-
-    /// Renews a lease with the `RenewSession` RPC, which etcd does not have. Returns the response,
-    /// and when its request was sent.
-    ///
-    /// # Errors
-    /// See [`Error`]. A lease that no longer exists is a refusal. A renewal is always safe to
-    /// retry.
-    pub async fn renew_session(
-        &self,
-        session: i64,
-    ) -> Result<(v1::RenewSessionResponse, BootInstant), Error> {
-        let send = |via| async move {
-            let (mut service, sent) = (BatonClient::new(via), BootInstant::now());
-            let response = service.renew_session(v1::RenewSessionRequest { session });
-            Ok(response.await?.map(|response| (response, sent)))
-        };
-        self.shared.core.call(self.policy(Rpc::Range), send).await
     }
 
     /// Returns the remaining TTL of a lease and, if `keys` is set, its attached keys. The TTL is -1 if the lease does not

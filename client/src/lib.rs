@@ -78,6 +78,14 @@
 //! [`Client::namespaced`] returns a client that is confined to a key prefix. It adds the prefix to the keys in requests and
 //! strips it from responses.
 //!
+//! # Supported servers
+//! etcd's API works with every server. The job queue, counter, shard and schedule calls need Baton
+//! 0.2.0 or later on every member. The client checks that before the first such call, which
+//! otherwise fails without being sent. The calls for operators (inspection, guards, quotas and the
+//! hold history) also work during an upgrade.
+//!
+//! Do not mix Baton members with etcd or its gRPC proxy in the endpoints of one client.
+//!
 //! # Runtime
 //! The client needs a tokio runtime with time and IO enabled.
 
@@ -91,6 +99,7 @@ mod core;
 mod counters;
 mod endpoints;
 mod error;
+mod floor;
 mod guards;
 mod incarnation;
 mod inspect;

@@ -91,7 +91,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn set_quota(&self, quota: Quota) -> Result<(), Error> {
-        let policy = self.policy(Rpc::GuardChange);
+        let policy = self.policy(Rpc::OperatorChange);
         call!(self, policy, BatonClient.set_quota(quota.0)).map(drop)
     }
 
@@ -100,7 +100,7 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn remove_quota(&self, subject: QuotaSubject) -> Result<(), Error> {
-        let policy = self.policy(Rpc::GuardChange);
+        let policy = self.policy(Rpc::OperatorChange);
         call!(self, policy, BatonClient.remove_quota(subject.0)).map(drop)
     }
 
@@ -111,7 +111,7 @@ impl Client {
     /// See [`Error`].
     pub async fn quotas(&self) -> Result<Vec<v1::Quota>, Error> {
         let request = v1::ListQuotasRequest {};
-        let policy = self.policy(Rpc::Guards);
+        let policy = self.policy(Rpc::OperatorRead);
         let response = call!(self, policy, BatonClient.list_quotas(request))?;
         Ok(response.quotas)
     }

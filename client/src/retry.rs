@@ -59,8 +59,15 @@ pub(crate) enum Rpc<'a> {
     Leader,
     Observe,
     Resign,
-    Guards,
-    GuardChange,
+    /// The reads of `baton.v1` for operators: inspection, guards, quotas and the hold history.
+    /// Operators need them during an upgrade, so the client's floor does not apply.
+    OperatorRead,
+    /// Changes to guards, quotas and the hold history, to which the floor does not apply either.
+    OperatorChange,
+    /// The other RPCs of `baton.v1` that are harmless to repeat.
+    BatonRead,
+    /// All other RPCs of `baton.v1`.
+    BatonChange,
 }
 
 pub(crate) fn effect(rpc: Rpc<'_>) -> Effect {
@@ -84,7 +91,8 @@ pub(crate) fn effect(rpc: Rpc<'_>) -> Effect {
         | Rpc::AuthRead
         | Rpc::Leader
         | Rpc::Observe
-        | Rpc::Guards => Effect::Read,
+        | Rpc::OperatorRead
+        | Rpc::BatonRead => Effect::Read,
         Rpc::Txn(txn) => {
             if only_reads(txn) {
                 Effect::Read
@@ -112,7 +120,8 @@ pub(crate) fn effect(rpc: Rpc<'_>) -> Effect {
         | Rpc::MoveLeader
         | Rpc::Downgrade(DowngradeAction::Enable | DowngradeAction::Cancel)
         | Rpc::AuthChange
-        | Rpc::GuardChange => Effect::Change,
+        | Rpc::OperatorChange
+        | Rpc::BatonChange => Effect::Change,
     }
 }
 

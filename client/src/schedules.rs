@@ -17,7 +17,7 @@ impl Client {
         let request = v1::SetScheduleRequest {
             schedule: Some(schedule),
         };
-        let policy = self.policy(Rpc::GuardChange);
+        let policy = self.policy(Rpc::BatonChange);
         call!(self, policy, BatonClient.set_schedule(request))
     }
 
@@ -49,7 +49,7 @@ impl Client {
             queue: queue.to_owned(),
             name: name.to_owned(),
         };
-        let policy = self.policy(Rpc::GuardChange);
+        let policy = self.policy(Rpc::BatonChange);
         Ok(call!(self, policy, BatonClient.delete_schedule(request))?.deleted)
     }
 
@@ -61,7 +61,7 @@ impl Client {
         &self,
         request: v1::ListSchedulesRequest,
     ) -> Result<v1::ListSchedulesResponse, Error> {
-        let policy = self.policy(Rpc::Guards);
+        let policy = self.policy(Rpc::BatonRead);
         call!(self, policy, BatonClient.list_schedules(request))
     }
 }

@@ -9,20 +9,7 @@ use v1::baton_client::BatonClient;
 
 use crate::core::{RequestPolicy, call};
 use crate::retry::Rpc;
-use crate::{BootInstant, Client, Error, Refusal};
-
-/// Explains why the server lacks the RPC.
-fn explain(error: Error) -> Error {
-    match error {
-        Error::Refused(refusal) if refusal.is_unimplemented() => Error::Refused(Refusal {
-            code: refusal.code,
-            message: "the server does not support shard groups: they need Baton 0.1.1 or later on every member, and are not \
-                      available on etcd or through its gRPC proxy"
-                .to_owned(),
-        }),
-        error => error,
-    }
-}
+use crate::{BootInstant, Client, Error};
 
 impl Client {
     fn shard_policy(&self, rpc: Rpc<'_>) -> Result<RequestPolicy, Error> {
@@ -38,9 +25,9 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn set_shard_group(&self, request: v1::SetShardGroupRequest) -> Result<bool, Error> {
-        let policy = self.shard_policy(Rpc::GuardChange)?;
+        let policy = self.shard_policy(Rpc::BatonChange)?;
         let response = call!(self, policy, BatonClient.set_shard_group(request));
-        Ok(response.map_err(explain)?.changed)
+        Ok(response?.changed)
     }
 
     /// Returns a shard group's configuration and workers.
@@ -51,8 +38,8 @@ impl Client {
         &self,
         request: v1::GetShardGroupRequest,
     ) -> Result<v1::ShardGroupInfo, Error> {
-        let policy = self.shard_policy(Rpc::Range)?;
-        call!(self, policy, BatonClient.get_shard_group(request)).map_err(explain)
+        let policy = self.shard_policy(Rpc::BatonRead)?;
+        call!(self, policy, BatonClient.get_shard_group(request))
     }
 
     /// Lists one page of the shard groups that the user may read.
@@ -63,8 +50,8 @@ impl Client {
         &self,
         request: v1::ListShardGroupsRequest,
     ) -> Result<v1::ListShardGroupsResponse, Error> {
-        let policy = self.shard_policy(Rpc::Range)?;
-        call!(self, policy, BatonClient.list_shard_groups(request)).map_err(explain)
+        let policy = self.shard_policy(Rpc::BatonRead)?;
+        call!(self, policy, BatonClient.list_shard_groups(request))
     }
 
     /// Deletes a shard group that has neither workers nor owners.
@@ -72,10 +59,10 @@ impl Client {
     /// # Errors
     /// See [`Error`].
     pub async fn delete_shard_group(&self, group: &str) -> Result<(), Error> {
-        let policy = self.shard_policy(Rpc::GuardChange)?;
+        let policy = self.shard_policy(Rpc::BatonChange)?;
         let group = group.to_owned();
         let request = v1::DeleteShardGroupRequest { group };
-        call!(self, policy, BatonClient.delete_shard_group(request)).map_err(explain)?;
+        call!(self, policy, BatonClient.delete_shard_group(request))?;
         Ok(())
     }
 
@@ -87,9 +74,9 @@ impl Client {
         &self,
         request: v1::DrainShardWorkerRequest,
     ) -> Result<bool, Error> {
-        let policy = self.shard_policy(Rpc::GuardChange)?;
+        let policy = self.shard_policy(Rpc::BatonChange)?;
         let response = call!(self, policy, BatonClient.drain_shard_worker(request));
-        Ok(response.map_err(explain)?.is_member)
+        Ok(response?.is_member)
     }
 
     /// Returns the shards that a worker owns, and the deadline until which they are not granted to another worker.
@@ -108,7 +95,7 @@ impl Client {
     ) -> Result<(v1::SyncShardsResponse, BootInstant), Error> {
         let policy = RequestPolicy {
             limit: None,
-            ..self.shard_policy(Rpc::Range)?
+            ..self.shard_policy(Rpc::BatonRead)?
         };
         let is_retry = AtomicBool::new(false);
         let send = |via| {
@@ -128,7 +115,7 @@ impl Client {
                 }))
             }
         };
-        self.shared.core.call(policy, send).await.map_err(explain)
+        self.shared.core.call(policy, send).await
     }
 
     /// Releases shards that a worker owns. Idempotent.
@@ -137,9 +124,9 @@ impl Client {
     /// See [`Error`].
     pub async fn release_shards(&self, request: &v1::ReleaseShardsRequest) -> Result<(), Error> {
         // Each release names its fencing token, so a repetition is as harmless as that of a read.
-        let policy = self.shard_policy(Rpc::Range)?;
+        let policy = self.shard_policy(Rpc::BatonRead)?;
         let request = request.clone();
-        call!(self, policy, BatonClient.release_shards(request)).map_err(explain)?;
+        call!(self, policy, BatonClient.release_shards(request))?;
         Ok(())
     }
 
@@ -151,8 +138,8 @@ impl Client {
         &self,
         request: v1::FindShardOwnerRequest,
     ) -> Result<v1::FindShardOwnerResponse, Error> {
-        let policy = self.shard_policy(Rpc::Range)?;
-        call!(self, policy, BatonClient.find_shard_owner(request)).map_err(explain)
+        let policy = self.shard_policy(Rpc::BatonRead)?;
+        call!(self, policy, BatonClient.find_shard_owner(request))
     }
 
     /// Returns a snapshot of a group's owners, and a stream of the later changes. The stream does not fail over.
@@ -163,7 +150,7 @@ impl Client {
         &self,
         group: &str,
     ) -> Result<(v1::ShardOwnerChanges, Streaming<v1::ShardOwnerChanges>), Error> {
-        let policy = self.shard_policy(Rpc::Range)?;
+        let policy = self.shard_policy(Rpc::BatonRead)?;
         // The snapshot is part of the attempt, so that its errors are classified and retried.
         let send = |via| async move {
             let mut service = BatonClient::new(via).max_decoding_message_size(usize::MAX);
@@ -174,6 +161,6 @@ impl Client {
             let snapshot = snapshot.ok_or_else(|| Status::unavailable("the stream ended"))?;
             Ok(tonic::Response::new((snapshot, changes)))
         };
-        self.shared.core.call(policy, send).await.map_err(explain)
+        self.shared.core.call(policy, send).await
     }
 }

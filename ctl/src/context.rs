@@ -18,10 +18,20 @@ pub struct Context {
 }
 
 impl Context {
+    /// Fails unless the server is a Baton that this release supports, which `feature` needs.
+    pub async fn require_baton(&self, feature: &str) -> Result<(), Failure> {
+        match self.client.has_baton_api().await? {
+            true => Ok(()),
+            false => Err(Failure::error(format!(
+                "{feature} needs Baton, but the server is etcd or etcd's gRPC proxy"
+            ))),
+        }
+    }
+
     /// Performs an administrative action through its RPC, so that the server writes an audit record.
     ///
-    /// Returns `None` if the server lacks the RPC, as etcd does, or rejects the arguments. The caller then uses the library, which
-    /// needs only etcd's API and has its own validation.
+    /// Returns `None` if the server is etcd, or rejects the arguments. The caller then uses the
+    /// library, which needs only etcd's API and has its own validation.
     pub async fn administer<T>(
         &self,
         call: impl AsyncFnOnce(&mut BatonClient<Raw>) -> Result<Response<T>, Status>,
@@ -45,11 +55,14 @@ impl Context {
         {
             return Err(failure);
         }
+        if !self.client.has_baton_api().await? {
+            return Ok(None);
+        }
         let mut baton = BatonClient::new(self.client.raw().await?);
         match waiting("waiting for the server", call(&mut baton)).await {
             Ok(response) => Ok(Some(response.into_inner())),
             Err(status) => match status.code() {
-                Code::Unimplemented | Code::InvalidArgument => Ok(None),
+                Code::InvalidArgument => Ok(None),
                 Code::Unavailable | Code::Unknown | Code::Cancelled => {
                     let reason = status.message().to_owned();
                     Err(Error::Unknown { reason }.into())

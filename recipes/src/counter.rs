@@ -155,10 +155,9 @@ impl Inner {
     async fn add(&self, much: i64) -> Result<i64, Error> {
         let session = self.binding.session().await?;
         let session = &**session.shared();
-        let probe = || async { Ok(session.client.has_counter_additions().await) };
         // The RPC treats adding 0 as a read, which would not create the key.
         if much != 0
-            && session.retry("probe for the counter RPC", probe).await?
+            && session.has_baton_api().await?
             && let Some(sum) = self.add_on_server(session, much).await?
         {
             return Ok(sum);
@@ -198,10 +197,7 @@ impl Inner {
                 Err(ClientError::Unknown { reason }.into())
             }
             Err(Error::Client(ClientError::Refused(refusal))) => match refusal.code {
-                Code::OutOfRange
-                | Code::FailedPrecondition
-                | Code::InvalidArgument
-                | Code::Unimplemented => Ok(None),
+                Code::OutOfRange | Code::FailedPrecondition | Code::InvalidArgument => Ok(None),
                 _ => Err(ClientError::Refused(refusal).into()),
             },
             Err(error) => Err(error),

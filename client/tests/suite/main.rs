@@ -2,6 +2,7 @@
 
 mod failover;
 mod fake_server;
+mod floor;
 mod leases;
 mod locks;
 mod members;

@@ -171,7 +171,7 @@ impl Resize {
             Ok(Ok(response)) => response.into_inner().voters,
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
                 return Err(Failure::error(
-                    "this server has no autopilot: upgrade it, or use `member add` and `member remove`",
+                    "etcd has no autopilot: use `member add` and `member remove`",
                 ));
             }
             Ok(Err(status)) => return Err(Failure::error(status.message())),

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::error::{BAD_CONNECTION, Failure, Result};
 use crate::output::{self, json_line, on_one_line, print_stderr};
 use collect::Report;
-pub use collect::{anonymous_client, lacks_leader};
+pub use collect::anonymous_client;
 
 /// The archive's top-level directory.
 const ROOT: &str = "baton-debug";

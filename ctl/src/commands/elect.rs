@@ -351,6 +351,7 @@ async fn try_campaign(
 
 /// Asks the server to replace the leader that has `token` with a candidate.
 async fn force(context: &Context, name: &str, token: Token, to: SessionId) -> Result<()> {
+    context.require_baton("a forced handover").await?;
     let mut baton = BatonClient::new(context.client.raw().await?);
     let request = pb::HandOverRequest {
         election: name.to_owned(),

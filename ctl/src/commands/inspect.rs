@@ -18,9 +18,7 @@ use crate::error::Failure;
 fn explain(error: baton_client::Error) -> Failure {
     match error {
         baton_client::Error::Refused(refusal) if refusal.code == tonic::Code::Unimplemented => {
-            Failure::error(
-                "the server does not support this command: it needs Baton 0.1.1 or later",
-            )
+            Failure::error("this command needs Baton, but the server is etcd or etcd's gRPC proxy")
         }
         error => error.into(),
     }

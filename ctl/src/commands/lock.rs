@@ -108,7 +108,7 @@ enum Action {
         override_usage = "batonctl lock list [PREFIX]",
         after_help = "\
 Prefer `batonctl list locks`, which includes semaphores and does not scan every key. This command
-also works against etcd and Baton 0.1.0."
+also works against etcd."
     )]
     List {
         /// List only names with this prefix
@@ -118,7 +118,7 @@ also works against etcd and Baton 0.1.0."
     /// Show a lock's holders and its waiters in queue order (superseded by `describe lock`)
     #[command(after_help = "\
 Prefer `batonctl describe lock`, which adds hold times, release requests and the wait-for graph.
-This command also works against etcd and Baton 0.1.0.")]
+This command also works against etcd.")]
     Show {
         /// Lock name
         name: String,
@@ -294,6 +294,7 @@ async fn request_release(
     reason: String,
     token: Option<Token>,
 ) -> Result<()> {
+    context.require_baton("a release request").await?;
     let mut baton = BatonClient::new(context.client.raw().await?);
     let request = pb::AskToReleaseRequest {
         of: Some(Of::Lock(name.clone())),

@@ -14,7 +14,7 @@ use clap::{Args, Subcommand};
 
 use super::session::with_session;
 use crate::context::Context;
-use crate::error::{Failure, Result};
+use crate::error::Result;
 use crate::output::{self, Column, json_line, table_or_columns};
 pub use manage::list_queues;
 
@@ -102,16 +102,6 @@ impl Queue {
                 output::print(format!("{count} jobs are gone\n"))
             }
         }
-    }
-}
-
-/// Fails unless the cluster has the capability that `feature` needs.
-async fn require_job_options(context: &Context, feature: &str) -> Result<()> {
-    match context.client.has_job_options().await? {
-        true => Ok(()),
-        false => Err(Failure::error(format!(
-            "{feature} needs the capability \"job-options\": the server is etcd, or a member runs an older release of Baton"
-        ))),
     }
 }
 

@@ -108,16 +108,17 @@ impl From<Set> for v1::Schedule {
 impl Schedule {
     pub async fn run(self, context: &Context) -> Result<()> {
         let client = &context.client;
+        if !matches!(self, Self::List { queue: None }) && !client.has_baton_api().await? {
+            return Err(Failure::error(
+                "etcd does not run schedules: use `batonctl run` instead",
+            ));
+        }
         let info = match self {
             Self::Set(set) => client.set_schedule(set.into()).await,
             Self::Pause(it) => client.pause_schedule(&it.queue, &it.name, true).await,
             Self::Resume(it) => client.pause_schedule(&it.queue, &it.name, false).await,
             Self::Delete(Name { queue, name }) => {
-                if !client
-                    .delete_schedule(&queue, &name)
-                    .await
-                    .map_err(explain)?
-                {
+                if !client.delete_schedule(&queue, &name).await? {
                     return Err(Failure::error(format!(
                         "queue {queue:?} has no schedule {name:?}"
                     )));
@@ -130,7 +131,7 @@ impl Schedule {
             }
             Self::List { queue } => return list(context, queue.as_deref(), &|_| true).await,
         };
-        let info = info.map_err(explain)?;
+        let info = info?;
         match context.output.format() {
             Format::Json => json_line(|json| write_json(json, &info)),
             Format::Protobuf => output::print_data(info.encode_to_vec()),
@@ -150,28 +151,13 @@ impl Schedule {
     }
 }
 
-fn explain(error: baton_client::Error) -> Failure {
-    match error
-        .refusal()
-        .is_some_and(|refusal| refusal.is_unimplemented())
-    {
-        true => Failure::error(
-            "this server does not run schedules: it is etcd or an older Baton. Use `batonctl run` instead",
-        ),
-        false => error.into(),
-    }
-}
-
 /// Prints the schedules and cron jobs whose names `is_wanted` accepts.
 pub async fn list(
     context: &Context,
     queue: Option<&str>,
     is_wanted: &dyn Fn(&str) -> bool,
 ) -> Result<()> {
-    let mut schedules = match baton_recipes::list_schedules(&context.client, queue).await {
-        Err(baton_recipes::Error::Client(error)) => return Err(explain(error)),
-        schedules => schedules?,
-    };
+    let mut schedules = baton_recipes::list_schedules(&context.client, queue).await?;
     schedules.retain(|info| info.schedule.as_ref().is_some_and(|it| is_wanted(&it.name)));
     match context.output.format() {
         Format::Json => json_line(|json| json.array(&schedules, write_json)),

@@ -7,7 +7,7 @@ use crate::Error;
 use crate::wall_clock::now;
 
 /// Lists the schedules of `queue` with their next run and last result. Without a queue, lists all schedules and all
-/// [cron jobs](super::Cron). On etcd and older servers, there are only cron jobs.
+/// [cron jobs](super::Cron). On etcd and in a namespace, there are only cron jobs.
 ///
 /// # Errors
 /// [`Error::Client`].
@@ -15,20 +15,16 @@ pub async fn list_schedules(
     client: &Client,
     queue: Option<&str>,
 ) -> Result<Vec<v1::ScheduleInfo>, Error> {
+    if queue.is_none() && !client.has_baton_api().await? {
+        return cron_jobs(client).await;
+    }
     let mut request = v1::ListSchedulesRequest {
         queue: queue.unwrap_or_default().to_owned(),
         ..v1::ListSchedulesRequest::default()
     };
     let mut schedules = Vec::new();
     loop {
-        let page = match client.schedules(request.clone()).await {
-            Err(error)
-                if queue.is_none() && error.refusal().is_some_and(|it| it.is_unimplemented()) =>
-            {
-                return cron_jobs(client).await;
-            }
-            page => page?,
-        };
+        let page = client.schedules(request.clone()).await?;
         schedules.extend(page.schedules);
         if page.next.is_empty() {
             return Ok(schedules);

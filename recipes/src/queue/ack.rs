@@ -10,7 +10,6 @@ use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::job_queue::{Dir, Disposition, Finish};
 use baton_recipes_core::txn::delete;
 
-use super::capability::unsupported;
 use super::finish::Finished;
 use super::handle::{BYTES_MAX, Queue, SessionQueue};
 use super::id::JobId;
@@ -194,8 +193,8 @@ impl SessionQueue {
     ) -> Result<Acked, Error> {
         let jobs = || batch.iter().map(|(job, _)| job.borrow());
         jobs().for_each(Job::settle);
-        let acked = match self.ack_on_server(batch, claim).await.transpose() {
-            Some(acked) => acked,
+        let acked = match batch.iter().map(done_job).collect() {
+            Some(acknowledge) => self.ack_on_server(acknowledge, claim).await,
             None => Box::pin(self.ack_portable(batch, claim)).await,
         };
         if acked.is_err() {
@@ -204,36 +203,24 @@ impl SessionQueue {
         acked
     }
 
-    /// Returns `None` if the cluster lacks the RPC, or the RPC cannot express a result.
-    async fn ack_on_server<J: Borrow<Job>>(
+    async fn ack_on_server(
         &self,
-        batch: &[Ack<J>],
+        acknowledge: Vec<v1::DoneJob>,
         claim: usize,
-    ) -> Result<Option<Acked>, Error> {
-        if !self.reports_on_server().await? {
-            return Ok(None);
-        }
-        if batch.iter().any(has_relations) {
-            Box::pin(self.require_job_relations()).await?;
-        }
-        let Some(acknowledge) = batch.iter().map(done_job).collect() else {
-            return Ok(None);
-        };
+    ) -> Result<Acked, Error> {
         let request = v1::NextJobsRequest {
             acknowledge,
             ..self.next_request(claim)
         };
-        let Some(mut response) = self.next_jobs(request, pending()).await? else {
-            return Ok(None);
-        };
+        let mut response = self.next_jobs(request, pending()).await?;
         let lost = std::mem::take(&mut response.lost)
             .into_iter()
             .filter_map(JobId::from_string);
-        Ok(Some(Acked {
+        Ok(Acked {
             revision: response.revision,
             lost: lost.collect(),
             next: self.delivered(response)?,
-        }))
+        })
     }
 
     async fn ack_portable<J: Borrow<Job>>(
@@ -246,12 +233,14 @@ impl SessionQueue {
             let job: &Job = job.borrow();
             let (claim, mut results) = (&job.claim, results.clone());
             if !claim.effects.lock().is_empty() {
-                return Err(cannot_commit_effects(&results));
+                let why = "the results of a job with an output or follow-ups must be puts with \
+                           UTF-8 keys and no options";
+                return Err(Error::Invalid(why.to_owned()));
             }
             // The server cleans up a leftover run only at its deadline, which these may lack.
             let may_have_run =
                 claim.is_isolated || claim.attempt > 1 || job.progress.get().is_some();
-            if claim.has_job_options && may_have_run {
+            if !claim.is_portable() && may_have_run {
                 results.push(delete(&self.inner.keys.key(Dir::Run, job.id().as_str())));
             }
             let held = claim.held().await?;
@@ -284,27 +273,17 @@ pub(super) fn request_ops<O: Into<Op>>(ops: impl IntoIterator<Item = O>) -> Vec<
     ops.into_iter().map(|op| op.into().op).collect()
 }
 
-fn cannot_commit_effects(results: &[RequestOp]) -> Error {
-    match results.iter().all(is_job_result) {
-        true => unsupported("an output or follow-ups"),
-        false => Error::Invalid(
-            "the results of a job with an output or follow-ups must be puts with UTF-8 keys and no options".to_owned(),
-        ),
-    }
-}
-
-fn has_relations<J: Borrow<Job>>((job, _): &Ack<J>) -> bool {
-    let job: &Job = job.borrow();
-    job.claim.effects.lock().has_relations()
-}
-
+/// Returns `None` if the claim is portable, or the RPC cannot express a result.
 fn done_job<J: Borrow<Job>>((job, results): &Ack<J>) -> Option<v1::DoneJob> {
-    let job = job.borrow();
+    let job: &Job = job.borrow();
+    if job.claim.is_portable() {
+        return None;
+    }
     Some(v1::DoneJob {
         id: job.id().as_str().to_owned(),
         fencing_token: job.token().revision(),
         results: results.iter().map(job_result).collect::<Option<_>>()?,
-        exceed_capacity: job.claim.has_job_pipelines && job.claim.queue.worker.is_some(),
+        exceed_capacity: job.claim.queue.worker.is_some(),
         ..job.claim.effects.lock().to_proto()
     })
 }
@@ -337,7 +316,7 @@ fn is_job_result(op: &RequestOp) -> bool {
 fn compatible_len(jobs: &[Ack<Job>]) -> usize {
     let kind = |(job, results): &Ack<Job>| {
         let can_share = job.claim.effects.lock().can_share_request();
-        can_share.then(|| job.claim.has_job_options && results.iter().all(is_job_result))
+        can_share.then(|| !job.claim.is_portable() && results.iter().all(is_job_result))
     };
     let first = jobs.first().and_then(kind);
     let compatible = jobs

@@ -2,7 +2,6 @@
 
 use baton_client::simulation::chance;
 
-use super::capability::unsupported_batches;
 use super::{Job, NewJob, Pushed, Queue};
 use crate::Error;
 
@@ -80,7 +79,7 @@ impl Queue {
     ///
     /// # Errors
     /// As [`push_all`](Self::push_all). [`Error::Invalid`] if `then` is empty, or a job names a set.
-    /// [`Error::Client`] if the cluster lacks the capability `job-pipelines`.
+    /// [`Error::Client`] on etcd and in a namespace.
     #[doc(alias = "fan_in")]
     pub async fn push_batch<P: Into<NewJob>, T: Into<NewJob>>(
         &self,
@@ -109,9 +108,6 @@ impl Job {
         parts: impl IntoIterator<Item = P>,
         then: impl IntoIterator<Item = T>,
     ) -> Result<String, Error> {
-        if !self.claim.has_job_pipelines {
-            return Err(unsupported_batches());
-        }
         let Batch { set, jobs, .. } = Batch::new(parts, then)?;
         self.then_push_all(queue, jobs).map(|()| set)
     }

@@ -34,11 +34,6 @@ impl Effects {
         self.follow_ups.is_empty() && output <= SHARED_OUTPUT_MAX
     }
 
-    /// Whether a follow-up needs the capability `job-relations`.
-    pub(super) fn has_relations(&self) -> bool {
-        self.follow_ups.iter().any(|(_, job)| job.has_relations())
-    }
-
     /// Returns an acknowledgement with only the output and the follow-ups.
     pub(super) fn to_proto(&self) -> v1::DoneJob {
         let follow_ups = self.follow_ups.iter().map(|(queue, job)| v1::FollowUp {

@@ -11,11 +11,10 @@ use baton_recipes_core::txn::response::pairs;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::capability::unsupported;
 use super::effects::Effects;
 use super::handle::{Inner, SessionQueue, malformed};
 use super::id::JobId;
-use super::rpc::{Call, is_refusal, is_stale};
+use super::rpc::{Call, is_refusal, is_stale, unsupported};
 use crate::dedup::TxnOutcome;
 use crate::response::revision;
 use crate::retry::is_transient;
@@ -32,7 +31,7 @@ pub enum Failed {
     /// The job has been [dead-lettered](crate::Queue::dead_jobs).
     Dead,
     /// The job has been deleted, because a push [replaced](crate::OnDuplicate::Replace) it while
-    /// it ran. A cluster without the capability `job-relations` dead-letters such a job instead.
+    /// it ran.
     Superseded,
 }
 
@@ -60,10 +59,6 @@ pub(super) struct Claim {
     pub metadata: JobMetadata,
     /// The policy at the time of the claim, with the handle's overrides and the time limit that the server enforces.
     pub policy: Policy,
-    /// Whether the cluster had the capability `job-options` when it made the claim.
-    pub has_job_options: bool,
-    /// The same for `job-pipelines`.
-    pub has_job_pipelines: bool,
     /// Whether the server enforces the time limit.
     pub is_enforced: bool,
     /// Whether the job is suspected of crashing its workers. Its attempt begins only with [`start`](Self::start).
@@ -93,8 +88,6 @@ impl Claim {
             attempt: claimed.job.attempt,
             metadata: claimed.job.metadata.clone(),
             policy,
-            has_job_options: false,
-            has_job_pipelines: false,
             is_enforced: false,
             is_isolated: false,
             isolation: None,
@@ -108,8 +101,6 @@ impl Claim {
         queue: SessionQueue,
         job: v1::Job,
         mut policy: Policy,
-        has_job_options: bool,
-        has_job_pipelines: bool,
     ) -> Result<Self, Error> {
         let enforced = Some(job.time_limit_ms).filter(|limit| *limit > 0);
         policy.time_limit_ms = enforced.or(policy.time_limit_ms);
@@ -144,8 +135,6 @@ impl Claim {
             },
             queue,
             policy,
-            has_job_options,
-            has_job_pipelines,
             is_enforced: enforced.is_some(),
             is_isolated: job.isolated,
             isolation: (job.isolation_ms > 0)
@@ -154,6 +143,11 @@ impl Claim {
             effects: Mutex::default(),
             held: None,
         })
+    }
+
+    /// Whether a transaction made the claim, as on etcd. Transactions then also end it.
+    pub(super) fn is_portable(&self) -> bool {
+        self.held.is_some()
     }
 
     pub(super) fn key(&self) -> String {
@@ -225,8 +219,8 @@ impl Claim {
         }
     }
 
-    /// Sends a call that ends the claim. Returns `None` if the cluster lacks the RPC.
-    async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<Option<T>, Error>
+    /// Sends a call that ends the claim.
+    async fn send<T, F>(&self, call: &Call, request: impl Fn() -> F) -> Result<T, Error>
     where
         F: Future<Output = Result<T, ClientError>>,
     {
@@ -240,16 +234,15 @@ impl Claim {
     /// Reports a failed attempt.
     pub(super) async fn fail(&self, reason: &str, retry: Retry) -> Result<Failed, Error> {
         let inner = &self.queue.inner;
-        if self.queue.reports_on_server().await? {
+        if !self.is_portable() {
             let (request, call) = (self.fail_request(reason, retry), Call::new(true));
             let fail = || inner.session.client().fail_job(&request, &call.id);
-            if let Some(response) = self.send(&call, fail).await? {
-                return Ok(match response.dead {
-                    true => Failed::Dead,
-                    false if response.superseded => Failed::Superseded,
-                    false => Failed::again_at(now_ms().saturating_add(response.retry_ms)),
-                });
-            }
+            let response = self.send(&call, fail).await?;
+            return Ok(match response.dead {
+                true => Failed::Dead,
+                false if response.superseded => Failed::Superseded,
+                false => Failed::again_at(now_ms().saturating_add(response.retry_ms)),
+            });
         }
         let held = self.held().await?;
         let delay = match retry {
@@ -296,15 +289,13 @@ impl Claim {
 
     /// Delays the job without counting the attempt.
     pub(super) async fn postpone(&self, delay: Duration) -> Result<(), Error> {
-        if self.has_job_options {
-            let client = self.queue.inner.session.client();
-            let (request, call) = (self.return_request(delay), Call::new(true));
-            let postpone = || client.return_job(&request, &call.id);
-            if self.send(&call, postpone).await?.is_some() {
-                return Ok(());
-            }
+        if self.is_portable() {
+            return Err(unsupported("a postponement"));
         }
-        Err(unsupported("a postponement"))
+        let client = self.queue.inner.session.client();
+        let (request, call) = (self.return_request(delay), Call::new(true));
+        let postpone = || client.return_job(&request, &call.id);
+        self.send(&call, postpone).await.map(drop)
     }
 
     fn return_request(&self, delay: Duration) -> v1::ReturnJobRequest {
@@ -324,7 +315,7 @@ impl Claim {
         let (request, id) = (self.return_request(Duration::ZERO), RequestId::random());
         let release = || async {
             // Unlike the transaction, the RPC keeps the count of abandoned attempts that identifies a suspect.
-            if self.has_job_options {
+            if !self.is_portable() {
                 match client.return_job(&request, &id).await {
                     Err(error) if !is_transient(&error) => {}
                     returned => return returned.map(drop),

@@ -10,7 +10,6 @@ use baton_recipes_core::job_queue::{Keys, Policy};
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
-use super::capability::{unsupported, unsupported_batches, unsupported_relations};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::view::{self, QueueView};
@@ -180,7 +179,7 @@ impl Queue {
     /// attempt counts as [failed](crate::Job::fail). The default is that of the queue's policy. Without one, a worker
     /// keeps a job for as long as its session lives. A job's [own limit](crate::NewJob::time_limit) overrides both.
     ///
-    /// A cluster with the capability `job-options` also enforces the limit, about 2 s later, in case this process is stuck.
+    /// Baton also enforces the limit, about 2 s later, in case this process is stuck.
     #[must_use]
     #[doc(alias = "visibility_timeout")]
     pub fn time_limit(mut self, limit: Duration) -> Self {
@@ -248,44 +247,6 @@ impl SessionQueue {
     /// Applies the push middleware to a follow-up for `queue`.
     pub(super) fn intercept(&self, queue: &str, job: NewJob) -> NewJob {
         intercept(self.middleware.as_ref(), queue, job)
-    }
-
-    /// Fails unless the cluster has the capability `job-options`. Waits through an outage, for as long as the session lives.
-    pub(super) async fn require_job_options(&self, feature: &str) -> Result<(), Error> {
-        let session = self.inner.session();
-        let probe = || session.client.has_job_options();
-        match session.retry("read the capabilities", probe).await? {
-            true => Ok(()),
-            false => Err(unsupported(feature)),
-        }
-    }
-
-    /// Like [`require_job_options`](Self::require_job_options), for `job-relations`.
-    pub(super) async fn require_job_relations(&self) -> Result<(), Error> {
-        let session = self.inner.session();
-        let probe = || session.client.has_job_relations();
-        let probed = session.retry("read the capabilities", probe).await;
-        match self.or_after_deadline(probed, probe).await? {
-            true => Ok(()),
-            false => Err(unsupported_relations()),
-        }
-    }
-
-    /// Fails unless the cluster supports every field of `jobs`.
-    pub(super) async fn require_support(&self, jobs: &[NewJob]) -> Result<(), Error> {
-        if jobs.iter().any(|job| job.0.allows_empty_set) {
-            let session = self.inner.session();
-            let probe = || session.client.has_job_pipelines();
-            if !Box::pin(session.retry("read the capabilities", probe)).await? {
-                return Err(unsupported_batches());
-            }
-        } else if jobs.iter().any(NewJob::has_relations) {
-            Box::pin(self.require_job_relations()).await?;
-        }
-        if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
-            Box::pin(self.require_job_options(option)).await?;
-        }
-        Ok(())
     }
 
     /// Combines the stored policy with this handle's overrides.

@@ -14,13 +14,12 @@ use bytes::Bytes;
 use serde::Deserialize;
 use tokio::sync::watch;
 
-use super::capability::unsupported;
 use super::effects::inherit_trace;
 use super::finish::{Claim, Failed, Retry};
 use super::id::JobId;
 use super::monitor::Monitor;
 use super::new_job::NewJob;
-use super::rpc::is_stale;
+use super::rpc::{is_stale, unsupported};
 use crate::name::check_segment;
 use crate::session::{Holder, Period, Running};
 use crate::task::run_detached;
@@ -219,7 +218,7 @@ impl Job {
     }
 
     /// The time until the [time limit](Self::time_limit) expires, or `None` if there is none. It follows
-    /// `batonctl queue extend` if the cluster has the capability `job-options`.
+    /// `batonctl queue extend`.
     pub fn time_left(&self) -> Option<Duration> {
         self.monitor.get()?.time_left()
     }
@@ -270,10 +269,11 @@ impl Job {
     /// unless the queue [retains](crate::QueuePolicy::completed_retention) completed jobs. Sends no request.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the output exceeds 64 KiB. [`Error::Client`] if the cluster lacks the capability `job-options`.
+    /// [`Error::Invalid`] if the output exceeds 64 KiB. [`Error::Client`] on etcd and in a
+    /// namespace.
     pub fn set_output(&self, output: impl AsRef<[u8]>) -> Result<(), Error> {
         let output = output.as_ref();
-        if !self.claim.has_job_options {
+        if self.claim.is_portable() {
             return Err(unsupported("a job's output"));
         }
         if output.len() > OUTPUT_BYTES_MAX {
@@ -297,14 +297,14 @@ impl Job {
     /// instead. After any other refusal, such as by a quota, a worker fails the attempt.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the follow-up is invalid, or beyond 1000 follow-ups or 1 MiB in total. [`Error::Client`] if the
-    /// cluster lacks the capability `job-options`.
+    /// [`Error::Invalid`] if the follow-up is invalid, or beyond 1000 follow-ups or 1 MiB in total.
+    /// [`Error::Client`] on etcd and in a namespace.
     pub fn then_push(&self, queue: &str, job: impl Into<NewJob>) -> Result<(), Error> {
         self.then_push_all(queue, vec![job.into()])
     }
 
     pub(super) fn then_push_all(&self, queue: &str, jobs: Vec<NewJob>) -> Result<(), Error> {
-        if !self.claim.has_job_options {
+        if self.claim.is_portable() {
             return Err(unsupported("follow-ups"));
         }
         check_segment("queue name", queue)?;
@@ -315,7 +315,7 @@ impl Job {
     }
 
     /// Sets the stack trace that a failure of this attempt records, such as `format!("{error:?}")` of an `anyhow::Error`. Above
-    /// 4 KiB, its middle is omitted. Only a cluster with the capability `job-options` keeps it.
+    /// 4 KiB, its middle is omitted. It is not kept on etcd or in a namespace.
     pub fn set_stack_trace(&self, trace: impl Into<String>) {
         self.claim.effects.lock().stack_trace = shorten_stack_trace(trace.into());
     }
@@ -379,7 +379,7 @@ impl Job {
     /// Makes the job available again after `delay`, without counting the attempt.
     ///
     /// # Errors
-    /// The same as [`ack`](Self::ack). The request is refused if the cluster lacks the capability `job-options`.
+    /// The same as [`ack`](Self::ack). The request is refused on etcd and in a namespace.
     #[doc(alias = "snooze")]
     pub async fn postpone(self, delay: Duration) -> Result<(), Error> {
         run_detached(async move { self.report(self.claim.postpone(delay)).await }).await
@@ -463,7 +463,7 @@ impl Drop for Job {
 /// Writes the latest progress until the job is dropped or its claim is gone.
 async fn write_progress(claim: Arc<Claim>, mut latest: watch::Receiver<v1::JobProgress>) {
     let (queue, job, session) = (claim.queue.name(), &claim.id, claim.queue.inner.session());
-    if !claim.has_job_options {
+    if claim.is_portable() {
         return tracing::warn!(queue, %job, "{}", unsupported("progress reports"));
     }
     // The last value of a job that has ended is not written.

@@ -7,7 +7,6 @@
 mod ack;
 mod ack_coalescing;
 mod batch;
-mod capability;
 mod claim;
 mod dead_letter;
 mod effects;

@@ -30,9 +30,9 @@ pub enum OnDuplicate {
 
 /// A job to [push](crate::Queue::push): a payload and its options. Any bytes convert into a job with default options.
 ///
-/// Headers, attempts, a time limit and [`OnDuplicate`] need a Baton cluster with the capability `job-options`. Elsewhere the push
-/// fails with a refusal that [is unimplemented](baton_client::Refusal::is_unimplemented).
-/// Tenants and sets likewise need the capability `job-relations`.
+/// Headers, attempts, a time limit, [`OnDuplicate`], tenants and sets need Baton. On etcd and in a
+/// namespace, the push fails with a refusal that
+/// [is unimplemented](baton_client::Refusal::is_unimplemented).
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]
 pub struct NewJob(pub(super) job_queue::NewJob);
@@ -152,10 +152,15 @@ impl NewJob {
         self
     }
 
-    /// Names an option of the job that needs the capability `job-options`, if it has one.
+    /// Names an option of the job that the portable path lacks, if it has one.
     pub(super) fn server_option(&self) -> Option<&'static str> {
-        let options = &self.0.metadata.options;
+        let (options, relations) = (&self.0.metadata.options, &self.0.metadata.relations);
         let used = [
+            (relations.tenant.is_some(), "tenants"),
+            (
+                relations.part_of.is_some() || relations.after.is_some(),
+                "batches or sets of jobs",
+            ),
             (!options.headers.is_empty(), "job headers"),
             (options.attempts.is_some(), "per-job attempts"),
             (options.time_limit_ms.is_some(), "a per-job time limit"),
@@ -166,12 +171,6 @@ impl NewJob {
         ];
         used.into_iter()
             .find_map(|(is_used, name)| is_used.then_some(name))
-    }
-
-    /// Whether the job needs the capability `job-relations`.
-    pub(super) fn has_relations(&self) -> bool {
-        let relations = &self.0.metadata.relations;
-        relations.tenant.is_some() || relations.part_of.is_some() || relations.after.is_some()
     }
 
     fn name_bytes(&self) -> usize {

@@ -100,37 +100,33 @@ impl SessionQueue {
     }
 
     async fn wait_for_jobs(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        if self.inner.has_job_api().await? {
-            let (cancel, cancelled) = oneshot::channel();
-            let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
-            let queue = self.clone();
-            let waiting = async move { queue.wait_on_server(limit, cancelled).await };
-            let jobs = tokio::select! {
-                biased;
-                jobs = run_detached(waiting) => jobs?,
-                error = self.foreign_key_while_idle() => return Err(error),
-            };
-            if let Some(jobs) = jobs {
-                return Ok(jobs);
-            }
+        if !self.inner.session().has_baton_api().await? {
+            // Boxed, like the other portable calls, to keep the futures of the server path small.
+            return Box::pin(self.pop_portable(limit)).await;
         }
-        // Boxed, like the other portable calls, to keep the futures of the server path small.
-        Box::pin(self.pop_portable(limit)).await
+        let (cancel, cancelled) = oneshot::channel();
+        let _cancel = CancelOnDrop(self.inner.session(), Some(cancel));
+        let queue = self.clone();
+        let waiting = async move { queue.wait_on_server(limit, cancelled).await };
+        tokio::select! {
+            biased;
+            jobs = run_detached(waiting) => jobs,
+            error = self.foreign_key_while_idle() => Err(error),
+        }
     }
 
     async fn claim_available(&self, limit: usize) -> Result<Vec<Job>, Error> {
-        if self.inner.has_job_api().await? {
-            let (queue, cleanup) = (self.clone(), self.inner.session().cleanup());
-            // The task outlives a cancelled call, and releases the jobs by dropping them before `cleanup`.
-            let claiming = async move {
-                let jobs = queue.claim_on_server(limit, 0, pending()).await?;
-                Ok::<_, Error>((jobs, cleanup))
-            };
-            if let (Some(jobs), _) = run_detached(claiming).await? {
-                return Ok(jobs);
-            }
+        if !self.inner.session().has_baton_api().await? {
+            return Box::pin(self.try_pop_portable(limit)).await;
         }
-        Box::pin(self.try_pop_portable(limit)).await
+        let (queue, cleanup) = (self.clone(), self.inner.session().cleanup());
+        // The task outlives a cancelled call, and releases the jobs by dropping them before
+        // `cleanup`.
+        let claiming = async move {
+            let jobs = queue.claim_on_server(limit, 0, pending()).await?;
+            Ok::<_, Error>((jobs, cleanup))
+        };
+        Ok(run_detached(claiming).await?.0)
     }
 
     /// Resolves if the queue has no job for a while, but has a key that was probably meant as one. The server skips such keys.
@@ -150,7 +146,7 @@ impl SessionQueue {
         &self,
         limit: usize,
         mut cancelled: oneshot::Receiver<Cleanup>,
-    ) -> Result<Option<Vec<Job>>, Error> {
+    ) -> Result<Vec<Job>, Error> {
         let (turns, mut cleanup) = (&self.inner.turns, None);
         let mut turn = turns.try_acquire().ok();
         let mut backoff = Backoff::new();
@@ -167,14 +163,14 @@ impl SessionQueue {
             if cleanup.is_some() {
                 // Dropped before `cleanup`, so that closing the session waits for their release.
                 drop(jobs);
-                return Ok(None);
+                return Ok(Vec::new());
             }
-            if jobs.as_ref().is_none_or(|jobs| !jobs.is_empty()) {
+            if !jobs.is_empty() {
                 return Ok(jobs);
             }
             tokio::select! {
                 biased;
-                _ = &mut cancelled => return Ok(None),
+                _ = &mut cancelled => return Ok(Vec::new()),
                 next = turns.acquire(), if turn.is_none() => turn = next.ok(),
                 // Another client has removed this worker from the wait queue. It rejoins at the back.
                 () = backoff.pause(), if turn.is_some() => {}
@@ -187,13 +183,12 @@ impl SessionQueue {
         limit: usize,
         wait_ms: u32,
         cancelled: impl Future<Output = ()>,
-    ) -> Result<Option<Vec<Job>>, Error> {
+    ) -> Result<Vec<Job>, Error> {
         let request = v1::NextJobsRequest {
             wait_ms,
             ..self.next_request(limit)
         };
-        let response = self.next_jobs(request, cancelled).await?;
-        response.map(|it| self.delivered(it)).transpose()
+        self.delivered(self.next_jobs(request, cancelled).await?)
     }
 
     /// Returns a request that claims up to `limit` jobs with the session's lease.
@@ -215,10 +210,7 @@ impl SessionQueue {
 
     pub(super) fn delivered(&self, response: v1::NextJobsResponse) -> Result<Vec<Job>, Error> {
         let policy = self.effective(response.policy.unwrap_or_default().into());
-        let claim = |job| {
-            let (options, pipelines) = (response.has_job_options, response.has_job_pipelines);
-            Claim::from_proto(self.clone(), job, policy, options, pipelines).map(Job::new)
-        };
+        let claim = |job| Claim::from_proto(self.clone(), job, policy).map(Job::new);
         // All are converted first, so that an invalid job does not keep the others from being released.
         let jobs: Vec<_> = response.jobs.into_iter().map(claim).collect();
         jobs.into_iter().collect()

@@ -11,12 +11,11 @@ use baton_recipes_core::txn::response::pairs;
 use baton_recipes_core::txn::{get, if_modified};
 use bytes::Bytes;
 
-use super::capability::{unsupported, unsupported_relations};
 use super::handle::{BYTES_MAX, Inner, Queue, SessionQueue, malformed};
 use super::id::JobId;
 use super::new_job::NewJob;
 use super::push_coalescing::BatchedPush;
-use super::rpc::{Call, is_full, is_refusal};
+use super::rpc::{Call, is_full, is_refusal, unsupported};
 use crate::Error;
 use crate::dedup::TxnOutcome;
 use crate::task::run_detached;
@@ -92,7 +91,6 @@ impl Queue {
                 return result.map(|pushed| vec![pushed]);
             }
             let queue = queue?;
-            queue.require_support(&jobs).await?;
             let mut pushed = Vec::with_capacity(jobs.len());
             while pushed.len() < jobs.len() {
                 match queue
@@ -121,23 +119,18 @@ impl Queue {
 impl SessionQueue {
     /// Pushes as many of `jobs` as go in one request. The first batch of a call checks that all of them fit the capacity.
     async fn push_first(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
-        if self.inner.has_job_api().await? {
-            let batch = &jobs[..fitting(self.name(), jobs, CALL_JOBS_MAX)];
-            // To the server, a capacity of 0 means none.
-            if is_first && (batch.len() < jobs.len() || self.overrides.capacity == Some(0)) {
-                Box::pin(self.check_capacity(jobs)).await?;
-            }
-            if let Some(pushed) = self.push_on_server(batch).await? {
-                return Ok(pushed);
-            }
+        if !self.inner.session().has_baton_api().await? {
+            return Box::pin(self.push_portable(jobs, is_first)).await;
         }
-        Box::pin(self.push_portable(jobs, is_first)).await
+        let batch = &jobs[..fitting(self.name(), jobs, CALL_JOBS_MAX)];
+        // To the server, a capacity of 0 means none.
+        if is_first && (batch.len() < jobs.len() || self.overrides.capacity == Some(0)) {
+            Box::pin(self.check_capacity(jobs)).await?;
+        }
+        self.push_on_server(batch).await
     }
 
-    pub(super) async fn push_on_server(
-        &self,
-        jobs: &[NewJob],
-    ) -> Result<Option<Vec<Pushed>>, Error> {
+    pub(super) async fn push_on_server(&self, jobs: &[NewJob]) -> Result<Vec<Pushed>, Error> {
         let request = v1::PushJobsRequest {
             queue: self.name().to_owned(),
             jobs: jobs.iter().map(NewJob::to_proto).collect(),
@@ -146,8 +139,7 @@ impl SessionQueue {
         let (call, client) = (Call::new(false), self.inner.session.client());
         let push = || client.push_jobs(&request, &call.id);
         let response = match call.conclude(self.send(&call, push).await) {
-            Ok(Some(response)) => response,
-            Ok(None) => return Ok(None),
+            Ok(response) => response,
             Err(error) if is_refusal(&error, is_full) => {
                 // The refusal does not have the numbers.
                 let (jobs, capacity) = Box::pin(self.read_capacity()).await.or(Err(error))?;
@@ -160,7 +152,7 @@ impl SessionQueue {
             Some(Pushed { id, is_new })
         });
         match pushed.collect::<Option<Vec<_>>>() {
-            Some(pushed) if pushed.len() == jobs.len() => Ok(Some(pushed)),
+            Some(pushed) if pushed.len() == jobs.len() => Ok(pushed),
             _ => Err(malformed(
                 "the push response does not have an ID for each job",
             )),
@@ -168,9 +160,6 @@ impl SessionQueue {
     }
 
     async fn push_portable(&self, jobs: &[NewJob], is_first: bool) -> Result<Vec<Pushed>, Error> {
-        if jobs.iter().any(NewJob::has_relations) {
-            return Err(unsupported_relations());
-        }
         if let Some(option) = jobs.iter().find_map(NewJob::server_option) {
             return Err(unsupported(option));
         }

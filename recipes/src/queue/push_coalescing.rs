@@ -77,10 +77,9 @@ impl BatchedPush {
 
 /// Returns `None` if no job was pushed, for a reason that may not apply to each job alone.
 async fn send(queue: &SessionQueue, jobs: &[NewJob]) -> Option<Result<Vec<Pushed>, Error>> {
-    if !queue.inner.has_job_api().await.ok()? {
+    if !queue.inner.session().has_baton_api().await.ok()? {
         return None;
     }
-    queue.require_support(jobs).await.ok()?;
     let may_be_one_job = |it: &Refusal| {
         matches!(
             it.code,
@@ -90,6 +89,6 @@ async fn send(queue: &SessionQueue, jobs: &[NewJob]) -> Option<Result<Vec<Pushed
     match queue.push_on_server(jobs).await {
         Err(Error::Full { .. }) => None,
         Err(error) if is_refusal(&error, may_be_one_job) => None,
-        result => result.transpose(),
+        result => Some(result),
     }
 }

@@ -1,13 +1,12 @@
 //! The server path: the job RPCs of `baton.v1`, in which the server chooses the jobs, so that claims never conflict.
 //!
-//! Each call has a request ID, which makes its retries idempotent. A function returns `None` if the cluster lacks the RPC. The
-//! call then had no effect, and the caller takes the portable path.
+//! Each call has a request ID, which makes its retries idempotent.
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use baton_client::{Error as ClientError, Outcome, Refusal, RequestId, v1};
+use baton_client::{Client, Code, Error as ClientError, Outcome, Refusal, RequestId, v1};
 
-use super::handle::{Inner, Phase, SessionQueue};
+use super::handle::{Phase, SessionQueue};
 use crate::retry::{Backoff, is_transient};
 use crate::{Error, LossReason};
 
@@ -34,29 +33,40 @@ impl Call {
     }
 
     /// Converts the last attempt's result, which does not reveal the outcome of an earlier attempt if it is an error.
-    pub(super) fn conclude<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+    pub(super) fn conclude<T>(&self, result: Result<T, Error>) -> Result<T, Error> {
         match result {
             Err(error) if self.is_in_doubt() => Err(unknown(&error)),
-            result => unless_unimplemented(result),
+            result => result,
         }
     }
 }
 
 /// Whether a call was refused because the job is not claimed with its fencing token.
 pub(super) fn is_stale(refusal: &Refusal) -> bool {
-    refusal.code == baton_client::Code::FailedPrecondition
+    refusal.code == Code::FailedPrecondition
 }
 
-/// Whether a push or a follow-up was refused because its queue is at its capacity.
+/// Whether a push was refused because its queue is at its capacity.
 pub(super) fn is_full(refusal: &Refusal) -> bool {
-    refusal.code == baton_client::Code::ResourceExhausted
+    refusal.code == Code::ResourceExhausted
         && refusal.message.starts_with("baton: the queue has no room")
 }
 
-fn unless_unimplemented<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
-    match result {
-        Err(error) if is_refusal(&error, Refusal::is_unimplemented) => Ok(None),
-        result => result.map(Some),
+/// Returns the error for a `feature` that the portable path lacks.
+pub(super) fn unsupported(feature: &str) -> Error {
+    let message = format!(
+        "cannot use {feature} on etcd, through its gRPC proxy or in a namespace: connect to Baton \
+         directly, without a namespace"
+    );
+    let code = Code::Unimplemented;
+    ClientError::Refused(Refusal { code, message }).into()
+}
+
+/// Fails unless `client` takes the server path, which `feature` needs.
+pub(super) async fn require_baton(client: &Client, feature: &str) -> Result<(), Error> {
+    match client.has_baton_api().await? {
+        true => Ok(()),
+        false => Err(unsupported(feature)),
     }
 }
 
@@ -70,22 +80,7 @@ pub(super) fn is_refusal(error: &Error, matches: impl FnOnce(&Refusal) -> bool) 
     matches!(error, Error::Client(ClientError::Refused(refusal)) if matches(refusal))
 }
 
-impl Inner {
-    /// Whether to take the server path.
-    pub(super) async fn has_job_api(&self) -> Result<bool, Error> {
-        let probe = || self.session.client().has_job_api(self.keys.name());
-        self.session().retry("probe for the job RPCs", probe).await
-    }
-}
-
 impl SessionQueue {
-    /// Like [`Inner::has_job_api`], before an outcome is reported.
-    pub(super) async fn reports_on_server(&self) -> Result<bool, Error> {
-        let probe = || self.inner.session.client().has_job_api(self.name());
-        self.or_after_deadline(self.inner.has_job_api().await, probe)
-            .await
-    }
-
     /// Keeps retrying the report of an outcome whose `result` is that the session's deadline has passed, until the worker's grace
     /// period ends. The claim often outlives an outage, and the server fences the report if it does not.
     pub(super) async fn or_after_deadline<T, F>(
@@ -151,7 +146,7 @@ impl SessionQueue {
         &self,
         request: v1::NextJobsRequest,
         cancelled: impl Future<Output = ()>,
-    ) -> Result<Option<v1::NextJobsResponse>, Error> {
+    ) -> Result<v1::NextJobsResponse, Error> {
         let call = Call::new(!request.acknowledge.is_empty());
         let client = self.inner.session.client();
         let result = tokio::select! {
@@ -166,20 +161,20 @@ impl SessionQueue {
             Err(error) => matches!(error, Error::Lost(_)) && request.acknowledge.is_empty(),
         };
         if is_final || !call.is_in_doubt() {
-            return unless_unimplemented(result);
+            return result;
         }
         let done = match Box::pin(self.abandon(request, &call.id)).await {
             // The session has ended, and with it whatever a late attempt claims.
-            Err(_) if call.has_outcome && result.is_ok() => return unless_unimplemented(result),
+            Err(_) if call.has_outcome && result.is_ok() => return result,
             done => done?,
         };
         if !done.jobs.is_empty() || done.revision != 0 {
-            return Ok(Some(done));
+            return Ok(done);
         }
-        unless_unimplemented(result.map(|response| v1::NextJobsResponse {
+        result.map(|response| v1::NextJobsResponse {
             jobs: Vec::new(),
             ..response
-        }))
+        })
     }
 
     /// Returns what a call has done, and keeps its attempts from doing more. If that keeps failing, the session is no longer

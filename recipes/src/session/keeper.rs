@@ -307,21 +307,11 @@ async fn renew(
     incarnation: u64,
     is_suspended: bool,
 ) -> Result<Result<Renewal, LossReason>, baton_client::Error> {
-    let (client, ttl) = (&shared.client, shared.ttl);
-    let (renewal, is_same) = if is_suspended {
-        // A confirmation needs the incarnation, which an older member reports only in this call.
-        match client.renew_session(shared.id.0).await {
-            Ok((response, sent)) => (
-                Some(Renewal { sent, ttl }),
-                response.cluster_incarnation == incarnation,
-            ),
-            Err(error) if error.refusal().is_some_and(|it| it.is_lease_not_found()) => (None, true),
-            Err(error) => return Err(error),
-        }
-    } else {
-        let renewal = client.renew_hedged(shared.id.0, ttl).await?;
-        let is_same = incarnation == 0 || [0, incarnation].contains(&client.incarnation());
-        (renewal, is_same)
+    let renewal = shared.client.renew_hedged(shared.id.0, shared.ttl).await?;
+    let is_same = match shared.client.incarnation() {
+        // A confirmation needs proof that the cluster is the same.
+        0 => !is_suspended,
+        current => incarnation == 0 || incarnation == current,
     };
     if !is_same {
         tracing::warn!(session = %shared.id, "the cluster was reset or restored");

@@ -161,7 +161,7 @@ impl SessionBuilder {
         if let Some(label) = &self.label {
             marker = put_label(&self.client, id, label, renewal).await?;
         }
-        let incarnation = self.incarnation(id).await?;
+        let incarnation = self.incarnation(id);
         // A grant that has waited out an outage would leave the session little or no time.
         if BootInstant::now().since(sent) > renewal.ttl / 3 {
             let renewed = self.client.renew_hedged(id.0, renewal.ttl).await?;
@@ -204,7 +204,7 @@ impl SessionBuilder {
         };
         // Before the session exists, because dropping it would revoke the lease.
         let numbers = inheritance::take_over(&self.client, id.0).await?;
-        let incarnation = self.incarnation(id).await?;
+        let incarnation = self.incarnation(id);
         let session = self.start(id, renewal, marker, incarnation)?;
         for (directory, number) in numbers {
             session.shared().key_numbers.inherit(directory, number);
@@ -214,19 +214,13 @@ impl SessionBuilder {
 
     /// Returns the cluster's incarnation, or 0 if it is unknown. A grace period needs it, and is
     /// otherwise turned off.
-    async fn incarnation(&mut self, id: SessionId) -> Result<u64, Error> {
-        if self.grace.is_zero() {
-            return Ok(self.client.incarnation());
-        }
-        let incarnation = match self.client.renew_session(id.0).await {
-            Err(error) if error.refusal().is_some_and(|it| it.is_unimplemented()) => 0,
-            renewed => renewed?.0.cluster_incarnation,
-        };
-        if incarnation == 0 {
+    fn incarnation(&mut self, id: SessionId) -> u64 {
+        let incarnation = self.client.incarnation();
+        if incarnation == 0 && !self.grace.is_zero() {
             self.grace = Duration::ZERO;
-            tracing::warn!(session = %id, "ignoring the grace period: the server is etcd or an older Baton");
+            tracing::warn!(session = %id, "ignoring the grace period: the server is etcd or etcd's gRPC proxy");
         }
-        Ok(incarnation)
+        incarnation
     }
 
     fn start(

@@ -315,6 +315,12 @@ impl Shared {
         self.retry_until(self.lost(), what, request).await
     }
 
+    /// Whether the recipes take the server path. Waits through an outage.
+    pub(crate) async fn has_baton_api(&self) -> Result<bool, Error> {
+        let ask = || self.client.has_baton_api();
+        self.retry("read the capabilities", ask).await
+    }
+
     /// Like [`retry`](Self::retry), but gives up at `lost`.
     pub(crate) async fn retry_until<T, F>(
         &self,

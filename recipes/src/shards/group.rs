@@ -27,7 +27,7 @@ use crate::{Error, Session, SessionBuilder};
 /// ```
 ///
 /// Every call can fail with [`Error::Client`]. Its refusal has the code `NotFound` if the group does not exist, and `Unimplemented`
-/// if the server has no shard groups.
+/// on etcd, or on a cluster that is too old for this client.
 #[derive(Clone, Debug)]
 pub struct ShardGroup {
     pub(super) client: Client,

@@ -6,7 +6,6 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_client::simulation::chance;
 use baton_client::v1;
 use baton_recipes_core::shards::ERROR_CHARS_MAX;
 use futures_util::FutureExt;
@@ -14,29 +13,25 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use super::shard::Shard;
 use crate::retry::OUTAGE;
 use crate::session::Enclosing;
 use crate::{Error, LossReason};
 
-const RESTART_DELAY_MIN: Duration = Duration::from_millis(500);
-const RESTART_DELAY_MAX: Duration = Duration::from_secs(30);
 /// How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up.
 const HANDLER_WAIT: Duration = Duration::from_secs(2);
 
 type Function = dyn Fn(Shard) -> BoxFuture<'static, Result<(), String>> + Send + Sync;
 
-/// A shard's last restart delay. Its handler runs under the lock.
-type Slot = Arc<tokio::sync::Mutex<Duration>>;
+/// The lock under which a shard's handler runs.
+type Slot = Arc<tokio::sync::Mutex<()>>;
 
 /// Passes the shards that are to be released to their term, each with the error to report.
 #[derive(Clone)]
 pub(super) struct Releaser {
     pub(super) sender: mpsc::UnboundedSender<(v1::OwnedShard, String)>,
-    /// Whether the server records failures, and backs off before it grants a failed shard again.
-    pub(super) tracks_failures: bool,
 }
 
 impl Releaser {
@@ -86,9 +81,9 @@ impl Handler {
     pub(super) async fn own(self: Arc<Self>, shard: Shard, releaser: Releaser) {
         let id = shard.id().to_owned();
         let slot = self.slots.lock().entry(id.clone()).or_default().clone();
-        let mut delay = tokio::select! {
+        let turn = tokio::select! {
             biased;
-            delay = slot.lock_owned() => delay,
+            turn = slot.lock_owned() => turn,
             () = shard.stopping() => return releaser.release(&shard, &self.own_fault(&shard).unwrap_or_default()),
             () = sleep(HANDLER_WAIT) => {
                 return self.give_up(&shard, &releaser, "the handler of an earlier ownership is still running");
@@ -98,7 +93,7 @@ impl Handler {
         if shard.check().is_ok()
             && let Ok(_running) = shard.grant().begin_work()
         {
-            (*delay, error) = self.run(&shard, &releaser, *delay).await;
+            error = self.run(&shard, &releaser).await;
         }
         // After an early release, this one has no effect.
         releaser.release(
@@ -107,11 +102,11 @@ impl Handler {
         );
         let mut slots = self.slots.lock();
         // The map and this guard have one reference each. Any other belongs to a later ownership that waits.
-        if delay.is_zero() && slots.get(&id).map(Arc::strong_count) == Some(2) {
+        if slots.get(&id).map(Arc::strong_count) == Some(2) {
             slots.remove(&id);
         }
         // Dropped under the lock, so that the next ownership counts correctly.
-        drop(delay);
+        drop(turn);
         drop(slots);
     }
 
@@ -135,14 +130,9 @@ impl Handler {
         }
     }
 
-    /// Runs the handler. Returns the restart delay or zero, and the error to report if the handler ended without being asked to.
-    async fn run(
-        self: &Arc<Self>,
-        shard: &Shard,
-        releaser: &Releaser,
-        last_delay: Duration,
-    ) -> (Duration, Option<String>) {
-        let (started, what) = (Instant::now(), self.describe(shard));
+    /// Runs the handler. Returns the error to report if it ended without being asked to.
+    async fn run(self: &Arc<Self>, shard: &Shard, releaser: &Releaser) -> Option<String> {
+        let what = self.describe(shard);
         let result = self.supervise(shard, releaser).await;
         if let Err(stop) = shard.check() {
             if let Error::Lost(reason) = &stop {
@@ -151,21 +141,14 @@ impl Handler {
             } else if let Some(error) = result.err().filter(|it| !it.ends_with(&stop.to_string())) {
                 tracing::warn!(target: OUTAGE, "{what}: the handler failed during the handoff: {error}");
             }
-            return (Duration::ZERO, None);
+            return None;
         }
         shard.set_stall_timeout(None);
         let error = result
             .err()
             .unwrap_or_else(|| "the handler returned early".to_owned());
-        if releaser.tracks_failures {
-            tracing::warn!(target: OUTAGE, "{what}: {error}; restarting in another worker or after a backoff");
-            return (Duration::ZERO, Some(error));
-        }
-        let delay = restart_delay(last_delay, started.elapsed());
-        let pause = delay / 2 + delay * (chance() % 500) as u32 / 1000;
-        tracing::warn!(target: OUTAGE, "{what}: {error}; restarting in {pause:.1?}");
-        let _ = timeout(pause, shard.stopping()).await;
-        (delay, Some(error))
+        tracing::warn!(target: OUTAGE, "{what}: {error}; restarting in another worker or after a backoff");
+        Some(error)
     }
 
     /// Runs the handler in a task of its own, so that the shard can be given up even if the handler blocks its thread.
@@ -213,27 +196,5 @@ impl Handler {
             () = overdue => Ok(()),
             handled = handled.catch_unwind() => handled.unwrap_or_else(|_| Err("the handler panicked".to_owned())),
         }
-    }
-}
-
-/// Doubles the delay, or starts over after a handler that ran for a long time.
-fn restart_delay(last: Duration, ran_for: Duration) -> Duration {
-    match ran_for < RESTART_DELAY_MAX {
-        true => (last * 2).clamp(RESTART_DELAY_MIN, RESTART_DELAY_MAX),
-        false => RESTART_DELAY_MIN,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_restart_delay_doubles_up_to_a_limit_and_resets_after_a_long_run() {
-        let (zero, seconds) = (Duration::ZERO, Duration::from_secs);
-        assert_eq!(restart_delay(zero, zero), RESTART_DELAY_MIN);
-        assert_eq!(restart_delay(seconds(4), zero), seconds(8));
-        assert_eq!(restart_delay(seconds(16), zero), RESTART_DELAY_MAX);
-        assert_eq!(restart_delay(seconds(16), seconds(60)), RESTART_DELAY_MIN);
     }
 }

@@ -58,10 +58,7 @@ impl Term {
             synced_until: BootInstant::now(),
             expiry: None,
             running: JoinSet::new(),
-            releaser: Releaser {
-                sender,
-                tracks_failures: false,
-            },
+            releaser: Releaser { sender },
             releases,
             unreleased: BTreeMap::new(),
         }
@@ -194,7 +191,6 @@ impl Term {
 
     fn apply(&mut self, response: v1::SyncShardsResponse, until: BootInstant) {
         self.synced_until = self.synced_until.max(until);
-        self.releaser.tracks_failures = response.has_job_options;
         if !response.is_member {
             self.leave();
         }

@@ -1,4 +1,4 @@
-//! The job features that need the capability `job-options` or `job-relations`.
+//! The job features that the portable path lacks.
 
 use std::time::Duration;
 
@@ -234,7 +234,7 @@ fn a_policy_update_keeps_the_rate_limit() {
 }
 
 #[test]
-fn without_the_capability_each_feature_is_refused() {
+fn on_the_portable_path_each_feature_is_refused() {
     run_test(baton(), async |server| {
         let (proxy, session) = server.proxied_session(HOUR).await;
         proxy.always(Action::Unimplemented, |path, _| {
@@ -251,6 +251,11 @@ fn without_the_capability_each_feature_is_refused() {
                 .await
                 .map(drop),
             view.update_policy(|it| it.rate_limit = Some(5))
+                .await
+                .map(drop),
+            queue.push(NewJob::new("c").tenant("t")).await.map(drop),
+            queue.push_batch(["part"], ["then"]).await.map(drop),
+            view.update_policy(|it| it.tenant_concurrency = Some(1))
                 .await
                 .map(drop),
             job.set_output("42"),
@@ -326,30 +331,6 @@ fn a_job_that_waits_for_a_set_can_be_cancelled() {
         queue.push(NewJob::new("a").part_of("s")).await.unwrap();
         let waiting = [queue.push(NewJob::new("b").after("s")).await.unwrap()];
         assert_eq!(queue.view().cancel(&waiting).await.unwrap(), waiting);
-    });
-}
-
-#[test]
-fn tenants_and_sets_are_not_sent_to_a_cluster_that_would_ignore_them() {
-    run_test(baton(), async |server| {
-        let (proxy, session) = server.proxied_session(HOUR).await;
-        proxy.always(Action::Unimplemented, |path, _| {
-            path.ends_with("/GetCapabilities")
-        });
-        let queue = session.queue("mail").unwrap();
-        let (job, view) = (claimed(&queue, "a").await, queue.view());
-        job.then_push("next", NewJob::new("b").part_of("s"))
-            .unwrap();
-        let errors = [
-            job.ack().await.unwrap_err(),
-            queue.push(NewJob::new("c").tenant("t")).await.unwrap_err(),
-            view.update_policy(|it| it.tenant_concurrency = Some(1))
-                .await
-                .unwrap_err(),
-        ];
-        for error in errors {
-            assert!(error.to_string().contains("job-relations"), "{error}");
-        }
     });
 }
 

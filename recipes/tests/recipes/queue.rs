@@ -381,20 +381,18 @@ fn on_baton_a_job_takes_one_call_after_its_push() {
 }
 
 #[test]
-fn a_job_can_be_finished_at_an_endpoint_without_the_job_rpcs() {
-    run_test(baton(), async |server| {
-        let (proxy, client) = server.proxy().await;
-        let queue = mail_through(&client).await;
-        queue.push_all(["a", "b"]).await.unwrap();
-        let (a, b) = (queue.pop().await.unwrap(), queue.pop().await.unwrap());
-        proxy.always(Action::Unimplemented, |path, _| {
-            path.starts_with("/baton.v1.")
+fn a_denied_call_does_not_switch_a_client_to_the_portable_queue() {
+    for denied in ["/GetCapabilities", "/NextJobs"] {
+        run_test(baton(), async |server| {
+            let (proxy, client) = server.proxy().await;
+            let queue = mail_through(&client).await;
+            proxy.once(Action::Deny, move |path, _| path.ends_with(denied));
+            queue.try_pop().await.unwrap_err();
+            let on_server = proxy.count(|path, _| path.ends_with("/PushJobs"));
+            queue.push("job").await.unwrap();
+            assert_eq!(on_server.load(Ordering::SeqCst), 1, "{denied}");
         });
-        a.ack().await.unwrap();
-        b.retry_in(Duration::ZERO, "busy").await.unwrap();
-        let b = queue.pop().await.unwrap();
-        assert_eq!((&b.payload()[..], b.attempt()), (&b"b"[..], 2));
-    });
+    }
 }
 
 #[test]

@@ -18,7 +18,7 @@ pub async fn mail(server: &Server) -> Queue {
 }
 
 pub async fn is_server_path(server: &Server) -> bool {
-    server.client.has_job_api("mail").await.unwrap()
+    server.client.has_baton_api().await.unwrap()
 }
 
 pub async fn store_policy(server: &Server, json: &str) {
@@ -52,12 +52,9 @@ pub fn fails(path: &str, message: &[u8]) -> bool {
     path.ends_with("/FailJob") || puts(path, message, &format!("{ROOT}later/"))
 }
 
-/// Whether a call reads or writes keys. Lease calls, watches and the probe for the job RPCs do not.
-pub fn is_queue_call(path: &str, message: &[u8]) -> bool {
-    match next_jobs(path, message) {
-        Some(request) => request.session != 0,
-        None => ["/Txn", "/Range", "/PushJobs", "/FailJob"]
-            .iter()
-            .any(|rpc| path.ends_with(rpc)),
-    }
+/// Whether a call reads or writes keys. Lease calls, watches and `GetCapabilities` do not.
+pub fn is_queue_call(path: &str, _: &[u8]) -> bool {
+    ["/Txn", "/Range", "/NextJobs", "/PushJobs", "/FailJob"]
+        .iter()
+        .any(|rpc| path.ends_with(rpc))
 }

@@ -478,7 +478,7 @@ fn etcd_is_reported_as_unsupported() {
             group.watch().await.unwrap_err(),
         ] {
             assert_eq!(code(&error), Some(Code::Unimplemented));
-            assert!(error.to_string().contains("does not support shard groups"));
+            assert!(error.to_string().contains("needs Baton"));
         }
     });
 }

@@ -9,7 +9,7 @@ use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use tokio::sync::{mpsc, oneshot};
 
 use crate::server_pool::run_test;
-use crate::support::{baton, spawn_waiter, wait_for_warning};
+use crate::support::{baton, etcd, spawn_waiter, wait_for_warning};
 
 const GRACE: Duration = Duration::from_secs(600);
 
@@ -182,12 +182,10 @@ fn a_worker_releases_its_job_and_continues() {
 }
 
 #[test]
+#[ignore = "needs etcd"]
 fn a_server_without_incarnations_gives_no_grace_period() {
-    run_test(baton(), async |server| {
+    run_test(etcd(), async |server| {
         let (proxy, client) = server.proxy().await;
-        proxy.always(Action::Unimplemented, |path, _| {
-            path.ends_with("/RenewSession")
-        });
         let builder = Session::builder(&client).ttl(Duration::from_secs(2));
         let session = builder.grace(GRACE).open().await.unwrap();
         wait_for_warning("ignoring the grace period").await;

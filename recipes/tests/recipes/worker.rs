@@ -431,11 +431,3 @@ fn a_job_may_overfill_its_own_queue() {
         }
     });
 }
-
-#[tokio::test]
-async fn a_job_is_postponed_if_an_older_cluster_refuses_its_follow_ups() {
-    let older = baton().launched_by(["env", "BATON_CHAOS_LEVEL=20"]);
-    let server = Server::of(&older, 1).await;
-    let (mut worker, _) = overflowing(&server, &mail(&server).await, "next").await;
-    assert!(matches!(worker.next().await, Settled::Postponed));
-}

@@ -67,15 +67,6 @@ pub fn anonymous_client(context: &Context) -> Result<Client> {
     without_credentials.client()
 }
 
-/// Whether a member responds to a health check and reports that it has no leader.
-pub async fn lacks_leader(context: &Context) -> bool {
-    let Ok(client) = anonymous_client(context) else {
-        return false;
-    };
-    let health = get(context, &client, "/health").await;
-    health.is_ok_and(|body| String::from_utf8_lossy(&body).contains("RAFT NO LEADER"))
-}
-
 /// Queries the configured endpoints, and then the other members that those know.
 pub async fn from_all_members(context: &Context) -> Result<Vec<Report>> {
     let anonymous = &anonymous_client(context)?;

@@ -9,7 +9,7 @@ use clap::Args;
 
 use super::explain;
 use super::format::{duration, print_json, print_rows};
-use crate::commands::debug::{anonymous_client, lacks_leader};
+use crate::commands::debug::anonymous_client;
 use crate::commands::timeout::seconds;
 use crate::context::Context;
 use crate::error::{Failure, Result, UNHEALTHY};
@@ -78,10 +78,7 @@ async fn check_quorum(context: &Context) -> Result<()> {
                 false => print_problems(context, &overview)?,
             }
         }
-        Ok(_) | Err(baton_client::Error::Unavailable { .. }) => return Ok(()),
-        // An earlier release lacks the call.
-        Err(_) if lacks_leader(context).await => {}
-        Err(_) => return Ok(()),
+        _ => return Ok(()),
     }
     let text = "no quorum: the member is up but has no leader, so logging in fails. Restart or reconnect the other members";
     Err(Failure::new(UNHEALTHY, text))
@@ -99,7 +96,7 @@ fn print(context: &Context, overview: &pb::Overview) -> Result<()> {
     };
     let reachable = members.iter().filter(|it| it.reachable).count();
     let leader = members.iter().find(|it| it.leader && overview.has_quorum);
-    let resilience = resilience(overview).unwrap_or_default();
+    let resilience = resilience(overview);
     let totals = overview.totals.unwrap_or_default();
     let jobs = totals.jobs.unwrap_or_default();
     output::print(format!(
@@ -120,15 +117,13 @@ fn print(context: &Context, overview: &pb::Overview) -> Result<()> {
         jobs.behind,
         jobs.dead,
     ))?;
-    if overview.failure_tolerance.is_some() {
-        print_members(context, overview)?;
-    }
+    print_members(context, overview)?;
     print_problems(context, overview)
 }
 
-/// Returns the lines about failure tolerance and backups, which an earlier release does not report.
-fn resilience(overview: &pb::Overview) -> Option<String> {
-    let tolerance = overview.failure_tolerance?;
+/// Returns the lines about failure tolerance and backups.
+fn resilience(overview: &pb::Overview) -> String {
+    let tolerance = overview.failure_tolerance();
     let voters = overview
         .members
         .iter()
@@ -145,9 +140,9 @@ fn resilience(overview: &pb::Overview) -> Option<String> {
         Some(age) => format!("{} ago", duration(age)),
         None => "none recorded".to_owned(),
     };
-    Some(format!(
+    format!(
         "Voters   {healthy} of {all} healthy{expected}, failure tolerance {tolerance}\nBackup   {backup}\n"
-    ))
+    )
 }
 
 fn print_members(context: &Context, overview: &pb::Overview) -> Result<()> {

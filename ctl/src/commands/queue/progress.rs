@@ -4,7 +4,6 @@ use baton_proto::v1::{JobProgress, ReportProgressRequest};
 use clap::{Args, value_parser};
 use tonic::Code;
 
-use super::require_job_options;
 use crate::context::Context;
 use crate::error::{Failure, LOST, Result};
 
@@ -34,7 +33,6 @@ impl Progress {
                 message: self.message.unwrap_or_default(),
             }),
         };
-        require_job_options(context, "`queue progress`").await?;
         let Err(error) = context.client.report_progress(&request).await else {
             return Ok(());
         };

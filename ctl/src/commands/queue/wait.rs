@@ -6,7 +6,6 @@ use std::time::Duration;
 use baton_recipes::{JobId, QueueView, WaitError};
 use clap::Args;
 
-use super::require_job_options;
 use crate::commands::timeout::{Timeout, seconds, timed_out};
 use crate::context::Context;
 use crate::error::{Failure, Result};
@@ -32,7 +31,7 @@ impl Wait {
     pub async fn run(self, context: &Context) -> Result<()> {
         let queue = QueueView::new(&context.client, &self.name)?;
         // The wait itself would retry an unreachable endpoint forever.
-        let check = require_job_options(context, "`queue wait`");
+        let check = context.require_baton("`queue wait`");
         Timeout::start(self.timeout).prepare(check).await?;
         print_output(context, &queue, &self.job, self.timeout).await
     }

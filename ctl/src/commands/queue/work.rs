@@ -12,7 +12,6 @@ use tokio::time::sleep;
 
 use super::capture::capture;
 use super::command::{COMPLETED, JobCommand, Overrides, RETURNED, describe, failure};
-use super::require_job_options;
 use crate::commands::script::check_executable;
 use crate::commands::session::{Options, close};
 use crate::commands::terminations::Terminations;
@@ -147,7 +146,7 @@ impl Work {
             } else {
                 "--postpone"
             };
-            require_job_options(context, flag).await?;
+            context.require_baton(flag).await?;
         }
         let command = JobCommand::new(&self.command, session, options)?;
         let reporter = command.reporter;

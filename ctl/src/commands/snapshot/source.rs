@@ -2,7 +2,8 @@
 //!
 //! A backup is *current* if it contains every write that was acknowledged before it started. A linearizable read shows that a member
 //! has quorum, and the snapshot follows on the same connection. A proxy may still route the two calls to different members, so the
-//! snapshot request asks for a read barrier too. etcd and older releases ignore that, so a file's revision is also checked.
+//! snapshot request asks for a read barrier too. etcd ignores that, so a file's revision is also
+//! checked.
 
 use std::time::Duration;
 

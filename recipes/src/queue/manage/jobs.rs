@@ -10,9 +10,9 @@ use baton_recipes_core::job_queue::{Dir, Keys, manage};
 use bytes::Bytes;
 
 use crate::queue::handle::malformed;
-use crate::queue::rpc::is_refusal;
+use crate::queue::rpc::{is_refusal, require_baton};
 use crate::queue::view::job_id;
-use crate::queue::{ClaimInfo, JobId, QueueView, capability};
+use crate::queue::{ClaimInfo, JobId, QueueView};
 use crate::wall_clock::{limit_ms, now_ms, system_time};
 use crate::{Error, SessionId, Token};
 
@@ -313,10 +313,11 @@ impl QueueView {
     /// A read failed.
     pub async fn job(&self, id: &JobId) -> Result<Option<JobInfo>, Error> {
         // The server has an index of the blocked and delayed jobs, which the portable path must scan.
-        match Box::pin(self.poll_job(id, Duration::ZERO)).await {
-            Err(error) if is_refusal(&error, |it| it.code == Code::Unimplemented) => {}
-            Err(error) if is_refusal(&error, |it| it.code == Code::NotFound) => return Ok(None),
-            found => return found.map(Some),
+        if self.client.has_baton_api().await? {
+            return match Box::pin(self.poll_job(id, Duration::ZERO)).await {
+                Err(error) if is_refusal(&error, |it| it.code == Code::NotFound) => Ok(None),
+                found => found.map(Some),
+            };
         }
         let job = manage::job(&self.reader(), &self.keys, id.as_str(), now_ms()).await?;
         job.map(|job| JobInfo::from_proto(&self.keys, job))
@@ -324,7 +325,7 @@ impl QueueView {
     }
 
     pub(super) async fn poll_job(&self, id: &JobId, wait: Duration) -> Result<JobInfo, Error> {
-        capability::require(&self.client, "waiting for a job").await?;
+        require_baton(&self.client, "waiting for a job").await?;
         let request = pb::WaitForJobRequest {
             queue: self.keys.name().to_owned(),
             id: id.to_string(),

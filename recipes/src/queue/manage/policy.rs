@@ -5,7 +5,8 @@ use std::time::Duration;
 use baton_recipes_core::job_queue::{Policy, manage};
 
 use crate::Error;
-use crate::queue::{QueueView, capability};
+use crate::queue::QueueView;
+use crate::queue::rpc::require_baton;
 use crate::wall_clock::millis;
 
 /// Settings that are stored with a queue and apply to all of its producers and workers. `None` selects the default.
@@ -32,15 +33,15 @@ pub struct QueuePolicy {
     pub dead_retention: Option<Duration>,
     /// Maximum number of jobs that all workers together have claimed. Unlimited by default.
     pub concurrency: Option<u32>,
-    /// How long an acknowledged job and its output are kept. Not at all by default. This setting and the following ones need the
-    /// capability `job-options`.
+    /// How long an acknowledged job and its output are kept. Not at all by default. This setting
+    /// and the following ones are refused on etcd and in a namespace.
     pub completed_retention: Option<Duration>,
     /// Maximum number of claims per `rate_period`, by all workers together. Unlimited by default.
     pub rate_limit: Option<u32>,
     /// Period of `rate_limit`, at most 365 days. One second by default.
     pub rate_period: Option<Duration>,
     /// Maximum number of claimed jobs of one [tenant](crate::NewJob::tenant). Unlimited by default,
-    /// and for jobs without a tenant. Needs the capability `job-relations`.
+    /// and for jobs without a tenant.
     pub tenant_concurrency: Option<u32>,
 }
 
@@ -107,8 +108,8 @@ impl QueueView {
     /// the meantime. The policy also applies to jobs that are already queued.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if a setting is out of range. [`Error::Client`] if a request failed, or the cluster lacks the
-    /// capability that a setting needs.
+    /// [`Error::Invalid`] if a setting is out of range. [`Error::Client`] if a request failed, or a
+    /// setting is unavailable on etcd or in a namespace.
     pub async fn update_policy(
         &self,
         mut change: impl FnMut(&mut QueuePolicy),
@@ -118,15 +119,9 @@ impl QueueView {
             let mut policy = QueuePolicy::from_stored(stored);
             change(&mut policy);
             let policy = policy.to_stored()?;
-            if policy.tenant_concurrency.is_some() && !self.client.has_job_relations().await? {
-                return Err(capability::unsupported_relations());
-            }
-            if policy != policy.without_job_options() {
-                capability::require(
-                    &self.client,
-                    "a retention of completed jobs or a rate limit",
-                )
-                .await?;
+            if policy.tenant_concurrency.is_some() || policy != policy.without_job_options() {
+                let settings = "a retention of completed jobs, a rate limit or a tenant limit";
+                require_baton(&self.client, settings).await?;
             }
             let txn = manage::set_policy(&self.keys, stored, policy, revision);
             if self.write(txn).await?.succeeded {

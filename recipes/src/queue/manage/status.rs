@@ -93,7 +93,7 @@ impl QueueView {
     /// # Errors
     /// A read failed.
     pub async fn list(client: &Client) -> Result<Vec<QueueStatus>, Error> {
-        if client.is_namespaced() {
+        if !client.has_baton_api().await? {
             return Self::list_by_keys(client).await;
         }
         let (mut queues, mut after) = (Vec::new(), String::new());
@@ -102,12 +102,7 @@ impl QueueView {
                 after,
                 ..pb::ListQueuesRequest::default()
             };
-            let page = match client.list_queues(request).await {
-                Err(error) if error.refusal().is_some_and(|it| it.is_unimplemented()) => {
-                    return Self::list_by_keys(client).await;
-                }
-                page => page?,
-            };
+            let page = client.list_queues(request).await?;
             queues.extend(page.queues.into_iter().map(QueueStatus::from_proto));
             if page.next.is_empty() {
                 return Ok(queues);
@@ -131,7 +126,7 @@ impl QueueView {
     /// The read failed.
     pub async fn status(&self) -> Result<QueueStatus, Error> {
         // Only a member has the counts of tenants and sets.
-        let info = if self.client.has_job_relations().await? {
+        let info = if self.client.has_baton_api().await? {
             let queue = self.keys.name().to_owned();
             self.client.get_queue(pb::GetQueueRequest { queue }).await?
         } else {

@@ -33,7 +33,7 @@ pub enum WaitError {
          completed_retention in the queue's policy"
     )]
     NotFound(JobId),
-    /// A request was refused, or the cluster lacks the capability `job-options`.
+    /// A request was refused, as it is on etcd and in a namespace.
     #[error(transparent)]
     Other(#[from] Error),
 }

@@ -78,7 +78,7 @@ pub enum Verdict {
     Bury(String),
     /// See [`Job::release`].
     Release,
-    /// See [`Job::postpone`]. The attempt fails if the cluster lacks the capability `job-options`.
+    /// See [`Job::postpone`]. The attempt fails on etcd and in a namespace.
     Postpone(Duration),
 }
 

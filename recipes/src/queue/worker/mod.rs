@@ -44,9 +44,10 @@ type Middleware = Arc<dyn Fn(ActiveJob, Handling) -> Handling + Send + Sync>;
 /// # }
 /// ```
 ///
-/// A job whose workers have died twice, or once before its last attempt, is suspected of crashing them. If the cluster has the
-/// capability `job-options`, the worker finishes its other jobs and then runs the suspect alone. The server limits this isolation,
-/// at first to seconds, so long jobs regain their concurrency. A suspect's last attempt never overlaps with another suspect.
+/// A job whose workers have died twice, or once before its last attempt, is suspected of crashing
+/// them. On Baton, the worker finishes its other jobs and then runs the suspect alone. The server
+/// limits this isolation, at first to seconds, so long jobs regain their concurrency. A suspect's
+/// last attempt never overlaps with another suspect.
 ///
 /// Handlers share the runtime with the task that renews the session. Move blocking or CPU-bound work to
 /// [`spawn_blocking`](tokio::task::spawn_blocking).
@@ -113,7 +114,7 @@ impl Worker {
     /// and one poll. The handler tells them apart with [`Job::queue`].
     ///
     /// Among the queues that have jobs, each is selected with a probability in proportion to its weight, so none starves. This
-    /// needs the capability `job-options`.
+    /// is unavailable on etcd and in a namespace.
     pub fn add_queue(mut self, queue: &Queue, weight: u32) -> Self {
         self.others.push((queue.clone(), weight));
         self

@@ -10,11 +10,7 @@ use crate::queue::Job;
 use crate::queue::ack::request_ops;
 use crate::queue::ack_coalescing::AckCoalescer;
 use crate::queue::finish::Retry;
-use crate::queue::rpc::{is_full, is_refusal};
 use crate::{Error, LossReason};
-
-/// Delay of a job whose follow-ups an older cluster has refused because their queue is full.
-const FULL_QUEUE_DELAY: Duration = Duration::from_secs(1);
 
 /// Reports the verdict. With `claiming`, an acknowledgement also claims the next job of its queue, which is returned.
 pub(super) async fn settle(
@@ -77,10 +73,6 @@ async fn ack(
             Ok(claimed) => {
                 *next = claimed;
                 return Ok(Settled::Acked);
-            }
-            Err(error) if is_refusal(&error, is_full) => {
-                tracing::warn!(queue = job.queue(), job = %job.id(), "postponing the job: {error}");
-                return postpone(job, FULL_QUEUE_DELAY).await;
             }
             // The refusal may concern the claim, or another job of the batch.
             Err(error) if is_refused(&error) && claiming.is_some() => claiming = None,

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use crate::Error;
 use crate::queue::Job;
 use crate::queue::handle::SessionQueue;
+use crate::queue::rpc::unsupported;
 use crate::retry::Backoff;
 
 /// Maximum wait of one `SelectQueue` call.
@@ -106,9 +107,9 @@ impl Sources {
             if let Some(job) = self.idle.lock().jobs.pop_front() {
                 return Ok(job);
             }
-            first
-                .require_job_options("a worker with several queues")
-                .await?;
+            if !session.has_baton_api().await? {
+                return Err(unsupported("a worker with several queues"));
+            }
             let select = || session.client.select_queue(&self.request);
             let selected = session.retry("select a queue", select).await?;
             let Some(queue) = self.queues.get(&selected.queue) else {

@@ -141,17 +141,8 @@ impl Purge {
             tenant: self.filter.tenant.clone().unwrap_or_default(),
             set: self.filter.set.clone().unwrap_or_default(),
         };
-        let is_filtered = !(request.tenant.is_empty() && request.set.is_empty());
-        // An older member would ignore the filter.
-        let response = match is_filtered && !context.client.has_job_pipelines().await? {
-            true => None,
-            false => {
-                context
-                    .administer_bulk(async |it| it.purge_queue(request).await)
-                    .await?
-            }
-        };
-        let purged = match response {
+        let response = context.administer_bulk(async |it| it.purge_queue(request).await);
+        let purged = match response.await? {
             Some(response) => response.purged,
             None => {
                 let total = self.selected(queue.counts().await?);

@@ -21,9 +21,8 @@ use crate::output::{self, json_line};
 The claim keeps its fencing token, and the job is redelivered when the new timeout expires, even if
 its worker is alive.
 
-A worker of an SDK, or a Rust or batonctl worker with a timeout, keeps the claim on its own session
-if the cluster has the capability job-options. The job is then also redelivered if the worker dies.
-Such a worker adopts the new timeout.
+A worker of an SDK, or a Rust or batonctl worker with a timeout, keeps the claim on its own session.
+The job is then also redelivered if the worker dies. Such a worker adopts the new timeout.
 
 Any other claim moves to a session of its own, and lasts for the new timeout even if its worker dies.
 
@@ -51,6 +50,7 @@ fn time_limit_ms(text: &str) -> std::result::Result<u32, String> {
 impl Extend {
     pub(super) async fn run(self, context: &Context) -> Result<()> {
         let queue = view(context, &self.name)?;
+        context.require_baton("`queue extend`").await?;
         let fencing_token = match self.token {
             Some(token) => token,
             None => {
@@ -103,9 +103,6 @@ impl Extend {
             Code::FailedPrecondition if status.message().contains("fencing token") => {
                 self.not_claimed()
             }
-            Code::Unimplemented => Failure::error(
-                "the server cannot extend jobs: it is etcd or an older release of Baton",
-            ),
             _ => Failure::error(status.message()),
         }
     }

@@ -118,10 +118,6 @@ impl Policy {
 
     /// Returns whether the server has applied the changes.
     async fn set_on_server(&self, context: &Context) -> Result<bool> {
-        // An older member would ignore the setting. The library reports the error.
-        if self.changes.tenant_concurrency.is_some() && !context.client.has_job_relations().await? {
-            return Ok(false);
-        }
         let Some(request) = self.changes.request(&self.name) else {
             return Ok(false);
         };
