@@ -3,8 +3,6 @@
 use std::io;
 use std::path::Path;
 
-use encoding_rs::{Encoding, UTF_8};
-
 use crate::bounded;
 
 /// Reads a UTF-8 or UTF-16 file of [limited size](bounded), without its byte order mark.
@@ -25,13 +23,13 @@ pub fn decode(file: Vec<u8>) -> Result<Vec<u8>, String> {
     {
         return Err(refusal("UTF-32, or UTF-16 without a byte order mark"));
     }
-    match Encoding::for_bom(&file) {
-        Some((encoding, _)) if encoding != UTF_8 => encoding
-            .decode_without_bom_handling_and_without_replacement(&file)
-            .map(|text| text.into_owned().into_bytes())
-            .ok_or_else(|| refusal("truncated or invalid UTF-16")),
-        _ => Ok(file),
-    }
+    let text = match file[..] {
+        [0xff, 0xfe, ..] => String::from_utf16le(&file),
+        [0xfe, 0xff, ..] => String::from_utf16be(&file),
+        _ => return Ok(file),
+    };
+    text.map(String::into_bytes)
+        .map_err(|_| refusal("truncated or invalid UTF-16"))
 }
 
 fn refusal(cause: &str) -> String {
