@@ -4,7 +4,7 @@
 //! has the tools that they share. [`rpc`], below them, has the steps that all calls share.
 
 pub mod barriers;
-mod common;
+pub mod common;
 pub mod config;
 pub mod counter;
 pub mod discovery;

@@ -6,7 +6,7 @@ pub(super) mod duplicate_calls;
 pub(super) mod events;
 pub(super) mod leader_task;
 pub(super) mod lease;
-pub(super) mod page;
+pub mod page;
 mod permission;
 
 pub(super) use change_listener::ChangeListener;

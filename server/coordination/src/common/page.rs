@@ -29,10 +29,12 @@ impl Filter {
 }
 
 /// One page of a list.
-pub(crate) struct Page<T> {
+pub struct Page<T> {
+    /// The entries of this page.
     pub entries: Vec<T>,
     /// Empty on the last page.
     pub next: String,
+    /// Number of entries on all pages.
     pub total: u64,
 }
 
@@ -54,8 +56,8 @@ impl<T> Page<T> {
         }
     }
 
-    /// Like [`new`](Self::new), for a list that is sorted by unique names.
-    pub(crate) fn by_name(all: Vec<T>, after: &str, limit: u32, name: fn(&T) -> &str) -> Self {
+    /// Like `new`, for a list that is sorted by unique names.
+    pub fn by_name(all: Vec<T>, after: &str, limit: u32, name: fn(&T) -> &str) -> Self {
         Self::new(all, limit, |it| name(it) > after, |it| name(it).to_owned())
     }
 }
@@ -88,19 +90,5 @@ pub(crate) async fn visit(
             _ => return Ok(()),
         }
         tokio::task::yield_now().await;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pages_cover_each_entry_once_and_the_last_has_no_cursor() {
-        let page = |after| Page::by_name(vec!["a", "b", "c", "d"], after, 2, |it| it);
-        let (first, last) = (page(""), page("b"));
-        assert_eq!((first.entries, &*first.next), (vec!["a", "b"], "b"));
-        assert_eq!((last.entries, &*last.next), (vec!["c", "d"], ""));
-        assert_eq!(last.total, 4);
     }
 }

@@ -17,35 +17,42 @@ use crate::Coordinator;
 use crate::locks::wait_queue::{Actor, Wait};
 
 /// Minimum age of every hold and every wait in a possible deadlock.
-pub(super) const LASTING: Duration = Duration::from_secs(10);
+pub const LASTING: Duration = Duration::from_secs(10);
 /// The same with a busy session. By then, each of the locks would be reported as a long hold.
-const LASTING_IF_BUSY: Duration = Duration::from_secs(60);
+pub const LASTING_IF_BUSY: Duration = Duration::from_secs(60);
 
 /// A wait queue that has waiters, and has not changed hands for [`LASTING`].
 #[derive(Debug)]
-struct Stall {
-    name: String,
-    is_semaphore: bool,
-    holders: BTreeSet<i64>,
+pub struct Stall {
+    /// Name of the wait queue.
+    pub name: String,
+    /// Whether a release by any one holder can admit a waiter.
+    pub is_semaphore: bool,
+    /// The sessions of the holders.
+    pub holders: BTreeSet<i64>,
     /// The oldest waiter of each session. Excludes `holders`: a session that waits behind itself
     /// usually runs more tasks than the resource admits.
-    waiters: BTreeMap<i64, Waiter>,
+    pub waiters: BTreeMap<i64, Waiter>,
 }
 
+/// A waiter in a [`Stall`].
 #[derive(Debug)]
-struct Waiter {
-    token: i64,
-    key: Bytes,
+pub struct Waiter {
+    /// Create revision of the key.
+    pub token: i64,
+    /// Key of the waiter.
+    pub key: Bytes,
     /// How long it has waited behind the current holders.
-    stalled: Duration,
+    pub stalled: Duration,
 }
 
 /// The input of the search.
 #[derive(Debug, Default)]
-pub(super) struct Stalls {
-    stalls: Vec<Stall>,
+pub struct Stalls {
+    /// The stalled wait queues.
+    pub stalls: Vec<Stall>,
     /// The sessions in the wait queues that have recently changed hands.
-    busy: BTreeSet<i64>,
+    pub busy: BTreeSet<i64>,
 }
 
 impl Stalls {
@@ -111,7 +118,7 @@ impl Stalls {
     }
 
     /// Returns cycles that share no session, each starting at its newest waiter.
-    pub(super) fn possible_deadlocks(&self) -> Vec<Vec<Wait>> {
+    pub fn possible_deadlocks(&self) -> Vec<Vec<Wait>> {
         let mut cycles = self.cycles(LASTING, &self.busy, true);
         let found = cycles.iter().flatten().map(|it| it.actor.session).collect();
         cycles.extend(self.cycles(LASTING_IF_BUSY, &found, false));
@@ -216,98 +223,4 @@ fn disjoint_cycles(edges: &[Vec<usize>], mut done: Vec<bool>) -> Vec<Vec<usize>>
         }
     }
     cycles
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A lock whose waiters have their sessions as fencing tokens.
-    fn lock(holders: &[i64], waiters: &[i64]) -> Stall {
-        let waiter = |token| Waiter {
-            token,
-            key: Bytes::new(),
-            stalled: Duration::ZERO,
-        };
-        Stall {
-            name: String::new(),
-            is_semaphore: false,
-            holders: holders.iter().copied().collect(),
-            waiters: waiters.iter().map(|it| (*it, waiter(*it))).collect(),
-        }
-    }
-
-    fn semaphore(holders: &[i64], waiters: &[i64]) -> Stall {
-        Stall {
-            is_semaphore: true,
-            ..lock(holders, waiters)
-        }
-    }
-
-    /// Returns the sessions of each cycle, once all waits have `stalled`.
-    fn cycles(mut stalls: Vec<Stall>, busy: &[i64], stalled: Duration) -> Vec<Vec<i64>> {
-        for waiter in stalls.iter_mut().flat_map(|it| it.waiters.values_mut()) {
-            waiter.stalled = stalled;
-        }
-        let busy = busy.iter().copied().collect();
-        let cycles = Stalls { stalls, busy }.possible_deadlocks();
-        let sessions = |cycle: Vec<Wait>| cycle.iter().map(|it| it.actor.session).collect();
-        cycles.into_iter().map(sessions).collect()
-    }
-
-    fn old_cycles(stalls: Vec<Stall>) -> Vec<Vec<i64>> {
-        cycles(stalls, &[], LASTING_IF_BUSY)
-    }
-
-    #[test]
-    fn a_cycle_starts_at_its_newest_waiter_and_omits_the_sessions_that_it_blocks() {
-        let stalls = vec![lock(&[1], &[3, 9]), lock(&[2], &[1]), lock(&[3], &[2])];
-        assert_eq!(old_cycles(stalls), [[3, 1, 2]]);
-    }
-
-    #[test]
-    fn a_cycle_must_last_longer_if_a_session_is_busy() {
-        let crosswise = || vec![lock(&[1], &[2]), lock(&[2], &[1])];
-        assert!(cycles(crosswise(), &[], LASTING / 2).is_empty());
-        assert_eq!(cycles(crosswise(), &[], LASTING), [[2, 1]]);
-        assert!(cycles(crosswise(), &[1], LASTING).is_empty());
-        assert_eq!(cycles(crosswise(), &[1], LASTING_IF_BUSY), [[2, 1]]);
-    }
-
-    #[test]
-    fn a_cycle_must_last_longer_if_a_session_has_a_wait_that_can_end() {
-        let stalls = || vec![lock(&[1], &[2]), lock(&[2], &[1]), lock(&[3], &[2])];
-        assert!(cycles(stalls(), &[], LASTING).is_empty());
-        assert_eq!(old_cycles(stalls()), [[2, 1]]);
-    }
-
-    #[test]
-    fn one_stuck_reader_blocks_a_writer() {
-        assert_eq!(
-            old_cycles(vec![lock(&[1, 2], &[3]), lock(&[3], &[2])]),
-            [[3, 2]]
-        );
-    }
-
-    #[test]
-    fn a_semaphore_is_stuck_only_if_all_its_holders_are() {
-        let stalls = |waiters: &[i64]| vec![semaphore(&[1, 2], &[3]), lock(&[3], waiters)];
-        assert!(old_cycles(stalls(&[2])).is_empty());
-        assert_eq!(old_cycles(stalls(&[1, 2])).len(), 1);
-    }
-
-    #[test]
-    fn a_cycle_that_waits_for_another_is_found_too() {
-        let stalls = [(1, &[2, 3][..]), (2, &[1]), (3, &[4]), (4, &[3])];
-        let stalls = stalls.map(|(holder, waiters)| lock(&[holder], waiters));
-        assert_eq!(old_cycles(stalls.into()), [[2, 1], [4, 3]]);
-    }
-
-    #[test]
-    fn a_long_chain_is_a_cycle_only_once_it_is_closed() {
-        let chain = || (1..20_000).map(|it| lock(&[it], &[it + 1]));
-        assert!(old_cycles(chain().collect()).is_empty());
-        let closed = chain().chain([lock(&[20_000], &[1])]);
-        assert_eq!(old_cycles(closed.collect())[0].len(), 20_000);
-    }
 }

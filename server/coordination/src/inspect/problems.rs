@@ -33,7 +33,7 @@ const QUOTED_MAX: usize = 200;
 
 /// The durations above which a hold or a backlog is a problem.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Thresholds {
+pub struct Thresholds {
     long_hold: Duration,
     backlog: Duration,
 }
@@ -183,7 +183,7 @@ fn deadlock(kind: Kind, resources: &[pb::Resource], clients: usize) -> Option<pb
 }
 
 /// Returns the name of a running cron job, which is also its lock's, and the time from the current run's tick to the next.
-fn run_interval(info: &pb::ScheduleInfo) -> Option<(&str, Duration)> {
+pub fn run_interval(info: &pb::ScheduleInfo) -> Option<(&str, Duration)> {
     let (schedule, run) = (info.schedule.as_ref()?, info.last_run.as_ref()?);
     if !schedule.queue.is_empty() || run.result() != RunResult::Running {
         return None;
@@ -239,7 +239,8 @@ fn lock(lock: &LockStatus, thresholds: Thresholds) -> Option<pb::Problem> {
     Some(of(&lock.resource, Kind::LongHold, severity, &rest))
 }
 
-fn backlog(info: &pb::QueueInfo, thresholds: Thresholds) -> Option<pb::Problem> {
+/// Returns the problem of a queue whose oldest job has waited for too long.
+pub fn backlog(info: &pb::QueueInfo, thresholds: Thresholds) -> Option<pb::Problem> {
     let (stats, age) = (info.stats?, Duration::from_millis(info.oldest_age_ms?));
     let jobs = match stats.free {
         0 => "a delayed job that is due".to_owned(),
@@ -359,7 +360,8 @@ pub(super) fn schedule_resource(info: &pb::ScheduleInfo) -> pb::Resource {
     }
 }
 
-fn schedule(info: &pb::ScheduleInfo) -> Option<pb::Problem> {
+/// Returns the problem of a schedule that is overdue, failing or skipping ticks.
+pub fn schedule(info: &pb::ScheduleInfo) -> Option<pb::Problem> {
     let (kind, rest) = if info.schedule.as_ref()?.paused() {
         return None;
     } else if !info.problem.is_empty() {
@@ -410,7 +412,8 @@ fn service(info: &pb::ServiceInfo) -> Option<pb::Problem> {
     })
 }
 
-fn shard_group(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
+/// Returns the problem of a group that has unowned shards.
+pub fn shard_group(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
     (info.unowned > 0).then(|| {
         let (unowned, workers) = (
             count(info.unowned, "unowned shard"),
@@ -430,7 +433,8 @@ fn shard_group(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
     })
 }
 
-fn failing_shards(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
+/// Returns the problem of a group in which a shard's handler has recently failed.
+pub fn failing_shards(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
     (info.failing > 0).then(|| {
         let shards = count(info.failing, "shard");
         let mut rest = format!("has {shards} whose handler has recently failed");
@@ -441,121 +445,4 @@ fn failing_shards(info: &pb::ShardGroupSummary) -> Option<pb::Problem> {
         let group = resource::new(ResourceKind::ShardGroup, &info.group);
         of(&group, Kind::FailingShards, Severity::Warning, &rest)
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn kind(age_ms: u64, taken: u64, paused: bool) -> Option<Kind> {
-        let info = pb::QueueInfo {
-            stats: Some(pb::QueueStatsResponse {
-                free: 1,
-                taken,
-                ..Default::default()
-            }),
-            oldest_age_ms: Some(age_ms),
-            paused,
-            ..Default::default()
-        };
-        backlog(&info, pb::GetOverviewRequest::default().into()).map(|it| it.kind())
-    }
-
-    #[test]
-    fn only_a_running_cron_job_may_hold_its_lock_until_its_next_tick() {
-        let info = |result: RunResult| pb::ScheduleInfo {
-            schedule: Some(pb::Schedule {
-                name: "backup".to_owned(),
-                cron: "0 * * * *".to_owned(),
-                ..Default::default()
-            }),
-            last_run: Some(pb::ScheduleRun {
-                scheduled_ms: 7_200_000,
-                result: result.into(),
-                ..Default::default()
-            }),
-            ..Default::default()
-        };
-        let expected = Some(("backup", Duration::from_secs(3600)));
-        assert_eq!(run_interval(&info(RunResult::Running)), expected);
-        assert_eq!(run_interval(&info(RunResult::Succeeded)), None);
-    }
-
-    #[test]
-    fn a_schedule_is_a_problem_from_its_third_skipped_tick_unless_it_is_paused() {
-        let message = |skips, paused| {
-            let info = pb::ScheduleInfo {
-                schedule: Some(pb::Schedule {
-                    queue: "q".to_owned(),
-                    name: "s".to_owned(),
-                    paused: Some(paused),
-                    ..Default::default()
-                }),
-                last_run: Some(pb::ScheduleRun {
-                    detail: OVERLAP_REASON.to_owned(),
-                    ..Default::default()
-                }),
-                skips,
-                ..Default::default()
-            };
-            schedule(&info).map(|it| it.message)
-        };
-        assert_eq!((message(2, false), message(3, true)), (None, None));
-        let start =
-            r#"schedule "s" of queue "q" has skipped 3 ticks in a row, because the previous job"#;
-        assert!(message(3, false).unwrap().starts_with(start));
-    }
-
-    #[test]
-    fn a_failing_shard_is_reported_with_its_worker_and_error() {
-        let mut info = pb::ShardGroupSummary::default();
-        assert_eq!(failing_shards(&info), None);
-        info.failing = 1;
-        info.failure = Some(pb::ShardFailure {
-            shard: "7".to_owned(),
-            worker: "w".to_owned(),
-            error: "disk\nfull".to_owned(),
-            count: 2,
-        });
-        let message = failing_shards(&info).unwrap().message;
-        assert!(message.contains(r#"(shard "7" on worker "w": "disk\nfull")"#));
-    }
-
-    #[test]
-    fn the_remedy_for_an_unowned_shard_names_its_cause() {
-        for (workers, failing, cause) in [(0, 1, "Start"), (1, 1, "handler"), (1, 0, "drain")] {
-            let info = pb::ShardGroupSummary {
-                unowned: 1,
-                workers,
-                failing,
-                ..Default::default()
-            };
-            assert!(shard_group(&info).unwrap().remedy.contains(cause));
-        }
-    }
-
-    #[test]
-    fn a_queue_that_is_held_back_names_the_full_queue() {
-        let info = pb::QueueInfo {
-            stats: Some(pb::QueueStatsResponse::default()),
-            held_back_by: "send".to_owned(),
-            ..Default::default()
-        };
-        let problem = held_back(&info, "1 available job");
-        assert!(problem.message.contains(r#"queue "send""#) && problem.remedy.contains("send"));
-    }
-
-    #[test]
-    fn a_queue_without_workers_is_a_problem_after_a_grace_period() {
-        assert_eq!(kind(4999, 0, false), None);
-        assert_eq!(kind(5000, 0, false), Some(Kind::NoWorkers));
-    }
-
-    #[test]
-    fn a_busy_or_paused_queue_is_a_problem_only_with_an_old_job() {
-        for (taken, paused) in [(1, false), (0, true)] {
-            assert_eq!(kind(59_999, taken, paused), None);
-            assert_eq!(kind(60_000, taken, paused), Some(Kind::Backlog));
-        }
-    }
 }

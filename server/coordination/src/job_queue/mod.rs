@@ -13,7 +13,7 @@ pub mod poll;
 mod push;
 mod queue;
 pub mod select;
-mod selectors;
+pub mod selectors;
 mod shared;
 pub(crate) mod step;
 pub mod visibility;

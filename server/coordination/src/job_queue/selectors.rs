@@ -23,7 +23,7 @@ use crate::common::ChangeListener;
 use crate::rpc::error::RpcError;
 
 /// Time that a woken worker has to claim its job, before another worker is woken for it.
-const CLAIM_TIMEOUT: Duration = Duration::from_millis(500);
+pub const CLAIM_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time for which watches outlive a call, so that the worker's next call need not read its empty queues.
 const LINGER: Duration = Duration::from_secs(5);
 /// Maximum total number of queues of the ended calls whose watches linger.
@@ -54,23 +54,26 @@ struct Watch {
 }
 
 /// The state that a queue's task shares with the calls.
-struct Shared {
-    queue: Queue,
-    waiters: Mutex<Waiters>,
+pub struct Shared {
+    /// The watched queue.
+    pub queue: Queue,
+    /// The calls that the task wakes.
+    pub waiters: Mutex<Waiters>,
     /// Makes the task read the queue again.
-    refresh: Notify,
+    pub refresh: Notify,
 }
 
+/// The calls that wait for one queue.
 #[derive(Default)]
-struct Waiters {
+pub struct Waiters {
     /// The waiting calls in order of arrival, each with the index of this queue in its request.
-    calls: BTreeMap<u64, (Arc<Wake>, usize)>,
+    pub calls: BTreeMap<u64, (Arc<Wake>, usize)>,
     /// Whether the task has found no claimable job, and is watching for one.
-    is_empty: bool,
+    pub is_empty: bool,
 }
 
 /// Index of the first queue that has woken a call.
-type Wake = SetOnce<usize>;
+pub type Wake = SetOnce<usize>;
 
 /// One call's watches of its queues. Methods identify a queue by its index.
 pub(super) struct Selector {
@@ -181,14 +184,15 @@ impl Drop for Watch {
 
 /// Identifies a claimable job. A count would not show that one job was claimed and another has arrived.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Claimable {
+pub enum Claimable {
+    /// The ID of an available job.
     Available(String),
     /// The due time of the first delayed job, and the job's position among those that are due.
     Due(Option<u64>, usize),
 }
 
 /// The jobs for which a call was woken, each with the time by which it should be claimed.
-type Announced = BTreeMap<Claimable, Instant>;
+pub type Announced = BTreeMap<Claimable, Instant>;
 
 impl Shared {
     async fn run(self: Arc<Self>, coordinator: Coordinator) {
@@ -236,7 +240,7 @@ impl Shared {
 
     /// Wakes a call for each of `jobs` that no worker is about to claim. Returns whether the task must watch the queue, which it
     /// need not while the queue has jobs and no call waits.
-    fn announce(&self, jobs: Vec<Claimable>, limit: usize, announced: &mut Announced) -> bool {
+    pub fn announce(&self, jobs: Vec<Claimable>, limit: usize, announced: &mut Announced) -> bool {
         let (before, now) = (std::mem::take(announced), Instant::now());
         let may_have_more = jobs.len() == limit;
         let mut waiters = self.waiters.lock();
@@ -265,72 +269,5 @@ impl Waiters {
             }
         }
         false
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// A queue for which 100 calls wait.
-    struct Fixture {
-        shared: Shared,
-        calls: Vec<Arc<Wake>>,
-        announced: Announced,
-    }
-
-    impl Fixture {
-        fn new() -> Self {
-            let calls: Vec<Arc<Wake>> = (0..100).map(|_| Arc::default()).collect();
-            let waiters = Waiters {
-                calls: (0..)
-                    .zip(calls.iter().map(|it| (Arc::clone(it), 0)))
-                    .collect(),
-                is_empty: true,
-            };
-            let shared = Shared {
-                queue: Queue::new("q".to_owned()).unwrap(),
-                waiters: Mutex::new(waiters),
-                refresh: Notify::new(),
-            };
-            Self {
-                shared,
-                calls,
-                announced: Announced::new(),
-            }
-        }
-
-        /// Announces these jobs, and returns the calls that have been woken so far.
-        fn announce(&mut self, ids: &[&str]) -> Vec<usize> {
-            let jobs = ids.iter().map(|id| Claimable::Available((*id).to_owned()));
-            self.shared
-                .announce(jobs.collect(), usize::MAX, &mut self.announced);
-            let is_woken = |call: &usize| self.calls[*call].get().is_some();
-            (0..self.calls.len()).filter(is_woken).collect()
-        }
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn each_job_wakes_one_call() {
-        let mut fixture = Fixture::new();
-        assert_eq!(fixture.announce(&["a"]), [0]);
-        assert_eq!(fixture.announce(&["a"]), [0]);
-        assert_eq!(fixture.announce(&["b"]), [0, 1]);
-        assert_eq!(fixture.announce(&["b", "c", "d"]), [0, 1, 2, 3]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_job_that_stays_unclaimed_wakes_another_call() {
-        let mut fixture = Fixture::new();
-        assert_eq!(fixture.announce(&["a"]), [0]);
-        tokio::time::advance(CLAIM_TIMEOUT).await;
-        assert_eq!(fixture.announce(&["a"]), [0, 1]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_call_that_another_queue_has_woken_is_skipped() {
-        let mut fixture = Fixture::new();
-        fixture.calls[0].set(7).unwrap();
-        assert_eq!(fixture.announce(&["a"]), [0, 1]);
     }
 }

@@ -36,7 +36,8 @@ pub(super) fn hold(hold: &v1::HoldRequest) -> Option<Priority> {
     (hold.fencing_token != 0).then_some(Priority::Renewal)
 }
 
-pub(super) fn next_jobs(next: &v1::NextJobsRequest) -> Option<Priority> {
+/// Returns the priority of a release if the request also acknowledges jobs.
+pub fn next_jobs(next: &v1::NextJobsRequest) -> Option<Priority> {
     let is_release = !next.acknowledge.is_empty() || next.most == Some(0);
     is_release.then_some(Priority::Release)
 }
@@ -49,17 +50,4 @@ pub(super) fn next_jobs_fingerprint(next: &v1::NextJobsRequest) -> Vec<u8> {
     let mut abandoned = next.clone();
     abandoned.abandon = false;
     abandoned.encode_to_vec()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_request_for_jobs_is_a_release_only_if_it_acknowledges() {
-        let mut next = v1::NextJobsRequest::default();
-        assert_eq!(next_jobs(&next), None);
-        next.acknowledge.push(v1::DoneJob::default());
-        assert_eq!(next_jobs(&next), Some(Priority::Release));
-    }
 }

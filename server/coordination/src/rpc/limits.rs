@@ -57,27 +57,9 @@ impl Limits {
 }
 
 /// Returns 1.5 election timeouts, counted in heartbeats and rounded up to seconds, so that a lease survives a leader election.
-fn min_lease_ttl(election_timeout: Duration, heartbeat_interval: Duration) -> i64 {
+pub fn min_lease_ttl(election_timeout: Duration, heartbeat_interval: Duration) -> i64 {
     let heartbeat_ms = heartbeat_interval.as_millis().max(1);
     let ticks = 3 * (election_timeout.as_millis() / heartbeat_ms) / 2;
     let seconds = (ticks * heartbeat_ms).div_ceil(1000);
     i64::try_from(seconds).unwrap_or(i64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_shortest_lease_outlives_an_election() {
-        let ttl = |election, heartbeat| {
-            min_lease_ttl(
-                Duration::from_millis(election),
-                Duration::from_millis(heartbeat),
-            )
-        };
-        assert_eq!(ttl(1000, 100), 2);
-        assert_eq!(ttl(500, 100), 1);
-        assert_eq!(ttl(5000, 500), 8);
-    }
 }

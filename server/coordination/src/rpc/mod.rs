@@ -1,11 +1,11 @@
 //! The steps that all client calls share: the table of RPCs, admission, validation, proposing, response headers and the error table.
 
-mod classify;
+pub mod classify;
 pub mod error;
 pub mod field_limits;
 pub mod header;
 mod lease;
-mod limits;
+pub mod limits;
 pub mod metadata;
 pub mod reason;
 pub mod receipt;

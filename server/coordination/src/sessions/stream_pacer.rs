@@ -35,13 +35,19 @@ impl StreamPacer {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::future::join_all;
+
     use super::*;
 
-    #[test]
-    fn only_a_burst_waits_and_then_opens_together() {
+    #[tokio::test(start_paused = true)]
+    async fn only_a_burst_waits_and_then_opens_together() {
         let (pacer, start) = (StreamPacer::default(), Instant::now());
-        let due = [0, 1, 2, 99, 100].map(|ms| pacer.arrive(start + Duration::from_millis(ms)));
-        let end = Some(start + WINDOW);
-        assert_eq!(due, [None, None, end, end, None]);
+        let open = async |ms| {
+            sleep_until(start + Duration::from_millis(ms)).await;
+            pacer.wait().await;
+            start.elapsed().as_millis()
+        };
+        let opened = join_all([0, 1, 2, 99, 100, 101, 102].map(&open)).await;
+        assert_eq!(opened, [0, 1, 100, 100, 100, 101, 200]);
     }
 }

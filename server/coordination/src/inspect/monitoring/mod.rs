@@ -4,10 +4,10 @@
 mod gauges;
 mod handshakes;
 mod member;
-mod metric_rules;
+pub mod metric_rules;
 mod quotas;
 mod self_check;
-mod trends;
+pub mod trends;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

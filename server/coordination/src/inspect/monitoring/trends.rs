@@ -9,9 +9,9 @@ const RETENTION: Duration = Duration::from_secs(20 * 60);
 /// Increases within this time share an entry, so that frequent readings use no more memory.
 const RESOLUTION: Duration = Duration::from_secs(10);
 
-/// A [`Trend`] for each counter and label.
+/// A `Trend` for each counter and label.
 #[derive(Debug, Default)]
-pub(super) struct Trends(BTreeMap<(&'static str, String), Trend>);
+pub struct Trends(BTreeMap<(&'static str, String), Trend>);
 
 impl Trends {
     /// Records a reading of a counter that started at 0.

@@ -59,32 +59,12 @@ pub(super) async fn count(
 }
 
 /// Whether an enforced deadline has clearly passed. Both times are Unix milliseconds.
-fn is_past(deadline: Option<u64>, now: u64) -> bool {
+pub fn is_past(deadline: Option<u64>, now: u64) -> bool {
     deadline.is_some_and(|deadline| now.saturating_sub(deadline) >= millis(GRACE))
 }
 
 /// Whether a claim has clearly outlasted a limit that the server does not enforce. The margin is wide, because the worker may have a
 /// longer limit of its own, which the server does not know.
-fn exceeds(held: Duration, time_limit_ms: Option<u32>) -> bool {
+pub fn exceeds(held: Duration, time_limit_ms: Option<u32>) -> bool {
     time_limit_ms.is_some_and(|limit| held >= Duration::from_millis(limit.into()) * 2 + GRACE)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_enforced_limit_is_overdue_after_the_grace_period() {
-        assert!(!is_past(Some(1000), 15_999));
-        assert!(is_past(Some(1000), 16_000));
-        assert!(!is_past(Some(u64::MAX), 16_000));
-        assert!(!is_past(None, u64::MAX));
-    }
-
-    #[test]
-    fn an_unenforced_limit_is_overdue_after_twice_its_length_and_the_grace_period() {
-        assert!(!exceeds(Duration::from_secs(134), Some(60_000)));
-        assert!(exceeds(Duration::from_secs(135), Some(60_000)));
-        assert!(!exceeds(Duration::MAX, None));
-    }
 }

@@ -2,7 +2,7 @@
 
 mod age;
 mod change;
-mod claims;
+pub mod claims;
 mod deadlines;
 mod inspect;
 mod local;

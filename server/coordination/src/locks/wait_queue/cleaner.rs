@@ -88,7 +88,7 @@ fn take_batch(core: &Core, pending: &mut VecDeque<Removal>) -> Vec<Removal> {
 }
 
 /// Nests one independent transaction per removal.
-fn delete_each(batch: &[Removal]) -> TxnRequest {
+pub fn delete_each(batch: &[Removal]) -> TxnRequest {
     let ops = batch.iter().map(|removal| {
         let key = &removal.key;
         let compare = match removal.is_own {
@@ -111,50 +111,4 @@ fn delete_each(batch: &[Removal]) -> TxnRequest {
         nested(when(compare, success))
     });
     when(Vec::new(), ops.collect())
-}
-
-#[cfg(test)]
-mod tests {
-    use baton_proto::log::Command;
-    use baton_proto::log::command::Op;
-    use baton_recipes_core::txn::put;
-    use baton_state_machine::State;
-    use bytes::Bytes;
-
-    use super::*;
-
-    fn apply(state: &mut State, txn: TxnRequest) {
-        let command = Command {
-            op: Some(Op::Txn(txn)),
-            ..Command::default()
-        };
-        state.apply(1, &command, None);
-    }
-
-    /// The attempt key of a job also counts the crashes under earlier claims.
-    #[test]
-    fn a_companion_stays_if_it_is_older_than_its_key() {
-        let (key, companion) = (Bytes::from("claim"), Bytes::from("attempt"));
-        let create = |keys: &[&Bytes]| {
-            let puts = keys.iter().map(|key| put(key, Bytes::new(), 0));
-            when(Vec::new(), puts.collect())
-        };
-        for is_older in [false, true] {
-            let mut state = State::new();
-            if is_older {
-                apply(&mut state, create(&[&companion]));
-            }
-            apply(&mut state, create(&[&key, &companion]));
-            let removal = Removal {
-                key: key.clone(),
-                create_revision: state.revision(),
-                mod_revision: state.revision(),
-                is_own: true,
-                companion: Some(companion.clone()),
-            };
-            apply(&mut state, delete_each(&[removal]));
-            assert_eq!(state.create_revision(&key), None);
-            assert_eq!(state.create_revision(&companion).is_some(), is_older);
-        }
-    }
 }

@@ -18,16 +18,16 @@
 //! The caller's future never owns a proposal. A spawned task creates the keys, learns the outcome, and sends back a [`Waiter`].
 //! If the caller has gone or drops the waiter, its [`KeyRef`]s are dropped and the keys are deleted.
 
-mod cleaner;
-mod deadlock;
+pub mod cleaner;
+pub mod deadlock;
 mod election;
 mod enqueue;
 mod foreign_keys;
 mod idle_leases;
-mod key_refs;
+pub mod key_refs;
 mod position;
 mod revision_age;
-mod semaphore;
+pub mod semaphore;
 mod session_candidates;
 mod waiter;
 

@@ -51,20 +51,21 @@ type Entry = (Bytes, i64, u64);
 
 /// This member's calls that wait for permits.
 #[derive(Debug, Default)]
-pub(super) struct Turnstiles {
+pub struct Turnstiles {
     waiting: Mutex<BTreeMap<Entry, Arc<Notify>>>,
     calls: AtomicU64,
 }
 
 /// A call's entry in [`Turnstiles`]. Dropping it wakes the next call.
-struct Turnstile<'a> {
+pub struct Turnstile<'a> {
     turnstiles: &'a Turnstiles,
     entry: Entry,
     woken: Arc<Notify>,
 }
 
 impl Turnstiles {
-    fn wait(&self, position: &Position, create_revision: i64) -> Turnstile<'_> {
+    /// Registers a call that waits with the key created at `create_revision`.
+    pub fn wait(&self, position: &Position, create_revision: i64) -> Turnstile<'_> {
         let call = self.calls.fetch_add(1, Ordering::Relaxed);
         let entry = (position.queue.0.clone(), create_revision, call);
         let woken = Arc::new(Notify::new());
@@ -81,7 +82,7 @@ impl Turnstiles {
 
 impl Turnstile<'_> {
     /// Resolves when no older call of this member waits in the same queue.
-    async fn first(&self) {
+    pub async fn first(&self) {
         loop {
             let (queue, create_revision, _) = &self.entry;
             let before = (queue.clone(), i64::MIN, 0)..(queue.clone(), *create_revision, 0);
@@ -225,26 +226,5 @@ impl WaitQueues {
                 }
             }));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use futures_util::FutureExt;
-
-    use super::*;
-
-    #[test]
-    fn a_resumed_call_is_woken_after_the_call_it_replaced_has_ended() {
-        let turnstiles = Turnstiles::default();
-        let position = Position::exclusive(b"s", 1);
-        let older = turnstiles.wait(&position, 5);
-        let replaced = turnstiles.wait(&position, 6);
-        let resumed = turnstiles.wait(&position, 6);
-        drop(replaced);
-        // Discard the wake-up that the replaced call may have caused.
-        resumed.woken.notified().now_or_never();
-        drop(older);
-        assert!(resumed.woken.notified().now_or_never().is_some());
     }
 }

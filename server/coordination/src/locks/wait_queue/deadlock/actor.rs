@@ -37,7 +37,7 @@ pub struct Actor {
 
 impl Actor {
     /// Returns the actor that stands for all keys of a lease.
-    pub(crate) fn lease(session: i64) -> Self {
+    pub fn lease(session: i64) -> Self {
         Self {
             session,
             token: None,

@@ -5,7 +5,7 @@ mod all_waits;
 mod report;
 mod search;
 mod session_waits;
-mod wait_graph;
+pub mod wait_graph;
 mod waits_around;
 
 pub use actor::Actor;
