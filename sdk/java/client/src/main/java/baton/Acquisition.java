@@ -142,7 +142,7 @@ final class Acquisition {
                 .with("session", session.id)
                 .with("no_wait", noWait)
                 .with("parent", parent(session));
-        // The ID is taken last, because on an older server it goes stale when a later hold of another thread ends.
+        // The ID is taken last, because it goes stale once enough later holds have ended.
         long id = hold.register();
         boolean handedOver = false;
         try {
@@ -179,8 +179,6 @@ final class Acquisition {
             boolean suspended = e instanceof LostException lost && lost.code() == LostException.Code.SUSPENDED;
             if (stale || endedWithSession || suspended) {
                 return false;
-            } else if (e instanceof InvalidException && e.getMessage().contains("unknown field \"priority\"")) {
-                throw new UnsupportedException("the server does not support priorities; upgrade batond", "UNSUPPORTED");
             }
             throw e;
         } finally {

@@ -155,7 +155,7 @@ final class Attempt {
 
     private synchronized void limitTo(long nanos) {
         if (handlerThread != null) {
-            job.expireIn(nanos, job.isLimitEnforced() ? EXTENSION_TIMEOUT : 0);
+            job.expireIn(nanos, EXTENSION_TIMEOUT);
             limitTimer = context.threads.schedule(nanos, () -> worker.spawn(this::enforceLimit));
         }
     }
@@ -175,7 +175,7 @@ final class Attempt {
 
     /** Adopts a time limit that an operator has extended. Returns whether there is one. */
     private boolean extend() {
-        if (!job.isLimitEnforced() || job.scope.loss() != null) {
+        if (job.scope.loss() != null) {
             return false;
         }
         long asked = Clock.now();

@@ -23,7 +23,7 @@ final class Batch {
 
     /** Keeps a batch below nginx's default limit of 1 MiB. */
     static final int CALL_BYTES_MAX = 12 << 10;
-    /** The HTTP statuses with which an older member or a proxy refuses a batch, although it may accept the calls. */
+    /** The HTTP statuses with which a proxy refuses a batch, although it may accept the calls. */
     private static final Set<Integer> REFUSALS = Set.of(400, 401, 403, 404, 405, 413, 501);
 
     /** Null until the first call is added. */

@@ -1,5 +1,6 @@
 package baton;
 
+import java.io.IOException;
 import java.net.InetAddress;
 import java.util.Queue;
 import java.util.UUID;
@@ -26,6 +27,11 @@ final class Call {
         LONG,
         /** A check of an endpoint's preferred address, on a connection of its own. */
         PROBE
+    }
+
+    /** Makes one attempt of a call. */
+    interface Sender {
+        Json send(Call call) throws IOException;
     }
 
     final String path;
@@ -76,9 +82,9 @@ final class Call {
     volatile long sentAt;
     /** The HTTP status of the last attempt, or 0 without a response. */
     int status;
-    /** The address that the last attempt, or its login, used or was connecting to. Null if there was none. */
+    /** The address that the last attempt, or its step, used or was connecting to. Null if there was none. */
     InetAddress address;
-    /** How long the last attempt, or its login, took to connect. 0 if both reused a connection. */
+    /** How long the last attempt, or its step, took to connect. 0 if all reused a connection. */
     long connecting;
     /** Whether an attempt may have taken effect although it did not succeed. */
     boolean uncertain;
@@ -89,6 +95,7 @@ final class Call {
     private final Waiters waiters = new Waiters();
     private volatile Thread parked;
     private Connection connection;
+    private Call step;
     private boolean brokenOff;
 
     Call(String path, Json body, long deadline) {
@@ -159,6 +166,9 @@ final class Call {
         if (connection != null) {
             connection.close();
         }
+        if (step != null) {
+            step.cancel();
+        }
     }
 
     boolean isSessionStream() {
@@ -215,6 +225,14 @@ final class Call {
     /** Sets the connection of the current attempt, or null between attempts. */
     synchronized void attach(Connection current) {
         connection = current;
+        if (isCancelled()) {
+            cancel();
+        }
+    }
+
+    /** Sets the request that prepares the attempt: the floor's check or the login. */
+    synchronized void beginStep(Call request) {
+        step = request;
         if (isCancelled()) {
             cancel();
         }

@@ -129,9 +129,9 @@ public final class Client implements AutoCloseable {
                 context, "/v1/follow", named("prefix", prefix), snapshot -> snapshot.textMap("values"), listener);
     }
 
-    /** Asks the cluster what it supports. */
+    /** Asks the cluster what it supports. Also works on a cluster that is too old for this client. */
     public Capabilities capabilities() {
-        Json found = context.transport.read("/v1/capabilities", new Json());
+        Json found = context.transport.read(Floor.CAPABILITIES_PATH, new Json());
         return new Capabilities(
                 found.text("version"),
                 found.list("features", String.class),

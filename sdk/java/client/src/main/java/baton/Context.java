@@ -11,10 +11,6 @@ import java.util.function.Supplier;
 
 /** The state that all objects of one client share. */
 final class Context {
-    static final String JOB_OPTIONS = "job-options";
-    static final String JOB_RELATIONS = "job-relations";
-    static final String JOB_PIPELINES = "job-pipelines";
-
     final Settings settings;
     final Threads threads;
     final Transport transport;
@@ -26,7 +22,6 @@ final class Context {
     final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();
 
     private final ReentrantLock opening = new ReentrantLock();
-    private final Set<String> capabilities = ConcurrentHashMap.newKeySet();
     private volatile Session session;
     private boolean sessionsClosed;
 
@@ -76,25 +71,6 @@ final class Context {
         checkSessionsOpen();
         session = opened;
         states.follow(opened);
-    }
-
-    /** Throws unless the cluster has the capability, which {@code feature} needs. */
-    void require(String capability, String feature) {
-        Threads.uninterruptibly(() -> {
-            require(capability, feature, Clock.after(settings.timeout));
-            return null;
-        });
-    }
-
-    void require(String capability, String feature, long deadline) throws InterruptedException {
-        // Only a positive result lasts, because the cluster may be in a rolling upgrade.
-        if (!capabilities.contains(capability)) {
-            Json found = transport.runInterruptibly(new Call("/v1/capabilities", new Json(), deadline));
-            if (!found.list("features", String.class).contains(capability)) {
-                throw UnsupportedException.lacking(capability, feature);
-            }
-            capabilities.add(capability);
-        }
     }
 
     /** Reads the clock, and returns the state. */

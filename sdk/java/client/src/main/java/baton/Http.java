@@ -190,13 +190,11 @@ final class Http {
         }
         // A proxy's JSON error may have an HTTP status in "code".
         int code = error.raw("code") instanceof Number number ? number.intValue() : 0;
-        boolean fromBaton = code >= 1 && code <= LAST_GRPC_CODE;
-        if (fromBaton && error.raw("reason") instanceof String reason) {
+        if (code >= 1 && code <= LAST_GRPC_CODE && error.raw("reason") instanceof String reason) {
             return BatonException.of(error.text("message"), reason);
-        } else if (status == 404 && call.path.startsWith("/v1/") && (fromBaton || !served)) {
-            return BatonException.of("the server does not support " + call.path + "; upgrade batond", "UNSUPPORTED");
-        } else if (fromBaton && error.raw("message") instanceof String message) {
-            return BatonException.of(message, reasonOfOlderServer(code));
+        } else if (status == 404 && call.path.startsWith("/v1/") && !served) {
+            return BatonException.of(
+                    "the server does not serve " + call.path + "; check that it is a Baton member", "UNSUPPORTED");
         } else if (status == 413) {
             // A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
             return BatonException.of(
@@ -205,18 +203,6 @@ final class Http {
                     "INVALID_ARGUMENT");
         }
         throw new ProtocolException("HTTP status " + status + " without a Baton error");
-    }
-
-    /** Maps a gRPC status code, for members that do not send reasons yet during a rolling upgrade. */
-    private static String reasonOfOlderServer(int code) {
-        return switch (code) {
-            case 3 -> "INVALID_ARGUMENT";
-            case 4, 14 -> "OUTCOME_UNKNOWN";
-            case 7 -> "PERMISSION_DENIED";
-            case 12 -> "UNSUPPORTED";
-            case 16 -> "UNAUTHENTICATED";
-            default -> "INTERNAL";
-        };
     }
 
     static boolean mayHaveTakenEffect(BatonException refusal) {

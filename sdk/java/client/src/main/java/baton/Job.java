@@ -13,7 +13,7 @@ import java.util.concurrent.atomic.AtomicLong;
 
 /** A job that a worker has claimed. A loss interrupts its handler. */
 public final class Job extends Grant {
-    final JobPoller.Terms terms;
+    private final JobPoller.Terms terms;
     final JobEffects effects = new JobEffects();
 
     private final Json fields;
@@ -184,9 +184,7 @@ public final class Job extends Grant {
      * 100, and truncates {@code message} to 1000 characters.
      */
     public void reportProgress(int percent, String message) {
-        if (terms.hasJobOptions()) {
-            progress.report(percent, message);
-        }
+        progress.report(percent, message);
     }
 
     /**
@@ -203,9 +201,6 @@ public final class Job extends Grant {
      */
     public void thenPush(String queue, NewJob job) {
         Objects.requireNonNull(queue, "queue");
-        if (!terms.hasJobOptions()) {
-            throw UnsupportedException.lacking(Context.JOB_OPTIONS, "thenPush");
-        }
         addFollowUps(queue, List.of(job));
     }
 
@@ -220,9 +215,6 @@ public final class Job extends Grant {
      */
     public String thenPushBatch(String queue, List<NewJob> parts, List<NewJob> then) {
         Objects.requireNonNull(queue, "queue");
-        if (!terms.hasJobPipelines()) {
-            throw UnsupportedException.lacking(Context.JOB_PIPELINES, "thenPushBatch");
-        }
         JobBatch batch = JobBatch.of(parts, then);
         addFollowUps(queue, batch.jobs());
         return batch.set();
@@ -296,13 +288,9 @@ public final class Job extends Grant {
         return limit == 0 ? Clock.NEVER : started + limit;
     }
 
-    boolean isLimitEnforced() {
-        return fields.number("time_limit_ms") != 0;
-    }
-
     /** Returns the time limit in nanoseconds, or 0 for none. */
     long timeLimit() {
-        return isLimitEnforced() ? Clock.millis(fields.number("time_limit_ms")) : terms.timeLimit();
+        return Clock.millis(fields.number("time_limit_ms"));
     }
 
     /** Starts or moves the time limit. {@link #check} allows for {@code slack}, in which an extension can be found. */

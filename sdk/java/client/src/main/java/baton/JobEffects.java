@@ -71,15 +71,15 @@ final class JobEffects {
         return !results.isEmpty() || hasFollowUps();
     }
 
-    synchronized boolean hasFollowUps() {
+    private boolean hasFollowUps() {
         return !followUps.isEmpty();
     }
 
-    /** Adds the effects to an AcknowledgeJob request. A cluster without job-options retains no output. */
-    synchronized Json addTo(Json request, JobPoller.Terms terms) {
+    /** Adds the effects to an AcknowledgeJob request. */
+    synchronized Json addTo(Json request) {
         return request.with("results", List.copyOf(results.values()))
-                .with("output", terms.hasJobOptions() ? output : null)
+                .with("output", output)
                 .with("follow_ups", hasFollowUps() ? List.copyOf(followUps) : null)
-                .with("exceed_capacity", hasFollowUps() && terms.hasJobPipelines() ? true : null);
+                .with("exceed_capacity", hasFollowUps() ? true : null);
     }
 }

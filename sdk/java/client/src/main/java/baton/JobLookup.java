@@ -28,11 +28,7 @@ final class JobLookup {
 
     /** {@code selection} names the queue, and has the fields of a {@link JobFilter}, if any. */
     Stream<JobInfo> list(JobState state, String error, Json selection) {
-        Json request = selection.copy().with("state", nameOf(state));
-        if (!error.isEmpty()) {
-            context.require(Context.JOB_OPTIONS, "a filter by error");
-            request.with("error", error);
-        }
+        Json request = selection.copy().with("state", nameOf(state)).with("error", error);
         return Stream.iterate(
                         page(request, ""),
                         Objects::nonNull,
@@ -41,12 +37,10 @@ final class JobLookup {
                 .map(JobInfo::new);
     }
 
-    /** Returns the name of a state in a request, after checking that the cluster knows the state. */
-    String nameOf(JobState state) {
+    /** Returns the name of a state in a request. */
+    static String nameOf(JobState state) {
         if (state == JobState.UNKNOWN) {
             throw new InvalidException("invalid state UNKNOWN: use a state such as DEAD");
-        } else if (state == JobState.COMPLETED) {
-            context.require(Context.JOB_OPTIONS, "the state COMPLETED");
         }
         return state.name();
     }
@@ -79,7 +73,6 @@ final class JobLookup {
     }
 
     private JobInfo poll(String id, long deadline) throws InterruptedException {
-        context.require(Context.JOB_OPTIONS, "waiting for a job", context.transport.firstResponseDeadline(deadline));
         long wait = Math.max(0, Math.min(POLL_WAIT, Clock.until(deadline)));
         Json waiting = request(id).with("wait_ms", TimeUnit.NANOSECONDS.toMillis(wait + Clock.millis(1) - 1));
         Call call = new Call("/v1/queue/wait", waiting, Clock.after(wait + Transport.SHORT)).longPoll(wait);

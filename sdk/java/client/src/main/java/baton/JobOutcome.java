@@ -3,15 +3,11 @@ package baton;
 import java.io.PrintWriter;
 import java.io.StringWriter;
 import java.lang.System.Logger.Level;
-import java.time.Duration;
 
 /** The calls that end an attempt. Each tells the server and then the application. */
 final class JobOutcome {
     /** The server stores less. This limit only keeps the request small. */
     private static final int MAX_TRACE_LENGTH = 16_000;
-
-    /** Keeps a job whose follow-ups were refused from running again in a tight loop. */
-    private static final long QUEUE_FULL_DELAY_MILLIS = 1000;
 
     private final Worker worker;
     private final Job job;
@@ -33,40 +29,15 @@ final class JobOutcome {
         } catch (BatonException e) {
             return refused(e, false);
         }
-        BatonException error = send("/v1/queue/acknowledge", job.effects.addTo(job.claim(), job.terms));
-        return error instanceof QueueFullException ? returnRefused(error) : acknowledged(error);
-    }
-
-    /** Handles an older cluster's QUEUE_FULL. The handler has succeeded, so the job never fails. */
-    private Result returnRefused(BatonException full) {
-        String message = job + " will run again: its follow-ups were refused: " + full.getMessage();
-        BatonException refusal = report(new QueueFullException(message, full.reason()));
-        report(send("/v1/queue/return", job.claim().with("delay_ms", QUEUE_FULL_DELAY_MILLIS)));
-        LostException loss = ownLoss();
-        return loss == null ? new Result(Hook.Outcome.CANCELLED, refusal) : new Result(Hook.Outcome.LOST, loss);
-    }
-
-    /** Handles the response to an acknowledgement. {@code error} is null after a success. */
-    private Result acknowledged(BatonException error) {
+        BatonException error = send("/v1/queue/acknowledge", job.effects.addTo(job.claim()));
         if (error == null) {
             return new Result(Hook.Outcome.OK, null);
-        } else if (error instanceof InvalidException
-                && error.getMessage().contains("unknown field")
-                && job.effects.hasFollowUps()) {
-            // thenPush does no IO, so it cannot check the capability.
-            String feature = "a follow-up with a tenant or a set";
-            return refused(UnsupportedException.lacking(Context.JOB_RELATIONS, feature), true);
         }
         // A write guard refuses the results with the same error as a lost claim.
         return refused(error, job.effects.hasWrites());
     }
 
     Result postpone(long delayMillis) {
-        if (!job.terms.hasJobOptions()) {
-            String reason = UnsupportedException.lacking(Context.JOB_OPTIONS, "postponing a job")
-                    .getMessage();
-            return fail(JobFailedException.retryAfter(Duration.ofMillis(delayMillis), reason));
-        }
         BatonException error = send("/v1/queue/return", job.claim().with("delay_ms", delayMillis));
         return error == null ? new Result(Hook.Outcome.CANCELLED, null) : refused(error, false);
     }
@@ -125,7 +96,7 @@ final class JobOutcome {
             request.with("reason", Arguments.description(String.valueOf(chosen.getMessage())));
             request.with("retry_ms", chosen.retryMillis).with("attempts", chosen.permanent ? 1 : null);
         }
-        return request.with("stack_trace", job.terms.hasJobOptions() ? stackTrace(cause) : null);
+        return request.with("stack_trace", stackTrace(cause));
     }
 
     private static String stackTrace(Throwable cause) {

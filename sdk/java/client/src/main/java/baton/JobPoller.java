@@ -36,17 +36,8 @@ final class JobPoller {
      * @param queue name of the queue
      * @param attempts limit of attempts, or 0 for that of the policy
      * @param policyAttempts limit of attempts in the policy, or 0
-     * @param timeLimit in nanoseconds, or 0 for none
-     * @param hasJobOptions whether the cluster has the capability job-options
-     * @param hasJobPipelines whether the cluster has the capability job-pipelines
      */
-    record Terms(
-            String queue,
-            int attempts,
-            int policyAttempts,
-            long timeLimit,
-            boolean hasJobOptions,
-            boolean hasJobPipelines) {}
+    record Terms(String queue, int attempts, int policyAttempts) {}
 
     JobPoller(Worker worker, Context context, Map<String, Route> routes, int attempts, long timeLimit) {
         this.worker = worker;
@@ -82,10 +73,7 @@ final class JobPoller {
 
     private void recover(BatonException error) {
         stopCombining();
-        if (terms != null && terms.hasJobOptions() && error.getMessage().contains("unknown field")) {
-            // An older server has taken over the endpoint.
-            terms = null;
-        } else if (!task.isStopping()) {
+        if (!task.isStopping()) {
             worker.report(worker, error);
             if (error.isPermanent()) {
                 throw error;
@@ -111,7 +99,7 @@ final class JobPoller {
         if (free == 0) {
             return List.of();
         }
-        // The first call claims nothing, because the other fields depend on its response.
+        // The first call claims nothing, because the limit on attempts depends on the policy.
         return terms == null ? claim(name, 0, 0) : claim(name, free, Call.POLL_MILLIS);
     }
 
@@ -176,7 +164,6 @@ final class JobPoller {
 
     /** Waits until one of the queues has a job. */
     private Json select() {
-        context.require(Context.JOB_OPTIONS, "a worker with several queues");
         List<Json> queues = routes.entrySet().stream()
                 .map(route -> Json.of("queue", route.getKey())
                         .with("weight", route.getValue().weight()))
@@ -233,29 +220,19 @@ final class JobPoller {
     }
 
     private Json request(Session session, String name) {
-        Json request = session.request()
+        return session.request()
                 .with("queue", name)
                 .with("client_renews", true)
                 .with("attempts", terms == null ? attempts : terms.attempts())
-                .with("value", context.settings.label());
-        if (terms != null && terms.hasJobOptions()) {
-            request.with("enforce_time_limit", true)
-                    .with("time_limit_ms", TimeUnit.NANOSECONDS.toMillis(timeLimit))
-                    .with("isolate", true);
-        }
-        return request;
+                .with("value", context.settings.label())
+                .with("enforce_time_limit", true)
+                .with("time_limit_ms", TimeUnit.NANOSECONDS.toMillis(timeLimit))
+                .with("isolate", true);
     }
 
     private Terms termsOf(String name, Json response) {
-        Json policy = response.object("policy");
-        int stored = (int) policy.number("attempts");
-        return new Terms(
-                name,
-                attempts != 0 || stored != 0 ? attempts : DEFAULT_ATTEMPTS,
-                stored,
-                timeLimit != 0 ? timeLimit : Clock.millis(policy.number("time_limit_ms")),
-                response.flag("has_job_options"),
-                response.flag("has_job_pipelines"));
+        int stored = (int) response.object("policy").number("attempts");
+        return new Terms(name, attempts != 0 || stored != 0 ? attempts : DEFAULT_ATTEMPTS, stored);
     }
 
     /** Ends a poll whose outcome is unknown. Its claims would otherwise last as long as the session. */

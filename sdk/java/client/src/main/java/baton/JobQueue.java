@@ -173,29 +173,11 @@ public final class JobQueue {
                     .filter(field -> !job.text(field).isEmpty())
                     .forEach(field -> names.add(orderName(job, field)));
         }
-        return context.pushOrder.run(names, batchable, context.settings.timeout, () -> {
-            requireOptions(jobs);
-            return send.get();
-        });
+        return context.pushOrder.run(names, batchable, context.settings.timeout, send);
     }
 
     private String orderName(Json job, String field) {
         return name + "/" + field + "/" + job.text(field);
-    }
-
-    private void requireOptions(List<Json> jobs) {
-        if (jobs.stream().anyMatch(job -> job.has("allow_empty_set"))) {
-            context.require(Context.JOB_PIPELINES, "pushBatch");
-        }
-        jobs.forEach(job -> requireFields(job, NewJob.GATED_FIELDS, "the job option "));
-    }
-
-    private void requireFields(Json message, Map<String, String> gated, String prefix) {
-        gated.forEach((field, capability) -> {
-            if (message.has(field)) {
-                context.require(capability, prefix + field);
-            }
-        });
     }
 
     /** Returns null if the job must be pushed alone. */
@@ -206,7 +188,6 @@ public final class JobQueue {
 
     private List<Pushed> pushTogether(List<Json> jobs) {
         try {
-            requireOptions(jobs);
             List<Pushed> pushed = BulkPush.run(context.transport, name, jobs);
             if (pushed.size() == jobs.size()) {
                 return pushed;
@@ -247,7 +228,7 @@ public final class JobQueue {
 
     /** Like {@link #jobs(JobState, String)}, for the jobs of a tenant or a set. */
     public Stream<JobInfo> jobs(JobState state, String error, JobFilter filter) {
-        return lookup.list(state, error, request(filter));
+        return lookup.list(state, error, filter.addTo(request()));
     }
 
     /**
@@ -325,7 +306,6 @@ public final class JobQueue {
     }
 
     private void writePolicy(Json request, QueuePolicy policy) {
-        requireFields(policy.fields, QueuePolicy.GATED_FIELDS, "the setting ");
         context.transport.write("/v1/queue/policy", request.with("policy", policy.fields));
     }
 
@@ -349,11 +329,11 @@ public final class JobQueue {
 
     /** Like {@link #purge(JobState...)}, for the jobs of a tenant or a set. */
     public long purge(JobFilter filter, JobState... states) {
-        return purge(request(filter), states);
+        return purge(filter.addTo(request()), states);
     }
 
     private long purge(Json request, JobState[] states) {
-        request.with("states", Stream.of(states).map(lookup::nameOf).toList());
+        request.with("states", Stream.of(states).map(JobLookup::nameOf).toList());
         return bulkWrite("/v1/queue/purge", request).number("purged");
     }
 
@@ -391,8 +371,7 @@ public final class JobQueue {
      * payload then runs after the newer one.
      */
     public int revive(List<String> ids, boolean force) {
-        // An older member rejects the field, even if it is false.
-        return ids.isEmpty() ? 0 : revive(request().with("ids", ids).with("force", force ? true : null));
+        return ids.isEmpty() ? 0 : revive(request().with("ids", ids).with("force", force));
     }
 
     /** Like {@link #revive(List)}, for the whole dead-letter queue. */
@@ -466,12 +445,5 @@ public final class JobQueue {
 
     private Json request() {
         return Json.of("queue", name);
-    }
-
-    private Json request(JobFilter filter) {
-        Json request = filter.addTo(request());
-        // An older member ignores the filter, and would select the whole queue.
-        context.require(Context.JOB_PIPELINES, "a filter by tenant or set");
-        return request;
     }
 }

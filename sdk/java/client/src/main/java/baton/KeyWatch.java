@@ -12,13 +12,10 @@ import java.util.concurrent.TimeUnit;
 
 /** The changes of keys, in order and exactly once. The watch outlasts any outage, and fails rather than skip events. */
 public final class KeyWatch implements AutoCloseable {
-    /**
-     * The silence after which the stream is reopened. A member sends a progress notification about every 2 s. One of an
-     * earlier release responds only to the progress request that opens each stream.
-     */
+    /** The silence after which the stream is reopened. A member notifies about every 2 s. */
     static final long SILENCE_TIMEOUT = Clock.millis(6000);
 
-    /** Keeps the transport from taking the silence of such a member for its failure. */
+    /** Leaves the detection of silence to the watch, whose timeout grows. */
     private static final long KEEPALIVE_INTERVAL = Clock.millis(600_000);
     /** The number of unread events at which the stream is suspended. */
     private static final int BUFFER_SIZE = 1000;
@@ -39,7 +36,6 @@ public final class KeyWatch implements AutoCloseable {
     private long reached;
 
     private String cluster = "";
-    /** Empty if the cluster's release does not report one. */
     private String incarnation = "";
 
     private ScheduledFuture<?> silenceTimer;
@@ -116,10 +112,8 @@ public final class KeyWatch implements AutoCloseable {
     /** Follows the keys until the buffer is full, or the stream is silent or breaks. */
     private void follow() {
         Json create = keys.copy().with("start_revision", position + 1).with("progress_notify", true);
-        Json request = Json.of("create_request", create);
-        Call stream = context.transport.newCall("/v3/watch", request);
+        Call stream = context.transport.newCall("/v3/watch", Json.of("create_request", create));
         stream.stream(KEEPALIVE_INTERVAL, message -> receive(stream, message));
-        stream.body = Arguments.utf8(request + "\n{\"progress_request\":{}}");
         // The transport would reopen the stream at its old position.
         stream.onBreak = cause -> stream.cancel();
         try {
@@ -178,10 +172,10 @@ public final class KeyWatch implements AutoCloseable {
 
     /** Records the cluster's identity, and throws if the cluster lacks the history that the watch has seen. */
     private void verify() {
-        String reported = read("/v1/capabilities", new Json()).text("cluster_incarnation");
+        String reported = read(Floor.CAPABILITIES_PATH, new Json()).text("cluster_incarnation");
         Json header = read("/v3/kv/range", Json.of("key", keys.raw("key")).with("count_only", true))
                 .object("header");
-        if (!reported.isEmpty() && !incarnation.isEmpty() && !reported.equals(incarnation)) {
+        if (reached > 0 && !reported.equals(incarnation)) {
             throw reset("its incarnation has changed");
         } else if (reached > 0 && !header.text("cluster_id").equals(cluster)) {
             throw reset("its ID has changed");
@@ -189,7 +183,7 @@ public final class KeyWatch implements AutoCloseable {
             throw reset("its revision went back from " + reached + " to " + header.number("revision"));
         }
         cluster = header.text("cluster_id");
-        incarnation = reported.isEmpty() ? incarnation : reported;
+        incarnation = reported;
         reached = header.number("revision");
     }
 

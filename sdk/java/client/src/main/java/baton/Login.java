@@ -17,11 +17,6 @@ final class Login {
     /** The most recent token, until the server rejects it for a renewal. */
     private final AtomicReference<String> renewalToken = new AtomicReference<>();
 
-    /** Makes one attempt of a call. */
-    interface Sender {
-        Json send(Call call) throws IOException;
-    }
-
     Login(Settings settings) {
         this.settings = settings;
         token = new AtomicReference<>(settings.user == null ? Objects.requireNonNullElse(settings.token, "") : null);
@@ -38,7 +33,7 @@ final class Login {
     }
 
     /** Returns the token for {@code path}, after logging in if necessary. */
-    String token(String path, long deadline, Sender sender) throws IOException, InterruptedException {
+    String token(String path, long deadline, Call.Sender sender) throws IOException, InterruptedException {
         String current = token.get();
         if (current == null && isRenewal(path)) {
             current = renewalToken.get();
@@ -66,7 +61,7 @@ final class Login {
         return Objects.requireNonNullElse(token.get(), "");
     }
 
-    private String logIn(long deadline, Sender sender) throws IOException {
+    private String logIn(long deadline, Call.Sender sender) throws IOException {
         Json credentials = Json.of("name", settings.user).with("password", settings.password);
         Call call = new Call("/v3/auth/authenticate", credentials, deadline);
         try {

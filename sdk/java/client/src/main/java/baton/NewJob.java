@@ -9,17 +9,6 @@ import java.util.stream.Stream;
 
 /** A job to push. Instances are immutable. */
 public final class NewJob {
-    /** The capability that each of the newer fields needs. */
-    static final Map<String, String> GATED_FIELDS = Map.of(
-            "headers", Context.JOB_OPTIONS,
-            "attempts", Context.JOB_OPTIONS,
-            "time_limit_ms", Context.JOB_OPTIONS,
-            "start_ms", Context.JOB_OPTIONS,
-            "on_duplicate", Context.JOB_OPTIONS,
-            "tenant", Context.JOB_RELATIONS,
-            "part_of", Context.JOB_RELATIONS,
-            "after", Context.JOB_RELATIONS);
-
     final Json fields;
     private final Map<String, String> headers;
 
@@ -136,7 +125,7 @@ public final class NewJob {
         return after(set).with("allow_empty_set", true);
     }
 
-    /** Omits an empty name, so that it needs no capability. */
+    /** Omits an empty name, which means that the option is not set. */
     private NewJob withName(String field, String name) {
         return "".equals(name) ? new NewJob(fields.copy().without(field), headers) : with(field, name);
     }

@@ -6,7 +6,7 @@ import java.util.Set;
  * The end of one attempt of a call.
  *
  * @param position the transport's failover count when the attempt began
- * @param token the auth token, or null if the login failed
+ * @param token the auth token, or null if the attempt failed before it had one
  * @param request the call, or the batch or fork that was sent in its place
  * @param response null after a failure
  * @param error an IOException or a BatonException, or null after a success

@@ -1,19 +1,12 @@
 package baton;
 
 import java.time.Duration;
-import java.util.Map;
 import java.util.Optional;
 import java.util.OptionalInt;
 import java.util.OptionalLong;
 
 /** Settings that are stored with a queue, or changes to them. Instances are immutable. */
 public final class QueuePolicy {
-    /** The capability that each of the newer settings needs. */
-    static final Map<String, String> GATED_FIELDS = Map.of(
-            "completed_retention_ms", Context.JOB_OPTIONS,
-            "rate_limit", Context.JOB_OPTIONS,
-            "tenant_concurrency", Context.JOB_RELATIONS);
-
     final Json fields;
 
     /** Creates a policy that changes nothing. */

@@ -102,10 +102,7 @@ final class Session {
         stopMargin = Math.max(context.settings.stopMargin, ttl - safe);
         renewalInterval = (long) (ttl / 3 * Math.min(1, (double) (ttl - stopMargin) / safe));
         incarnation = opened.text("cluster_incarnation");
-        grace = incarnation.isEmpty() ? 0 : context.settings.sessionGrace;
-        if (grace != context.settings.sessionGrace) {
-            Threads.LOG.log(Level.WARNING, "ignoring sessionGrace: the server does not support it; upgrade batond");
-        }
+        grace = context.settings.sessionGrace;
         countFrom(sentAt, opened);
     }
 
@@ -283,10 +280,10 @@ final class Session {
         mayOwnShards = true;
     }
 
-    /** An older member reports no incarnation. */
+    /** A response without an incarnation, such as a proxy's, must not end the session. */
     private boolean isRestored(Json renewed) {
         String reported = renewed.text("cluster_incarnation");
-        return !incarnation.isEmpty() && !reported.isEmpty() && !reported.equals(incarnation);
+        return !reported.isEmpty() && !reported.equals(incarnation);
     }
 
     private void extend(long sentAt, Json renewed) {

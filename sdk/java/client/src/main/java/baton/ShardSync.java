@@ -32,7 +32,6 @@ final class ShardSync {
     private Call poll;
     private Future<?> timer;
     private long deadline;
-    private volatile boolean tracksFailures;
 
     /** An ownership to end, and the error to report, which is empty for a handoff. */
     private record Release(Shard shard, String error) {
@@ -47,11 +46,6 @@ final class ShardSync {
         session.noteShardWorker();
         this.group = group;
         this.worker = worker;
-    }
-
-    /** Returns whether the server records failures, and backs off before it grants a failed shard again. */
-    boolean tracksFailures() {
-        return tracksFailures;
     }
 
     /** Hands off every shard, including those that are granted later. */
@@ -87,7 +81,6 @@ final class ShardSync {
                 Call call = nextPoll(version);
                 try {
                     Json response = session.run(call, period);
-                    tracksFailures = response.flag("has_job_options");
                     apply(response, call.sentAt + Clock.millis(response.number("safe_ms")), onGrant);
                     version = response.text("version");
                 } catch (BatonException e) {
@@ -205,7 +198,7 @@ final class ShardSync {
                     .limit(RELEASE_BATCH)
                     .toList();
             List<Json> shards = batch.stream().map(Release::message).toList();
-            String error = tracksFailures && !release.error().isEmpty() ? release.error() : null;
+            String error = release.error().isEmpty() ? null : release.error();
             if (!batch.isEmpty()) {
                 try {
                     session.run(releaseCall(shards, error), release.shard().hold.period);

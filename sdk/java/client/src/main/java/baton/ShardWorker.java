@@ -18,8 +18,6 @@ import java.util.concurrent.atomic.AtomicReference;
  * its shard to another worker if possible.
  */
 public final class ShardWorker implements AutoCloseable {
-    private static final long RESTART_DELAY_MIN = Clock.millis(500);
-    private static final long RESTART_DELAY_MAX = Clock.millis(30_000);
     /** How long a shard waits for a handler that has lost its ownership, before the worker gives the shard up. */
     private static final long HANDLER_WAIT = Clock.millis(2000);
 
@@ -39,7 +37,6 @@ public final class ShardWorker implements AutoCloseable {
     /** The thread of each shard's running handler, which can outlive its ownership. */
     private final Map<String, Thread> handlers = new ConcurrentHashMap<>();
 
-    private final Map<String, Long> restartDelays = new ConcurrentHashMap<>();
     private final AtomicReference<Throwable> failure = new AtomicReference<>();
     private volatile Hold membership;
 
@@ -215,7 +212,7 @@ public final class ShardWorker implements AutoCloseable {
             }
             long patience = Math.max(HANDLER_WAIT, shard.hold.session.stopMargin);
             shard.fault.thenAccept(error -> context.threads.schedule(patience, () -> giveUp(sync, shard, error)));
-            return handle(sync, shard);
+            return handle(shard);
         } finally {
             handlers.remove(shard.id(), Thread.currentThread());
         }
@@ -248,8 +245,7 @@ public final class ShardWorker implements AutoCloseable {
     }
 
     /** Runs the handler. Returns the error to report if it ended without being asked to, or else "". */
-    private String handle(ShardSync sync, Shard shard) {
-        long began = Clock.nowWithSuspend();
+    private String handle(Shard shard) {
         Throwable thrown = call(shard);
         LostException loss = shard.hold.loss();
         shard.expectHeartbeats(0);
@@ -264,15 +260,8 @@ public final class ShardWorker implements AutoCloseable {
         if (!asked || !expected) {
             Threads.LOG.log(Level.WARNING, "the handler of " + shard + " of " + group + " ended unexpectedly", thrown);
         }
-        if (asked || Clock.now() - began >= RESTART_DELAY_MAX) {
-            restartDelays.remove(shard.id());
-        }
         if (asked) {
             return "";
-        } else if (!sync.tracksFailures()) {
-            long until = Clock.after(restartDelays.merge(
-                    shard.id(), RESTART_DELAY_MIN, (last, min) -> Math.min(2 * last, RESTART_DELAY_MAX)));
-            Threads.uninterruptibly(() -> shard.awaitStop(until));
         }
         return thrown == null ? "the handler returned early" : Threads.describe(thrown);
     }

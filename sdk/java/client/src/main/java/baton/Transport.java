@@ -45,7 +45,7 @@ final class Transport {
 
     /** Maximum number of concurrent short calls that cannot be batched. */
     private static final int POOL_SIZE = 8;
-    /** Time for which calls are sent alone after an older member or a proxy has refused a batch. */
+    /** Time for which calls are sent alone after a proxy has refused a batch. */
     private static final long UNBATCHED_PERIOD = Clock.millis(60_000);
     /** Upper bound of the random delay before a broken stream reopens. */
     private static final long REOPEN_JITTER = Clock.millis(200);
@@ -61,6 +61,7 @@ final class Transport {
     private final List<Endpoint> endpoints;
 
     private final Http http;
+    private final Floor floor = new Floor();
     private final Login login;
     private final CallQueue pool;
     private final Map<String, CallQueue> pathQueues = new HashMap<>();
@@ -159,15 +160,17 @@ final class Transport {
         return endpoints.get((int) (position % endpoints.size()));
     }
 
-    /** Makes one attempt at the current endpoint, after logging in if necessary. */
+    /** Makes one attempt at the current endpoint, after the floor's check and a login if necessary. */
     private Outcome send(Call call, Consumer<Outcome> onLate) throws InterruptedException {
         call.beginAttempt();
         call.slow = slow;
         long position = failovers.get();
         Endpoint endpoint = endpointAt(position);
         String token = null;
+        Call.Sender step = request -> attemptStep(call, request, endpoint);
         try {
-            token = login.token(call.path, call.deadline, request -> attemptLogin(call, request, endpoint));
+            floor.check(call, endpoint, step);
+            token = login.token(call.path, call.deadline, step);
             return call.steady
                     ? sendFork(call, position, token, onLate)
                     : new Outcome(position, token, call, http.attempt(call, endpoint, token), null);
@@ -216,15 +219,17 @@ final class Transport {
         }
     }
 
-    private Json attemptLogin(Call call, Call request, Endpoint endpoint) throws IOException {
-        // The call then reuses the login's connection.
+    /** Sends a request that must precede {@code call}, without a token. */
+    private Json attemptStep(Call call, Call request, Endpoint endpoint) throws IOException {
+        // The call then reuses the step's connection.
         request.lane = call.lane == Call.Lane.RENEWAL ? Call.Lane.RENEWAL : Call.Lane.URGENT;
         request.patience = call.patience;
+        call.beginStep(request);
         try {
             return attemptAside(request, endpoint, "");
         } finally {
             call.address = request.address;
-            call.connecting = request.connecting;
+            call.connecting = Math.max(call.connecting, request.connecting);
         }
     }
 
@@ -518,7 +523,7 @@ final class Transport {
                     }
                 }
                 case "UNSUPPORTED" -> {
-                    // During a rolling upgrade, another member may support the call.
+                    // One wrong endpoint must not end the call.
                     if (unsupported.add(endpoint) && unsupported.size() < size) {
                         return true;
                     }

@@ -4,18 +4,14 @@ import static baton.MockServer.clientOf;
 import static baton.MockServer.error;
 import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNull;
-import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
-import java.time.Duration;
 import java.util.ArrayDeque;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.BlockingQueue;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
@@ -44,12 +40,12 @@ class AttemptTest {
             }
             case "/v1/queue/next" -> {
                 if (request.body().number("most") == 0 || request.body().flag("abandon")) {
-                    yield response(200, "{'has_job_options':true}");
+                    yield OK;
                 } else if (waiting.size() == 1) {
                     delivered.countDown();
                 }
                 String job = waiting.poll();
-                yield job == null ? "" : response(200, "{'has_job_options':true,'jobs':[" + job + "]}");
+                yield job == null ? "" : response(200, "{'jobs':[" + job + "]}");
             }
             default -> {
                 events.add((request.path() + " " + request.body().text("id")).strip());
@@ -91,89 +87,15 @@ class AttemptTest {
         }
     }
 
-    /** Returns a server that refuses every acknowledgement with {@code refusal}. */
-    private MockServer refusing(String refusal) throws IOException {
-        return serverOf(request -> request.path().endsWith("/acknowledge") ? refusal : OK, JOB);
-    }
-
-    /** Expects one acknowledgement and then a call to {@code path}, whose body it returns. */
-    private Json expectFallback(MockServer server, String path) throws InterruptedException {
-        expect("/v1/queue/acknowledge a", path + " a");
-        return server.requestsTo(path).get(0).body();
-    }
-
     @Test
-    void aFullQueueOfAnOlderClusterReturnsTheJobWithADelay() throws Exception {
-        try (MockServer server = refusing(error("QUEUE_FULL"));
+    void aRefusedFollowUpFailsTheAttempt() throws Exception {
+        try (MockServer server = serverOf(
+                        request -> request.path().endsWith("/acknowledge") ? error("QUOTA_EXCEEDED") : OK, JOB);
                 Client client = clientOf(server).build()) {
-            client.queue("q").work(1, job -> job.thenPush("full", "x"));
-            assertEquals(1000, expectFallback(server, "/v1/queue/return").number("delay_ms"));
-        }
-    }
-
-    @Test
-    void aFullQueueIsReportedAndFailsNoJobEvenIfTheReturnIsRefused() throws Exception {
-        Queue<String> reasons = new ArrayDeque<>(List.of("QUEUE_FULL", "QUOTA_EXCEEDED"));
-        BlockingQueue<Throwable> errors = new LinkedBlockingQueue<>();
-        try (MockServer server = serverOf(request -> reasons.isEmpty() ? OK : error(reasons.poll()), JOB);
-                Client client = clientOf(server).build()) {
-            Worker worker = client.queue("q").worker().onError(errors::add).start(job -> job.thenPush("full", "x"));
-            assertEquals(QueueFullException.class, errors.take().getClass());
-            assertEquals(QuotaExceededException.class, errors.take().getClass());
-            worker.close();
-            assertEquals(List.of(), server.requestsTo("/v1/queue/fail"));
-        }
-    }
-
-    @Test
-    void anOlderClusterIsNotAskedToExceedTheCapacity() throws Exception {
-        try (MockServer server = serverOf(request -> OK, JOB);
-                Client client = clientOf(server).build()) {
-            client.queue("q").work(1, job -> job.thenPush("next", "x"));
-            expect("/v1/queue/acknowledge a");
-            assertFalse(server.requestsTo("/v1/queue/acknowledge").get(0).body().has("exceed_capacity"));
-        }
-    }
-
-    @Test
-    void aBatchOfFollowUpsNeedsItsCapability() throws Exception {
-        CompletableFuture<Throwable> error = new CompletableFuture<>();
-        try (MockServer server = serverOf(request -> OK, JOB);
-                Client client = clientOf(server).build()) {
-            client.queue("q")
-                    .worker()
-                    .onError(error::complete)
-                    .start(job -> job.thenPushBatch("q", List.of(), List.of(NewJob.of("x"))));
-            assertEquals(UnsupportedException.class, error.get().getClass());
-        }
-    }
-
-    @Test
-    void aFollowUpThatNeedsNewerMembersFailsTheAttempt() throws Exception {
-        for (String reason : List.of("INVALID_ARGUMENT", "UNSUPPORTED")) {
-            events.clear();
-            String refusal = response(400, "{'code':3,'message':'unknown field','reason':'" + reason + "'}");
-            try (MockServer server = refusing(refusal);
-                    Client client = clientOf(server).build()) {
-                client.queue("q")
-                        .work(1, job -> job.thenPush("q", NewJob.of("x").tenant("t")));
-                Json failure = expectFallback(server, "/v1/queue/fail");
-                assertTrue(failure.text("reason").contains("UnsupportedException"));
-            }
-        }
-    }
-
-    @Test
-    void tenantsAndSetsNeedTheirCapability() throws Exception {
-        try (MockServer server = new MockServer(request -> response(200, "{'features':['job-options']}"));
-                Client client = clientOf(server).build()) {
-            JobQueue queue = client.queue("q");
-            NewJob plain = NewJob.of("x").attempts(1);
-            queue.push(plain.tenant(""));
-            for (NewJob job : List.of(plain.tenant("a"), plain.partOf("a"), plain.after("a"))) {
-                assertThrows(UnsupportedException.class, () -> queue.push(job));
-            }
-            assertThrows(UnsupportedException.class, () -> queue.setPolicy(new QueuePolicy().tenantConcurrency(1)));
+            client.queue("q").work(1, job -> job.thenPush("q", "x"));
+            expect("/v1/queue/acknowledge a", "/v1/queue/fail a");
+            Json failure = server.requestsTo("/v1/queue/fail").getFirst().body();
+            assertTrue(failure.text("reason").contains("QuotaExceededException"));
         }
     }
 
@@ -249,40 +171,6 @@ class AttemptTest {
             finish.countDown();
             assertNull(early);
             expect("/v1/queue/acknowledge a", "/v1/queue/start b");
-        }
-    }
-
-    @Test
-    void aPushOptionFailsOnAnOlderCluster() throws Exception {
-        try (MockServer server = new MockServer(request -> OK);
-                Client client = clientOf(server).build()) {
-            assertThrows(
-                    UnsupportedException.class,
-                    () -> client.queue("q").push(NewJob.of("x").attempts(2)));
-        }
-    }
-
-    @Test
-    void anOlderClusterGetsNoNewFields() throws Exception {
-        CompletableFuture<Json> failure = new CompletableFuture<>();
-        try (MockServer server = new MockServer(request -> switch (request.path()) {
-                    case "/v1/session/open" -> response(200, "{'session':'1','ttl_ms':600000,'safe_ms':600000}");
-                    case "/v1/session/watch" -> MockServer.stream("{}");
-                    case "/v1/queue/next" ->
-                        request.body().number("most") == 0 ? OK : response(200, "{'jobs':[" + JOB + "]}");
-                    case "/v1/queue/fail" -> {
-                        failure.complete(request.body());
-                        yield OK;
-                    }
-                    default -> OK;
-                });
-                Client client = clientOf(server).build()) {
-            client.queue("q").worker().onError(error -> {}).start(job -> {
-                job.reportProgress(1, "");
-                throw new JobPostponedException(Duration.ofSeconds(1));
-            });
-            assertFalse(failure.get().has("stack_trace"));
-            assertFalse(server.requestsTo("/v1/queue/next").get(1).body().has("isolate"));
         }
     }
 }

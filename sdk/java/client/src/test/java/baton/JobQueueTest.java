@@ -3,12 +3,9 @@ package baton;
 import static baton.MockServer.clientOf;
 import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertNotEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
-import java.io.IOException;
 import java.time.Duration;
 import java.util.Arrays;
 import java.util.List;
@@ -18,10 +15,6 @@ import org.junit.jupiter.api.Test;
 
 class JobQueueTest {
     private static final List<NewJob> PLAIN = List.of(NewJob.of("x"));
-
-    private static MockServer olderCluster() throws IOException {
-        return new MockServer(request -> response(200, "{'features':['job-options','job-relations']}"));
-    }
 
     private static List<NewJob> keyed(String... keys) {
         return Arrays.stream(keys).map(NewJob.of("x")::key).toList();
@@ -60,28 +53,6 @@ class JobQueueTest {
             assertThrows(InvalidException.class, () -> JobFilter.ofSet(name));
             assertThrows(InvalidException.class, () -> JobFilter.ofTenantAndSet(name, "s"));
             assertThrows(InvalidException.class, () -> JobFilter.ofTenantAndSet("t", name));
-        }
-    }
-
-    @Test
-    void batchesAndFiltersNeverReachAnOlderCluster() throws Exception {
-        try (MockServer server = olderCluster();
-                Client client = clientOf(server).build()) {
-            JobQueue queue = client.queue("q");
-            assertThrows(UnsupportedException.class, () -> queue.pushBatch(PLAIN, PLAIN));
-            assertThrows(UnsupportedException.class, () -> queue.purge(JobFilter.ofSet("s")));
-            assertThrows(UnsupportedException.class, () -> queue.jobs(JobState.DEAD, JobFilter.ofTenant("t")));
-            assertTrue(
-                    server.requests.stream().noneMatch(request -> request.path().startsWith("/v1/queue/")));
-        }
-    }
-
-    @Test
-    void anUnforcedReviveOmitsTheField() throws Exception {
-        try (MockServer server = olderCluster();
-                Client client = clientOf(server).build()) {
-            client.queue("q").revive(List.of("a"));
-            assertFalse(server.requestsTo("/v1/queue/revive").get(0).body().has("force"));
         }
     }
 

@@ -15,11 +15,19 @@ import java.util.concurrent.Callable;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.FutureTask;
 import java.util.function.Function;
+import java.util.function.Supplier;
 import java.util.stream.Stream;
 
 /** An HTTP server that responds with raw bytes, to produce what a real server does not. */
 final class MockServer implements AutoCloseable {
+    static final String CAPABILITIES = response(200, "{'version':'0.2.0','feature_level':22}");
+
+    /** The requests that the script has received, which are all but the {@link #checks}. */
     final List<Request> requests = new CopyOnWriteArrayList<>();
+    /** The requests for the capabilities. */
+    final List<Request> checks = new CopyOnWriteArrayList<>();
+    /** Responds to the checks, as the script does to other requests. */
+    volatile Supplier<String> capabilities = () -> CAPABILITIES;
 
     private final ServerSocket listener;
     private final Function<Request, String> script;
@@ -102,10 +110,11 @@ final class MockServer implements AutoCloseable {
                     }
                     filled += count;
                 }
-                Json message = JsonParser.parse(new String(body).split("\n")[0]);
+                Json message = JsonParser.parse(new String(body));
                 Request request = new Request(first.split("[ ?]")[1], headers, message, socket);
-                requests.add(request);
-                String response = script.apply(request);
+                boolean isCheck = request.path().equals(Floor.CAPABILITIES_PATH);
+                (isCheck ? checks : requests).add(request);
+                String response = isCheck ? capabilities.get() : script.apply(request);
                 if (response == null) {
                     break;
                 }

@@ -56,7 +56,9 @@ class SessionTest {
             client.lock("a").acquire().close();
             Stream<Socket> connections = Stream.of("/v3/auth/authenticate", "/v1/session/open", "/v1/session/acquire")
                     .map(path -> cluster.server.requestsTo(path).get(0).connection());
-            assertEquals(1, connections.distinct().count());
+            assertEquals(
+                    List.of(cluster.server.checks.getFirst().connection()),
+                    connections.distinct().toList());
         }
     }
 
@@ -95,16 +97,6 @@ class SessionTest {
             String message = assertThrows(DeniedException.class, client.lock("deploy")::acquire)
                     .getMessage();
             assertTrue(message.endsWith("(lock \"deploy\")"), message);
-        }
-    }
-
-    @Test
-    void anOldServerDoesNotSupportPriorities() throws Exception {
-        String body = "{'code':3,'message':'unknown field \\'priority\\'','reason':'INVALID_ARGUMENT'}";
-        try (MockServer server = server(60_000, "acquire", () -> response(400, body));
-                Client client = clientOf(server).build()) {
-            assertThrows(
-                    UnsupportedException.class, client.election("e").priority(1).campaign("")::acquire);
         }
     }
 

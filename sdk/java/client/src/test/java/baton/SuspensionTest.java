@@ -149,14 +149,6 @@ class SuspensionTest {
     }
 
     @Test
-    void anOlderServerHasNoGracePeriod() throws Exception {
-        cluster.respond("session/open", MockCluster.session(TTL_MILLIS, ""));
-        Hold hold = client.lock("a").acquire();
-        suspend();
-        assertLost(Code.RENEWAL_FAILED, hold::resume);
-    }
-
-    @Test
     void aHoldDoesNotResumeAfterAnUnnoticedForcedRelease() throws Exception {
         Hold hold = client.lock("a").acquire();
         suspend();
@@ -264,7 +256,7 @@ class SuspensionTest {
         Context context = client.lock("a").context;
         Session session = context.session(Clock.NEVER);
         Shard shard = new Shard(context, session, "g", Json.of("shard", "0"), Clock.NEVER);
-        Job job = new Job(context, session, new JobPoller.Terms("q", 1, 0, 0, true, false), Json.of("id", "a"));
+        Job job = new Job(context, session, new JobPoller.Terms("q", 1, 0), Json.of("id", "a"));
         job.attach();
         suspend();
         CompletableFuture.allOf(shard.whenLost(), job.whenLost()).get();

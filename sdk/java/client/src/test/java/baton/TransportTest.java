@@ -41,6 +41,7 @@ class TransportTest {
                 response(502, "<html>"),
                 response(404, "no such page"),
                 response(503, "{'code':503,'message':'no upstream','reason':'ServiceUnavailable'}"),
+                response(400, "{'code':3,'message':'a code without a reason'}"),
                 error("UNAVAILABLE"),
                 error("OUTCOME_UNKNOWN"));
     }
@@ -51,12 +52,26 @@ class TransportTest {
         try (MockServer bad = new MockServer(request -> failure);
                 MockServer good = new MockServer(request -> SEVEN);
                 Client client = clientOf(bad, good).build()) {
+            // On a reused connection, some of the failures would first be retried at the same endpoint.
+            bad.capabilities = () -> MockServer.CAPABILITIES.replaceFirst("\r\n", "\r\nConnection: close\r\n");
             assertEquals(7, client.counter("c").add(1));
             assertEquals(7, client.counter("c").add(1));
             assertEquals(1, bad.requests.size());
             String id = bad.requests.get(0).headers().get(REQUEST_ID);
             assertEquals(id, good.requests.get(0).headers().get(REQUEST_ID));
             assertNotEquals(id, good.requests.get(1).headers().get(REQUEST_ID));
+        }
+    }
+
+    @ParameterizedTest
+    @MethodSource("failures")
+    void aFailedCheckOfTheFloorFailsOver(String failure) throws Exception {
+        try (MockServer bad = new MockServer(request -> SEVEN);
+                MockServer good = new MockServer(request -> SEVEN);
+                Client client = clientOf(bad, good).build()) {
+            bad.capabilities = () -> failure;
+            assertEquals(7, client.counter("c").add(1));
+            assertEquals(List.of(), bad.requests);
         }
     }
 
@@ -100,22 +115,21 @@ class TransportTest {
     }
 
     @Test
-    void aCallThatNoEndpointKnowsIsUnsupported() throws Exception {
-        try (MockServer server = new MockServer(request -> response(404, "{'code':5,'message':'Not Found'}"));
+    void aServerThatIsNotBatonIsUnsupported() throws Exception {
+        try (MockServer server = new MockServer(request -> SEVEN);
                 Client client = clientOf(server).build()) {
+            server.capabilities = () -> response(404, "{'code':5,'message':'Not Found'}");
             assertThrows(UnsupportedException.class, () -> client.lock("a").acquire());
         }
     }
 
     @Test
-    void onceACallWasServedOnlyAnOlderMembers404IsUnsupported() throws Exception {
+    void onceTheClusterHasServedACallA404IsRetried() throws Exception {
         AtomicInteger calls = new AtomicInteger();
-        String[] responses = {SEVEN, response(404, "<html>"), SEVEN, response(404, "{'code':5,'message':'Not Found'}")};
+        String[] responses = {response(404, "<html>"), response(404, "{'code':5,'message':'Not Found'}"), SEVEN};
         try (MockServer server = new MockServer(request -> responses[calls.getAndIncrement()]);
                 Client client = clientOf(server).build()) {
             assertEquals(7, client.counter("c").get());
-            assertEquals(7, client.counter("c").get());
-            assertThrows(UnsupportedException.class, () -> client.counter("c").get());
         }
     }
 
