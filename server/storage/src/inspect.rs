@@ -208,16 +208,19 @@ impl Drop for TempDir {
 
 #[cfg(test)]
 mod tests {
+    use prost_reflect::ReflectMessage;
+
     use super::*;
 
     #[test]
-    fn reflection_gives_the_json_of_the_generated_code() {
+    fn a_command_is_shown_in_the_proto3_json_mapping() {
         for expected in [
             json!({ "put": { "key": "aw==", "lease": "-7", "prevKv": true }, "level": 13 }),
             json!({ "alarm": { "action": "ACTIVATE", "memberID": "1", "alarm": "NOSPACE" } }),
         ] {
-            let command: log::Command = serde_json::from_value(expected.clone()).unwrap();
-            assert_eq!(json!(command), expected);
+            let descriptor = reflect(&log::Command::default()).descriptor();
+            let parsed = DynamicMessage::deserialize(descriptor, &expected).unwrap();
+            let command: log::Command = parsed.transcode_to().unwrap();
             assert_eq!(json!(reflect(&command)), expected);
         }
     }
