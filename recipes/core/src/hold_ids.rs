@@ -14,7 +14,7 @@
 
 use baton_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use baton_proto::etcdserverpb::request_op::Request;
-use baton_proto::etcdserverpb::{Compare, DeleteRangeRequest, RequestOp, TxnRequest};
+use baton_proto::etcdserverpb::{Compare, DeleteRangeRequest, RequestOp};
 use bytes::Bytes;
 
 use crate::session_holds::{ended_key, record_key, sortable};

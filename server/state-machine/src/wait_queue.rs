@@ -16,11 +16,6 @@ use crate::{Holder, State};
 pub const NUMBERED_WRITERS_LEVEL: u32 = 13;
 
 impl State {
-    /// Whether the effect of a command can depend on who holds a lock.
-    pub fn tracks_holders(&self) -> bool {
-        !self.guards.is_empty() || self.holds.count() > 0
-    }
-
     /// Returns the exclusive holder of a lock or election. Readers are not holders here.
     pub fn holder(&self, name: &[u8]) -> Option<Holder> {
         self.holder_at(name, NUMBERED_WRITERS_LEVEL)

@@ -27,9 +27,7 @@ use std::marker::PhantomData;
 
 use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::queue_finish::Action;
-use baton_proto::log::{
-    QueueClaim, QueueDelivery, QueueFinish, QueuePush, QueueStep, QueueStepResult,
-};
+use baton_proto::log::{QueueClaim, QueueDelivery, QueuePush, QueueStep, QueueStepResult};
 
 pub use backpressure::held_back_by;
 pub use claim::{Outlook, delivered, has_only_excess_suspects, outlook};
