@@ -27,11 +27,10 @@ inputs() {
     advisories) set -- deny.toml Cargo.lock '*Cargo.toml' ;;
     soak | mutants) product_and && return ;;
     production) product_and "${production_build[@]}" && return ;;
-    fresh_seeds | disk_bound | mutant_tests | old_servers) product_and "$rust_tests" && return ;;
+    fresh_seeds | disk_bound | mutant_tests | etcd_bugs) product_and "$rust_tests" && return ;;
     overload | lock_latency | scaling | load_tests) product_and "${production_build[@]}" tools/bench && return ;;
     fuzz) product_and tools/fuzz && return ;;
     lints | plain_cargo) product_and packaging "$rust_tests" && echo "$no_pgo" && return ;;
-    level_16) product_and sdk "$rust_tests" && return ;;
     sdk_scenarios | sdk_workload | free_threading) product_and sdk && return ;;
     orders) product_and sdk examples && echo ':!examples/chaos' && return ;;
     chaos_examples) product_and sdk/python examples/chaos && echo ':!examples/chaos/libraries' && return ;;

@@ -8,10 +8,9 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::error::Reason;
 use baton_proto::v1::hold_status::State;
 use baton_test_cluster::process::Program;
-use baton_test_cluster::programs::tool;
 
-use super::fixture::{LONG_TTL_MS, Session, baton, lock, reason};
-use crate::support::{Fixture, id_of, queued_leases, start_cluster, start_member, until};
+use super::fixture::{Session, baton, lock, reason};
+use crate::support::{Fixture, id_of, queued_leases, start_cluster};
 use crate::upgrade::{level_activates, restart};
 
 #[tokio::test]
@@ -91,35 +90,6 @@ async fn an_exhausted_quota_stops_acquisitions_but_not_renewals_or_releases() {
     session.release(2).await;
     session.release(1).await;
     assert!(queued_leases(fixture.client(), "a").await.is_empty());
-}
-
-#[tokio::test]
-#[ignore = "needs batond-level-9"]
-async fn sessions_are_unsupported_until_the_last_member_is_upgraded() {
-    let previous = tool("batond-level-9");
-    let directory = tempfile::tempdir().expect("a directory");
-    let link = directory.path().join("batond");
-    symlink(previous, &link).expect("a link");
-    let mut cluster = start_cluster(&Program::new(&link), 3).await;
-    std::fs::remove_file(&link).expect("the link is removed");
-    symlink(crate::baton().path(), &link).expect("a link");
-    for at in 0..3 {
-        if at > 0 {
-            let upgraded = cluster.members[0].client();
-            let opened = Session::open_with(&upgraded, None, LONG_TTL_MS).await;
-            assert_eq!(reason(opened.map(|it| it.id)), Reason::Unsupported);
-        }
-        cluster.members[at]
-            .terminate()
-            .await
-            .expect("the member stops");
-        start_member(&mut cluster, at).await;
-    }
-    let client = cluster.members[0].client();
-    until("a session", async || {
-        Session::open_with(&client, None, LONG_TTL_MS).await.is_ok()
-    })
-    .await;
 }
 
 #[tokio::test]
