@@ -137,6 +137,11 @@ async fn submit(
 
 async fn parse(request: Request<Incoming>, prefix: &str) -> Result<Action, Failure> {
     let (head, body) = request.into_parts();
+    // This port serves no page, so every origin is foreign.
+    if head.headers.contains_key(http::header::ORIGIN) {
+        let message = "a web page may not use the control API: call it from the test's process";
+        return Err(Failure(StatusCode::FORBIDDEN, message.to_owned()));
+    }
     let Some(name) = head.uri.path().strip_prefix(prefix) else {
         let message = "unknown path: use the control URL, the second line that batond printed";
         return Err(Failure(StatusCode::NOT_FOUND, message.to_owned()));

@@ -297,6 +297,8 @@ async fn an_invalid_call_names_the_cause_and_changes_nothing() {
     assert_eq!(dev.request("GET", "reset", "").await.status, 405);
     let without_secret = send_to(&dev.control_address, "POST", "/reset", "", "").await;
     assert_eq!(without_secret.status, 404);
+    let from_page = send_to(&dev.control_address, "POST", "/", "Origin: null\r\n", "").await;
+    assert_eq!(from_page.status, 403);
     assert_eq!(dev.call("status", json!({})).await, before);
 }
 

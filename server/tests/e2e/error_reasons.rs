@@ -164,7 +164,7 @@ async fn a_rejected_origin_gets_a_reason_only_on_rpc_paths() {
     );
     let page = send(member, "GET", "/version", upgrade, "").await;
     assert!(
-        page.status == 403 && page.body.starts_with("WebSocket"),
+        page.status == 403 && page.body.starts_with("A web page"),
         "{page:?}"
     );
 }

@@ -138,9 +138,10 @@ pub struct Config {
     /// Duration above which a unary call is logged as slow. `None` disables the warning.
     pub warning_unary_request_duration: Option<Duration>,
 
-    /// Allowed CORS origins. `*` allows all.
+    /// Origins whose pages may use the server, besides the members' own. `*` allows all.
     pub cors: Vec<String>,
-    /// Allowed values of the HTTP `Host` header. `*` allows all.
+    /// Allowed values of the HTTP `Host` header. `*` allows all, and so does an empty list,
+    /// except for a browser on a loopback connection.
     pub host_whitelist: Vec<String>,
     /// Whether the JSON gateway is served.
     pub enable_gateway: bool,

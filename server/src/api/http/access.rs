@@ -1,16 +1,28 @@
-//! CORS and the host allowlist (`--cors`, `--host-whitelist`).
+//! Which web pages and host names may use the server (`--cors`, `--host-whitelist`).
+//!
+//! A browser's request is served only if its page comes from this member, from another member, or
+//! from an origin in `--cors`. CORS alone would only hide the response, after the write.
 
+use std::net::{IpAddr, SocketAddr};
+
+use baton_proto::etcdserverpb::Member;
 use baton_proto::v1::error::Reason;
 use http::header::{
-    ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN, HOST,
-    HeaderValue, ORIGIN,
+    ACCEPT_LANGUAGE, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
+    ACCESS_CONTROL_ALLOW_ORIGIN, AsHeaderName, HOST, HeaderValue, ORIGIN, UPGRADE, USER_AGENT,
+    VARY,
 };
-use http::{StatusCode, request};
+use http::{Method, StatusCode, request};
 use tonic::Code;
 
-use super::{CallError, Encrypted, HttpResponse, error, is_rpc_path};
+use super::{CallError, Encrypted, HttpResponse, Paths, error, is_rpc_path};
 
-/// Allowlists of origins and hosts. A list that is empty or contains `*` allows everything.
+const FETCH_SITE: &str = "sec-fetch-site";
+const FETCH_MODE: &str = "sec-fetch-mode";
+/// Sent by the web UI. A page of another origin cannot send it, because no preflight allows it.
+const SAME_ORIGIN: &str = "baton-same-origin";
+
+/// Allowlists of origins and hosts. `*` allows everything.
 pub(super) struct Access {
     origins: Names,
     hosts: Names,
@@ -19,12 +31,9 @@ pub(super) struct Access {
 struct Names(Vec<String>);
 
 impl Names {
-    fn all(&self) -> bool {
-        self.0.is_empty() || self.has("*")
-    }
-
     fn has(&self, name: &str) -> bool {
-        self.0.iter().any(|known| known == name)
+        let mut names = self.0.iter();
+        names.any(|known| known == "*" || is_same(known, name))
     }
 }
 
@@ -36,45 +45,124 @@ impl Access {
         }
     }
 
-    /// Returns an error response if the request's host is not in the allowlist.
-    ///
-    /// This prevents DNS rebinding, in which a web page points its own domain at a local address; the `Host` header reveals that
-    /// domain. TLS requests are exempt, because the server certificate gives the same protection.
-    pub(super) fn refusal(&self, request: &request::Parts) -> Option<HttpResponse> {
-        if self.hosts.all() || request.extensions.get::<Encrypted>().is_some() {
-            return None;
-        }
-        let host = host(request);
-        if self.hosts.has(host) {
-            return None;
-        }
-        tracing::warn!(
-            host,
-            "rejecting HTTP request: its host is not in --host-whitelist"
-        );
-        Some(deny(
-            request,
-            StatusCode::MISDIRECTED_REQUEST,
-            format!(
+    /// Returns the response to a request that must not be served. `client` is its source address.
+    pub(super) fn refusal(
+        &self,
+        paths: Paths,
+        request: &request::Parts,
+        client: Option<SocketAddr>,
+        members: &dyn Fn() -> Vec<Member>,
+    ) -> Option<HttpResponse> {
+        let (host, port) = split_port(authority(request));
+        // A certificate already ties a TLS request to the server's names.
+        let is_plain = request.extensions.get::<Encrypted>().is_none();
+        let is_unlisted = is_plain && !self.hosts.has(host);
+        if is_unlisted && paths == Paths::Client && !self.hosts.0.is_empty() {
+            tracing::warn!(
+                host,
+                "rejecting HTTP request: its host is not in --host-whitelist"
+            );
+            let message = format!(
                 "The host {host:?} is not allowed. The server rejects unknown hosts to prevent DNS rebinding \
                  (CVE-2018-5702).\nTo allow this host, add it to --host-whitelist."
-            ),
-        ))
+            );
+            return Some(deny(request, StatusCode::MISDIRECTED_REQUEST, message));
+        }
+        let page = if is_cross_origin(request) {
+            // A browser omits the origin of an image or a script.
+            origin(request).unwrap_or("null").to_owned()
+        } else if is_unlisted
+            // DNS rebinding: a page has pointed its own name at this machine, and so looks
+            // same-origin. Without a port, the name is that of a reverse proxy.
+            && client.is_some_and(|client| client.ip().to_canonical().is_loopback())
+            && port.is_some()
+            && can_be_rebound(host)
+            && is_from_plain_page(request)
+        {
+            format!("http://{}", authority(request))
+        } else {
+            return None;
+        };
+        (!self.allows(&page, members)).then(|| {
+            // Any page can pose as `null`, so the message must not suggest allowing that.
+            let page = if page == "null" { "another origin" } else { &page };
+            let message = format!(
+                "A web page from {page} may not use this server. To allow it, add its origin to --cors."
+            );
+            deny(request, StatusCode::FORBIDDEN, message)
+        })
     }
 
-    /// Returns the `Access-Control-Allow-Origin` value, or `None` if the request's origin is not allowed.
-    pub(super) fn origin(&self, request: &request::Parts) -> Option<HeaderValue> {
-        if self.origins.all() {
+    /// Returns the `Access-Control-Allow-Origin` value, if the request needs and deserves one.
+    pub(super) fn reader(
+        &self,
+        request: &request::Parts,
+        members: &dyn Fn() -> Vec<Member>,
+    ) -> Option<HeaderValue> {
+        if self.origins.has("*") {
             return Some(HeaderValue::from_static("*"));
         }
-        let origin = request.headers.get(ORIGIN)?;
-        let is_allowed = origin.to_str().is_ok_and(|origin| self.origins.has(origin));
-        is_allowed.then(|| origin.clone())
+        let origin = origin(request).filter(|_| is_cross_origin(request))?;
+        HeaderValue::from_str(origin)
+            .ok()
+            .filter(|_| self.allows(origin, members))
+    }
+
+    /// Whether `origin` is in `--cors`, or is that of a member, whose web UI calls all members.
+    fn allows(&self, origin: &str, members: &dyn Fn() -> Vec<Member>) -> bool {
+        let serves = |member: &Member| member.client_ur_ls.iter().any(|url| is_same(url, origin));
+        self.origins.has(origin) || members().iter().any(serves)
     }
 }
 
+/// Whether a browser sent the request on behalf of a page of another origin.
+fn is_cross_origin(request: &request::Parts) -> bool {
+    match (header(request, FETCH_SITE), origin(request)) {
+        (Some("same-origin" | "none"), _) | (None, None) => false,
+        // Following a link reveals nothing to the page that contains it.
+        (Some(_), _) => {
+            request.method != Method::GET || header(request, FETCH_MODE) != Some("navigate")
+        }
+        // Browsers send `Sec-Fetch-Site` only to HTTPS and loopback URLs, and not always with a
+        // WebSocket. A reverse proxy may have replaced `Host`.
+        (None, Some(origin)) => {
+            let is_at = |host: &str| {
+                let sender = origin.split_once("://");
+                sender.is_some_and(|(_, sender)| is_same(sender, host))
+            };
+            !is_at(authority(request))
+                && !header(request, "x-forwarded-host").is_some_and(is_at)
+                && !request.headers.contains_key(SAME_ORIGIN)
+        }
+    }
+}
+
+/// Whether a same-origin request comes from a browser that uses plain HTTP, and not from a program
+/// or through a proxy that terminates TLS. A page can change none of these signs.
+fn is_from_plain_page(request: &request::Parts) -> bool {
+    let Some(origin) = origin(request) else {
+        // Of the usual programs, only Node.js names a language, and it also sends the mode.
+        return request.headers.contains_key(ACCEPT_LANGUAGE)
+            && !request.headers.contains_key(FETCH_MODE);
+    };
+    let is_secure = origin.starts_with("https://");
+    if request.headers.contains_key(UPGRADE) {
+        // WebSocket libraries send an origin too.
+        let agent = header(request, USER_AGENT).unwrap_or_default();
+        return !is_secure && agent.starts_with("Mozilla/");
+    }
+    !is_secure || !request.headers.contains_key(FETCH_SITE)
+}
+
+/// Whether a DNS server decides what `host` refers to.
+fn can_be_rebound(host: &str) -> bool {
+    let last_label = host.rsplit('.').next().unwrap_or_default();
+    let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    address.is_err() && !is_same(last_label, "localhost")
+}
+
 /// Builds the response to a request that an allowlist rejects: JSON for an RPC, and text otherwise.
-pub(super) fn deny(request: &request::Parts, status: StatusCode, message: String) -> HttpResponse {
+fn deny(request: &request::Parts, status: StatusCode, message: String) -> HttpResponse {
     if !is_rpc_path(request.uri.path()) {
         return error(status, message);
     }
@@ -87,16 +175,6 @@ pub(super) fn deny(request: &request::Parts, status: StatusCode, message: String
     denied.into_response(false)
 }
 
-/// Whether a request is same-origin or has no `Origin` header.
-pub(super) fn is_own(request: &request::Parts) -> bool {
-    let Some(origin) = request.headers.get(ORIGIN) else {
-        return true;
-    };
-    let origin = origin.to_str().unwrap_or_default();
-    let sender = origin.split_once("://").map(|(_, host)| host.as_bytes());
-    sender.is_some() && sender == request.headers.get(HOST).map(HeaderValue::as_bytes)
-}
-
 /// Adds the CORS headers that allow `origin` to read the response.
 pub(super) fn allow(origin: HeaderValue, response: &mut HttpResponse) {
     let headers = response.headers_mut();
@@ -104,6 +182,9 @@ pub(super) fn allow(origin: HeaderValue, response: &mut HttpResponse) {
         ACCESS_CONTROL_ALLOW_METHODS,
         HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE"),
     );
+    if origin != "*" {
+        headers.append(VARY, HeaderValue::from_static("origin"));
+    }
     headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin);
     headers.insert(
         ACCESS_CONTROL_ALLOW_HEADERS,
@@ -111,19 +192,31 @@ pub(super) fn allow(origin: HeaderValue, response: &mut HttpResponse) {
     );
 }
 
-/// Returns the request's host, without the port.
-fn host(request: &request::Parts) -> &str {
-    // HTTP/2 carries the host in the URI, HTTP/1.1 in a header.
-    if let Some(host) = request.uri.host() {
-        return host;
+fn is_same(known: &str, name: &str) -> bool {
+    known.trim_end_matches('/').eq_ignore_ascii_case(name)
+}
+
+fn header(request: &request::Parts, name: impl AsHeaderName) -> Option<&str> {
+    Some(request.headers.get(name)?.to_str().unwrap_or_default())
+}
+
+/// Returns the request's origin. One that ends in a slash is a WebSocket library's placeholder,
+/// which no browser sends.
+fn origin(request: &request::Parts) -> Option<&str> {
+    header(request, ORIGIN).filter(|origin| origin.ends_with("//") || !origin.ends_with('/'))
+}
+
+/// Returns the request's host and port, which HTTP/2 carries in the URI and HTTP/1.1 in a header.
+fn authority(request: &request::Parts) -> &str {
+    match request.uri.authority() {
+        Some(authority) => authority.as_str(),
+        None => header(request, HOST).unwrap_or_default(),
     }
-    let host = request
-        .headers
-        .get(HOST)
-        .and_then(|host| host.to_str().ok());
-    let host = host.unwrap_or_default();
-    match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
-        _ => host,
+}
+
+fn split_port(authority: &str) -> (&str, Option<&str>) {
+    match authority.rsplit_once(':') {
+        Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => (host, Some(port)),
+        _ => (authority, None),
     }
 }

@@ -17,7 +17,7 @@ use batond_base::telemetry::metrics::{self, Metrics};
 use batond_storage::state_hash::StateHash;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, UPGRADE, X_CONTENT_TYPE_OPTIONS};
+use http::header::{ALLOW, CONTENT_TYPE, HeaderValue, X_CONTENT_TYPE_OPTIONS};
 use http::{Method, Request, Response, StatusCode, request};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
@@ -107,7 +107,7 @@ pub struct Http {
 }
 
 impl Http {
-    /// Creates a router. `cors` and `host_whitelist` are allowlists; a list that is empty or contains `*` allows everything.
+    /// Creates a router. `cors` and `host_whitelist` are the values of the flags.
     pub fn new(
         probe: Probe,
         metrics: Metrics,
@@ -148,19 +148,14 @@ impl Http {
 
     async fn handle(&self, paths: Paths, request: Request<RequestBody>) -> HttpResponse {
         let (request, body) = request.into_parts();
+        let (client, members) = (body.origin().address, &*self.probe.members);
+        if let Some(refusal) = self.access.refusal(paths, &request, client, members) {
+            return refusal;
+        }
         if paths != Paths::Client {
             return self.route(paths, &request).await;
         }
-        if let Some(refusal) = self.access.refusal(&request) {
-            return refusal;
-        }
-        let origin = self.access.origin(&request);
-        // Browsers do not apply CORS to WebSockets, so the server must check the origin.
-        if request.headers.contains_key(UPGRADE) && origin.is_none() && !access::is_own(&request) {
-            let refusal =
-                "WebSocket connections from this origin are not allowed: add the origin to --cors";
-            return access::deny(&request, StatusCode::FORBIDDEN, refusal.to_owned());
-        }
+        let origin = self.access.reader(&request, members);
         let path = request.uri.path();
         let mut mounts = self.mounts.iter();
         let mounts = mounts.find(|(prefix, _)| path.starts_with(prefix));

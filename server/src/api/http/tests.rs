@@ -14,6 +14,8 @@ struct FakeMember {
     linearizable_read: Result<(), String>,
     cors: Vec<String>,
     hosts: Vec<String>,
+    /// The source address of requests.
+    client: &'static str,
 }
 
 impl FakeMember {
@@ -31,6 +33,7 @@ impl FakeMember {
             linearizable_read: Ok(()),
             cors: Vec::new(),
             hosts: Vec::new(),
+            client: "127.0.0.1:50000",
         }
     }
 
@@ -70,6 +73,7 @@ impl FakeMember {
                     id: 1,
                     name: "a".to_owned(),
                     peer_ur_ls: vec!["http://a:1".to_owned()],
+                    client_ur_ls: vec!["http://a:2".to_owned()],
                     ..Member::default()
                 }]
             }),
@@ -83,17 +87,33 @@ impl FakeMember {
         };
         let (_, metrics) = Metrics::local();
         let http = Http::new(probe, metrics, self.cors.clone(), self.hosts.clone());
-        let request = request.body(RequestBody::default()).unwrap();
+        let body = RequestBody::default().sent_from(self.client.parse().ok());
+        let request = request.body(body).unwrap();
         let response = http.handle(paths, request).await;
         let (parts, body) = response.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         (parts, String::from_utf8(body.to_vec()).unwrap())
     }
 
+    /// Whether a request is served. `head` is a method and `name=value` headers, between spaces.
+    async fn serves(&self, head: &str) -> bool {
+        let (parts, _) = self.send(request(head, "/version")).await;
+        parts.status != 403
+    }
+
     async fn get(&self, path: &str) -> (u16, String) {
         let (parts, body) = self.send(Request::get(path)).await;
         (parts.status.as_u16(), body)
     }
+}
+
+fn request(head: &str, path: &str) -> http::request::Builder {
+    let mut words = head.split_whitespace();
+    let request = Request::builder().method(words.next().unwrap()).uri(path);
+    let headers = words.map(|word| word.split_once('=').unwrap());
+    headers.fold(request, |request, (name, value)| {
+        request.header(name, value)
+    })
 }
 
 #[tokio::test]
@@ -272,19 +292,106 @@ async fn state_hashes_start_at_the_requested_index() {
     assert_eq!(member.get("/debug/state-hashes?from=x").await.0, 400);
 }
 
+const FOREIGN: [&str; 9] = [
+    "POST host=me:1 origin=http://b",
+    "POST host=me:1 origin=http://me:2",
+    "POST host=me:1 origin=null",
+    "OPTIONS host=me:1 origin=http://b access-control-request-headers=baton-same-origin",
+    "GET host=me:1 origin=http://b upgrade=websocket",
+    "GET host=me:1 origin=file:// upgrade=websocket",
+    "GET host=localhost:1 sec-fetch-site=cross-site sec-fetch-mode=no-cors",
+    "POST host=localhost:1 origin=http://b sec-fetch-site=cross-site sec-fetch-mode=navigate",
+    "POST host=me origin=http://me sec-fetch-site=same-site",
+];
+
+const REBOUND: [&str; 5] = [
+    "POST host=evil:1 origin=http://evil:1",
+    "POST host=evil:1 origin=https://evil:1",
+    "POST host=evil:1 origin=null baton-same-origin=1",
+    "GET host=evil:1 accept-language=en",
+    "GET host=evil:1 origin=http://evil:1 upgrade=websocket user-agent=Mozilla/5.0",
+];
+
 /// CVE-2018-1098: cross-site request forgery.
 #[tokio::test]
-async fn cors_allows_any_origin_unless_origins_are_listed() {
+async fn a_foreign_or_rebound_page_is_refused_on_every_listener_and_route() {
     let mut member = FakeMember::healthy();
-    let from = |origin| Request::options("/version").header("origin", origin);
-    let (parts, _) = member.send(from("http://a")).await;
-    assert_eq!(parts.status, 200);
-    assert_eq!(parts.headers["access-control-allow-origin"], "*");
-    member.cors = vec!["http://a".to_owned()];
-    let (parts, _) = member.send(from("http://a")).await;
-    assert_eq!(parts.headers["access-control-allow-origin"], "http://a");
-    let (parts, _) = member.send(from("http://b")).await;
-    assert!(!parts.headers.contains_key("access-control-allow-origin"));
+    for cors in [Vec::new(), vec!["http://other".to_owned()]] {
+        member.cors = cors;
+        for head in FOREIGN.into_iter().chain(REBOUND) {
+            for paths in [Paths::Client, Paths::Monitoring, Paths::Peer] {
+                for path in page_paths(paths).chain(MOUNTS) {
+                    let (parts, body) = member.send_to(paths, request(head, path)).await;
+                    assert_eq!(parts.status, 403, "{paths:?} {path} {head}");
+                    assert!(body.contains("--cors"), "{body}");
+                }
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_wildcard_in_cors_allows_every_page() {
+    let mut member = FakeMember::healthy();
+    member.cors = vec!["*".to_owned()];
+    for head in FOREIGN.into_iter().chain(REBOUND) {
+        let (parts, _) = member.send(request(head, "/version")).await;
+        assert_eq!(parts.headers["access-control-allow-origin"], "*", "{head}");
+    }
+}
+
+#[tokio::test]
+async fn listed_origins_and_members_may_read_responses() {
+    let mut member = FakeMember::healthy();
+    member.cors = vec!["http://Listed/".to_owned()];
+    for origin in ["http://listed", "http://a:2"] {
+        let preflight = Request::options("/v3/kv/put").header("origin", origin);
+        let (parts, _) = member.send(preflight).await;
+        assert_eq!(parts.status, 200);
+        assert_eq!(parts.headers["access-control-allow-origin"], origin);
+    }
+}
+
+#[tokio::test]
+async fn the_web_ui_is_served_directly_and_through_tunnels_and_proxies() {
+    for head in [
+        "GET host=localhost:1 sec-fetch-site=cross-site sec-fetch-mode=navigate",
+        "POST host=localhost:9 origin=http://localhost:9 sec-fetch-site=same-origin",
+        "POST host=[::1]:9 origin=http://[::1]:9",
+        "POST host=a:2 origin=http://a:2",
+        "POST host=proxy origin=http://proxy",
+        "POST host=proxy:9 origin=https://proxy:9 sec-fetch-site=same-origin",
+        "POST host=upstream origin=https://proxy sec-fetch-site=same-origin",
+        "POST host=127.0.0.1:1 origin=http://proxy baton-same-origin=1",
+        "GET host=upstream origin=https://proxy x-forwarded-host=proxy upgrade=websocket",
+    ] {
+        assert!(FakeMember::healthy().serves(head).await, "{head}");
+    }
+}
+
+#[tokio::test]
+async fn programs_are_served_under_any_name() {
+    for head in [
+        "POST host=any:1",
+        "POST host=any:1 sec-fetch-mode=cors accept-language=*",
+        "GET host=any:1 user-agent=Mozilla/5.0",
+        "GET host=any:1 origin=http://any:1 upgrade=websocket",
+        "GET host=any:1 origin=http://localhost/ upgrade=websocket",
+    ] {
+        assert!(FakeMember::healthy().serves(head).await, "{head}");
+    }
+}
+
+#[tokio::test]
+async fn a_browser_may_use_any_name_from_another_machine_and_a_listed_one_from_this() {
+    let mut members = [(); 3].map(|()| FakeMember::healthy());
+    members[0].client = "192.0.2.1:50000";
+    members[1].cors = vec!["http://name:1".to_owned()];
+    members[2].hosts = vec!["name".to_owned()];
+    for member in members {
+        assert!(member.serves("GET host=name:1 accept-language=en").await);
+        assert!(member.serves("POST host=name:1 origin=http://name:1").await);
+    }
 }
 
 /// CVE-2018-1099: DNS rebinding.
@@ -300,24 +407,13 @@ async fn an_unlisted_host_is_rejected() {
 }
 
 #[tokio::test]
-async fn websockets_require_a_listed_origin_or_the_same_origin() {
-    let mut member = FakeMember::healthy();
-    member.cors = vec!["http://a".to_owned()];
-    for (origin, status) in [("http://a", 404), ("http://b", 403), ("http://me:1", 404)] {
-        let request = Request::get("/v3/watch").header("upgrade", "websocket");
-        let request = request.header("origin", origin).header("host", "me:1");
-        assert_eq!(member.send(request).await.0.status, status, "{origin}");
-    }
-}
-
-#[tokio::test]
 async fn the_peer_port_serves_members_but_not_client_paths() {
     let member = FakeMember::healthy();
     let get = |path| member.send_to(Paths::Peer, Request::get(path));
     let (_, body) = get("/members").await;
     assert_eq!(
         body,
-        "[{\"clientURLs\":[],\"id\":1,\"name\":\"a\",\"peerURLs\":[\"http://a:1\"]}]\n"
+        "[{\"clientURLs\":[\"http://a:2\"],\"id\":1,\"name\":\"a\",\"peerURLs\":[\"http://a:1\"]}]\n"
     );
     assert_eq!(get("/version").await.0.status, 200);
     assert_eq!(get("/metrics").await.0.status, 404);

@@ -166,17 +166,17 @@ pub(in crate::config) const SECURITY: &[Flag] = &[
     ),
     flag(
         "cors",
-        "*",
+        "",
         Text,
         Honored,
-        "Comma-separated origins that may send cross-origin (CORS) requests.",
+        "Comma-separated origins whose web pages may use the server, besides the members' own. * allows every page.",
     ),
     flag(
         "host-whitelist",
-        "*",
+        "",
         Text,
         Honored,
-        "Comma-separated host names accepted in the Host header of HTTP requests. Protects against DNS rebinding.",
+        "Comma-separated host names accepted in the Host header of HTTP requests without TLS, or * for all. If unset, only a browser on a loopback connection is checked for DNS rebinding.",
     ),
     flag(
         "auth-token",

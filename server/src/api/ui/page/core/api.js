@@ -54,6 +54,13 @@ export const toApiError = error =>
     error instanceof ApiError ? error : new ApiError(error instanceof Error ? error.message : String(error), "INTERNAL")
 
 /**
+ * Returns the headers of every call. Behind a proxy that replaces `Host`, only `Baton-Same-Origin`
+ * may show the member that this page is its own.
+ * @param {string} origin Another member, or "" for the one that serves the page.
+ */
+const headersFor = origin => ({ ...(user.token && { Authorization: user.token }), ...(!origin && { "Baton-Same-Origin": "1" }) })
+
+/**
  * Makes a unary call.
  * @template {Path} P
  * @param {P} path
@@ -64,7 +71,7 @@ export const toApiError = error =>
  */
 export async function call(path, request, { origin = "", timeoutMs = TIMEOUT_MS, local = false } = {}) {
     const { token } = user
-    const headers = { ...(token && { Authorization: token }), ...(!local && { "Grpc-Metadata-Hasleader": "true" }) }
+    const headers = { ...headersFor(origin), ...(!local && { "Grpc-Metadata-Hasleader": "true" }) }
     let response, body
     try {
         const signal = AbortSignal.timeout(timeoutMs)
@@ -87,19 +94,36 @@ export async function call(path, request, { origin = "", timeoutMs = TIMEOUT_MS,
  * @param {(error: ApiError) => void} onError
  */
 export function watch(requests, onResponse, onError) {
-    const url = `${BASE_URL.replace("http", "ws")}/v3/watch`
-    const socket = new WebSocket(url, user.token ? ["Bearer", user.token] : [])
-    socket.onopen = () => requests.forEach(request => socket.send(JSON.stringify(request)))
-    socket.onmessage = ({ data }) => {
-        const { result, error } = JSON.parse(data)
-        if (result) onResponse(result)
-        else onError(new ApiError(error.message, error.reason, error.code))
+    const closing = new AbortController()
+    const { signal } = closing
+    // A WebSocket could not send the headers.
+    async function read() {
+        const body = requests.map(request => JSON.stringify(request)).join("\n")
+        const response = await fetch(`${BASE_URL}/v3/watch`, { method: "POST", headers: headersFor(""), body, signal })
+        if (!response.ok) {
+            const failure = await response.json()
+            return failure.error?.message ? failure.error : failure
+        }
+        const reader = response.body?.pipeThrough(new TextDecoderStream()).getReader()
+        let rest = ""
+        for (let chunk; (chunk = (await reader?.read())?.value);) {
+            const lines = (rest + chunk).split("\n")
+            rest = lines.pop() ?? ""
+            for (const { result, error } of lines.map(line => JSON.parse(line))) {
+                if (!result || signal.aborted) return error
+                onResponse(result)
+            }
+        }
+        return undefined
     }
-    socket.onclose = () => onError(new ApiError("the member does not respond"))
-    return () => {
-        socket.onmessage = socket.onclose = null
-        socket.close()
-    }
+    void read()
+        .catch(() => undefined)
+        .then(
+            error =>
+                signal.aborted ||
+                onError(new ApiError(error?.message ?? "the member does not respond", error?.reason, error?.code)),
+        )
+    return () => closing.abort()
 }
 
 /**
