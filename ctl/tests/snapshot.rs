@@ -499,6 +499,47 @@ async fn a_rejected_restore_leaves_no_data_directory() {
     assert!(output.err.contains("is not empty"), "{output}");
 }
 
+#[tokio::test]
+async fn a_backup_is_restored_onto_new_volumes() {
+    let source = single().await;
+    let written = source.members[0].client().put("k", "v").await;
+    let revision = written.expect("a write");
+    let file = save(&Tool::batonctl(), &source).await;
+    let mut copy = Cluster::new(&baton(), 1).expect("a directory");
+    let volumes = [
+        copy.members[0].data_directory(),
+        copy.directory().join("wal"),
+    ];
+    for volume in &volumes {
+        std::fs::create_dir_all(volume.join("lost+found")).expect("a directory");
+    }
+
+    let wal_dir = format!(" --wal-dir={}", volumes[1].display());
+    restore(&Tool::batonctl(), &copy.members[0], &file, &wal_dir).await;
+    copy.members[0].start().expect("the server starts");
+    copy.ready().await.expect("the member serves");
+    let restored = copy.members[0].client().revision().await;
+    assert!(restored.expect("a read") >= revision);
+    assert!(volumes.iter().all(|it| it.join("lost+found").is_dir()));
+}
+
+#[tokio::test]
+async fn a_restore_leaves_a_volume_with_other_files_unchanged() {
+    let source = single().await;
+    let file = save(&Tool::batonctl(), &source).await;
+    let volume = source.directory().join("volume");
+    std::fs::create_dir_all(volume.join("lost+found")).expect("a directory");
+    std::fs::write(volume.join("notes"), "").expect("a file");
+    let line = format!(
+        "snapshot restore {} --data-dir={}",
+        file.display(),
+        volume.display()
+    );
+    let output = Tool::batonctl().run_without_endpoint(&line).await;
+    assert!(output.err.contains("is not empty"), "{output}");
+    assert_eq!(std::fs::read_dir(&volume).expect("a directory").count(), 2);
+}
+
 /// Treating the directory as empty would look like the loss of all data.
 #[tokio::test]
 async fn the_server_does_not_start_on_a_partial_restore() {

@@ -20,6 +20,9 @@ use crate::safeguards::Safeguards;
 const META: &str = "member/meta.json";
 const DATABASE: &str = "member/restored.db";
 const LOG: &str = "member/log";
+/// Entries that do not count against an empty directory, and that a restore leaves alone: the lock
+/// file of a server whose data was removed, and what file systems put in the root of a new volume.
+const NOT_DATA: [&str; 4] = ["LOCK", "lost+found", ".snapshot", ".zfs"];
 
 /// The configuration with which a restored member bootstraps the new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,7 +68,7 @@ pub enum NotRestored {
     Snapshot(#[from] Error),
     /// An earlier restore into this directory was interrupted.
     #[error(
-        "{0} contains an unfinished restore: remove the directory, and run `batonctl snapshot restore FILE --data-dir NEW` again"
+        "{0} contains an unfinished restore: remove the directory {0}/member, and run `batonctl snapshot restore FILE --data-dir NEW` again"
     )]
     Unfinished(PathBuf),
     /// A file system operation failed.
@@ -90,7 +93,8 @@ impl Restored {
     pub const FORMAT: u32 = 2;
 
     /// Verifies a snapshot and stages it in `data_dir`. If `log_dir` is given, the WAL is placed there instead of in
-    /// `data_dir`. Both directories must be empty or not exist. On error, the directories that this call created are removed.
+    /// `data_dir`. Both directories must be empty or not exist, and may be the root of a new volume.
+    /// On error, the directories that this call created are removed.
     ///
     /// The progress callback `read` receives the number of bytes read since its last call. The total is about twice the size of
     /// the snapshot.
@@ -246,11 +250,11 @@ impl Restored {
     }
 }
 
-/// Ensures that `path` is an empty directory, and returns whether it had to be created. Tolerates the lock file of a server
-/// whose data was removed.
+/// Ensures that `path` is a directory with nothing but [`NOT_DATA`], and returns whether it had to
+/// be created.
 fn make_empty_dir(path: &Path) -> Result<bool, NotRestored> {
-    let is_lock = |file: io::Result<DirEntry>| file.is_ok_and(|file| file.file_name() == "LOCK");
-    match fs::read_dir(path).map(|mut files| files.all(is_lock)) {
+    let is_ignored = |file: DirEntry| NOT_DATA.iter().any(|name| file.file_name() == *name);
+    match fs::read_dir(path).map(|mut files| files.all(|file| file.is_ok_and(is_ignored))) {
         Ok(true) => Ok(false),
         Ok(false) => Err(NotRestored::NotEmpty(path.to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

@@ -43,10 +43,10 @@ Examples:
 pub struct Restore {
     #[arg(hide = true)]
     arguments: Vec<OsString>,
-    /// The data directory, which must be empty or not exist [default: <NAME>.etcd]
+    /// The data directory, which must be empty, a new volume, or not exist [default: <NAME>.etcd]
     #[arg(long, value_name = "DIRECTORY")]
     data_dir: Option<PathBuf>,
-    /// Separate directory for the Raft log, which must be empty or not exist
+    /// Separate directory for the Raft log, which must be empty, a new volume, or not exist
     #[arg(long, value_name = "DIRECTORY")]
     wal_dir: Option<PathBuf>,
     /// The member's name
