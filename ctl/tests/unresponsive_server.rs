@@ -1,5 +1,6 @@
 //! Error messages and timeouts when a server is suspended, unreachable or reset.
 
+use baton_proto::v1::GetOverviewRequest;
 use baton_recipes::Session;
 use baton_test_cluster::certificates::{Authority, Identity};
 use baton_test_cluster::process::{Cluster, poll_again};
@@ -8,7 +9,7 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 
 use crate::support::background::Background;
-use crate::support::{Tool, baton, lose_disk, single};
+use crate::support::{LONG_TIMEOUT, Tool, baton, lose_disk, single};
 
 /// For commands that retry until they time out. One attempt must complete, because the message reports its error.
 const FAILURE_TIMEOUT: &str = "--command-timeout=3s";
@@ -277,6 +278,52 @@ async fn the_error_for_a_lost_quorum_explains_how_to_recover() {
     let output = tokio::time::timeout(crate::support::LIMIT, no_leader).await;
     let output = output.expect("the member notices the loss of quorum");
     assert!(output.err.contains("--force-new-cluster"), "{output}");
+}
+
+/// Starts three members, kills all but the first, and waits until that one has no leader.
+async fn without_quorum() -> Cluster {
+    let mut cluster = Cluster::start(&baton(), 3).await.expect("a cluster");
+    for member in &cluster.members {
+        // The first member must know every name.
+        let written = member.client().put("k", "v").await;
+        written.expect("a write");
+    }
+    let survivor = cluster.members[0].client();
+    survivor.revision().await.expect("a read");
+    cluster.members[1].kill();
+    cluster.members[2].kill();
+    while survivor.status().await.expect("a status").leader != 0 {
+        poll_again().await;
+    }
+    cluster
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn status_without_quorum_names_the_voters_that_are_down() {
+    let cluster = without_quorum().await;
+    let all = Vec::from_iter(cluster.members.iter().map(|it| it.address()));
+    let (tool, line) = (Tool::batonctl(), format!("{LONG_TIMEOUT} status"));
+    for endpoints in [all[0].clone(), all.join(",")] {
+        let output = tool.run(&endpoints, &line, "").await;
+        assert_eq!(output.code, Some(69), "{output}");
+        for voter in ["m1", "m2"] {
+            let problem = format!("{voter:?} is down or unreachable");
+            assert!(output.out.contains(&problem), "{output}");
+        }
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_overview_comes_from_a_member_with_quorum_if_an_endpoint_has_one() {
+    let (minority, majority) = tokio::join!(without_quorum(), single());
+    let endpoints = [&minority, &majority].map(|it| it.members[0].address());
+    // The client keeps preferring its first endpoint.
+    let client = baton_client::Client::new(&endpoints[..1]).expect("a client");
+    client.set_endpoints(&endpoints).expect("valid endpoints");
+    let overview = client.get_overview(GetOverviewRequest::default()).await;
+    assert!(overview.expect("an overview").has_quorum);
 }
 
 #[tokio::test]

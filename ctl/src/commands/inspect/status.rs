@@ -44,9 +44,12 @@ impl Status {
         let overview = match context.client.get_overview(request).await {
             Ok(overview) => overview,
             Err(error) => {
-                let is_unavailable = matches!(error, baton_client::Error::Unavailable { .. });
-                // Without a login, an unavailable member is down, and another call would only time out too.
-                if !is_unavailable || context.flags.user.is_some() {
+                let is_silent = matches!(
+                    &error,
+                    baton_client::Error::Unavailable { last, .. } if !last.contains("no leader")
+                );
+                // Without a login, a silent member is down, and another call would time out too.
+                if !is_silent || context.flags.user.is_some() {
                     check_quorum(context).await?;
                 }
                 return Err(explain(error));
