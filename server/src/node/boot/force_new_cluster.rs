@@ -1,21 +1,28 @@
 //! `--force-new-cluster`: turns the survivor of a cluster that has permanently lost quorum into a single-member cluster.
 
 use std::collections::BTreeMap;
-use std::io;
+use std::path::{self, Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+use std::{env, fs, io};
 
 use baton_proto::log::command::Op;
 use baton_proto::log::{BumpRevision, Membership, Node, membership::Voters};
 use baton_snapshot::Safeguards;
 use baton_state_machine::Table;
+use batond_base::blocking;
 use batond_base::clock::unix_time;
-use batond_base::config::Config;
+use batond_base::config::{self, Action, Config};
 use batond_storage::autopilot_files::Marker;
 use batond_storage::restore::{append, command};
 use batond_storage::wal::{Log, Payload};
 use batond_storage::{DataDir, StateStore, inheritance, read_position};
 use prost::Message;
+use tokio::runtime::Handle;
 
 use super::{disk, floor, inquiry};
+
+const CONFIG_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The member that is starting.
 #[derive(Clone, Copy)]
@@ -50,7 +57,79 @@ pub(super) fn is_pending(config: &Config, data_dir: &DataDir) -> io::Result<bool
     Ok(config.force_new_cluster && !is_applied)
 }
 
-/// Applies `--force-new-cluster` and its safeguards, unless the previous start already did.
+/// Returns the config file of this process, if it has one that can be read again.
+fn config_file() -> Option<String> {
+    let mut args = env::args_os().filter_map(|arg| arg.into_string().ok());
+    let mut given = None;
+    while let Some(arg) = args.next() {
+        match arg.trim_start_matches('-').strip_prefix("config-file") {
+            Some("") => given = args.next(),
+            Some(rest) => given = rest.strip_prefix('=').map(str::to_owned),
+            None => {}
+        }
+    }
+    let variables = ["BATON_CONFIG_FILE", "ETCD_CONFIG_FILE"].map(|name| env::var(name).ok());
+    let mut files = [given].into_iter().chain(variables).flatten();
+    let file = files.find(|file| !file.is_empty())?;
+    Path::new(&file).is_file().then_some(file)
+}
+
+/// Returns the configuration that `file` has now, if it is valid.
+fn reload(file: &str) -> Option<Box<Config>> {
+    match config::load(&[format!("--config-file={file}")], &[]) {
+        Ok(Action::Serve(config)) => Some(config),
+        _ => None,
+    }
+}
+
+/// Returns the file that names the config file of the recorded forced start.
+fn source_file(data_dir: &DataDir) -> PathBuf {
+    data_dir.forced_start_file().with_extension("source")
+}
+
+/// Whether this start bypasses a config file that still has the applied `force-new-cluster`.
+fn bypasses_leftover_key(data_dir: &DataDir) -> bool {
+    let has_key = |file: String| reload(&file).is_some_and(|it| it.force_new_cluster);
+    config_file().is_none() && fs::read_to_string(source_file(data_dir)).is_ok_and(has_key)
+}
+
+/// Deletes the record of a forced start, so that `--force-new-cluster` takes effect again.
+///
+/// Call it only when the operator is known to have removed the setting. A leftover one that took
+/// effect while the other members are silent would split the cluster.
+fn rearm(data_dir: &DataDir) -> io::Result<()> {
+    data_dir.clear_forced_start()?;
+    // Without the record, this file has no effect.
+    let _ = fs::remove_file(source_file(data_dir));
+    Ok(())
+}
+
+/// Spawns a task that [rearms](rearm) `force-new-cluster` when the key leaves the config file,
+/// because the member may not restart before it has to be forced again.
+pub(super) fn watch_config_file(config: &Config, data_dir: &Arc<DataDir>) {
+    let Some(file) = config_file().filter(|_| config.force_new_cluster) else {
+        return;
+    };
+    let (path, data_dir) = (config.data_dir.clone(), Arc::clone(data_dir));
+    tokio::spawn(async move {
+        // A file that is being rewritten may lack the key for a moment, so it must do so twice.
+        let mut times_absent = 0;
+        while times_absent < 2 {
+            tokio::time::sleep(CONFIG_POLL_INTERVAL).await;
+            let file = file.clone();
+            times_absent = match blocking::spawn(&Handle::current(), move || reload(&file)).await {
+                Ok(Some(now)) if now.data_dir == path && !now.force_new_cluster => times_absent + 1,
+                _ => 0,
+            };
+        }
+        let rearmed = blocking::spawn(&Handle::current(), move || rearm(&data_dir)).await;
+        if let Ok(Err(error)) = rearmed {
+            tracing::warn!(%error, "cannot delete the record of the forced start");
+        }
+    });
+}
+
+/// Applies `--force-new-cluster` and its safeguards, unless an earlier start already did.
 ///
 /// Repeating them would remove the members that were added since, bump the counters again and revoke valid holds. Returns
 /// the member's ID if this start removed the other members.
@@ -67,8 +146,15 @@ pub(super) async fn apply_once(
         if has_safeguards {
             tracing::warn!("ignoring the --force-new-cluster-* flags without --force-new-cluster");
         }
-        data_dir.clear_forced_start()?;
+        if !bypasses_leftover_key(data_dir) {
+            rearm(data_dir)?;
+        }
         return Ok(None);
+    }
+    if let Some(file) = config_file() {
+        let file = path::absolute(file)?;
+        // A full disk must not prevent the start.
+        let _ = fs::write(source_file(data_dir), file.as_os_str().as_encoded_bytes());
     }
     if !is_pending(config, data_dir)? {
         tracing::warn!(

@@ -485,6 +485,7 @@ pub(super) async fn start_on(
         tracing::warn!(%error, "cannot remove the record of a failed load");
     }
     let data_dir = Arc::new(data_dir);
+    force_new_cluster::watch_config_file(config, &data_dir);
     tokio::spawn(upkeep::save_members(
         Arc::clone(&data_dir),
         node.core().clone(),
