@@ -31,7 +31,7 @@ spec:
           volumeMounts: {{ include "baton.secretMounts" $secrets | indent 12 }}
         {{- end }}
       containers:
-        # Takes effect only in a cluster that was created, or backed up, without authentication.
+        # Takes effect only in a cluster that already ran without authentication.
         - name: enable
           {{- include "baton.container" (list .Values.image .Values.jobResources) | nindent 10 }}
           command: [batonctl, auth, enable]

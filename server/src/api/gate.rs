@@ -4,6 +4,7 @@
 
 use batond_coordination::rpc::error::RpcError;
 use batond_replication::core::Core;
+use batond_replication::node::root_password;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -44,11 +45,12 @@ impl Gate {
     /// Whether the RPC at a gRPC path must first [`pass`](Self::pass).
     pub(super) fn holds(&self, path: &str) -> bool {
         self.phase() == Phase::Starting
-            && !matches!(
-                path,
-                "/baton.v1.Baton/GetOverview" | "/baton.v1.Baton/GetQuorum"
-            )
-            && !path.starts_with("/grpc.health.v1.Health/")
+            && match path {
+                // An overview names locks and queues.
+                "/baton.v1.Baton/GetOverview" => root_password::is_pending(&self.core),
+                "/baton.v1.Baton/GetQuorum" => false,
+                _ => !path.starts_with("/grpc.health.v1.Health/"),
+            }
     }
 
     /// Waits briefly until the member has started. Fails at once if it has lost quorum, so that the client fails over.

@@ -1,6 +1,7 @@
 //! Autopilot: the creation of a cluster, joins, resizing and leader priority.
 
 mod recovery;
+mod root_password;
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::v1::ResizeClusterRequest;
@@ -126,23 +127,6 @@ async fn members_that_are_all_authorized_create_one_cluster_once_all_run() {
     until_logged(&cluster.members[0], "waiting for all members").await;
     start(&mut cluster, 2, 3, &[]);
     until_size(&cluster, 3).await;
-}
-
-#[tokio::test]
-async fn the_first_client_of_a_new_cluster_must_authenticate() {
-    let file = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&file, "secret\r\n").unwrap();
-    let flag = format!("--initial-root-password-file={}", file.path().display());
-    let cluster = create(1, &[&flag]).await;
-    let refusal = cluster.members[0].client().put("k", "v").await.unwrap_err();
-    assert_eq!(refusal.message(), "etcdserver: user name is empty");
-    let login = r#"{"name": "root", "password": "secret"}"#;
-    assert_eq!(
-        post(&cluster.members[0], "/v3/auth/authenticate", "", login)
-            .await
-            .status,
-        200
-    );
 }
 
 #[tokio::test]

@@ -79,6 +79,11 @@ impl Autopilot {
         ))
     }
 
+    /// Whether `--initial-root-password-file` is set.
+    pub fn has_root_password(&self) -> bool {
+        self.root_password_file.is_some()
+    }
+
     /// Reads `--initial-root-password-file`, and returns the bcrypt hash of the password.
     pub fn root_password_hash(&self, cost: u32) -> Result<Option<String>, ConfigError> {
         let Some(path) = &self.root_password_file else {

@@ -118,7 +118,7 @@ impl Core {
             let level = match (&op, self.feature_level()) {
                 // A founder of the previous release may not have published its level yet.
                 (Op::Publish(_), _) => 0,
-                (op, level) if level >= FLOOR || works_below_floor(op) => level,
+                (op, level) if level >= FLOOR || works_below_floor(op, caller) => level,
                 _ => Box::pin(self.wait_for_floor()).await?,
             };
             let mut command = self.encode(id, level, caller, op)?;
@@ -394,8 +394,17 @@ impl Core {
 
 /// Whether `op` may be proposed below the floor, because every release applies it. An operator must
 /// log in to remove a member, and the clients of older members still rely on expiry and alarms.
-fn works_below_floor(op: &Op) -> bool {
-    matches!(op, Op::AssignToken(_) | Op::Expire(_) | Op::Alarm(_))
+/// A member with a root password must enable authentication to become ready.
+fn works_below_floor(op: &Op, caller: Option<&Caller>) -> bool {
+    match op {
+        Op::AssignToken(_) | Op::Expire(_) | Op::Alarm(_) => true,
+        Op::UserDelete(_)
+        | Op::UserAdd(_)
+        | Op::RoleAdd(_)
+        | Op::UserGrantRole(_)
+        | Op::AuthEnable(_) => caller.is_none(),
+        _ => false,
+    }
 }
 
 /// Whether a command stores a response: for its caller, or for a waiter to which it hands jobs.

@@ -10,6 +10,7 @@ mod loading;
 mod peer_handler;
 mod publish;
 pub mod recovery;
+pub mod root_password;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -372,6 +373,7 @@ impl Node {
         core.raft().recovered().await;
         core.wait_until_voter(|node| node.joins).await;
         publish::publish(core, options).await;
+        Box::pin(root_password::require(core, options.auth.password_cost)).await;
         Box::pin(core.keep_voters_in_upgrade(options.is_new)).await;
         core.until_voter_or_standby().await;
         if let Some(founding) = &options.founding {

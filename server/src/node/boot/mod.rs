@@ -333,7 +333,7 @@ pub(super) async fn start_on(
         },
     };
     let has_joined = origin.has_joined;
-    let founding = autopilot::founding(config)?;
+    let founding = autopilot::founding(config);
     if origin.token.is_none() {
         origin.token = config.first_start.proven_token(&members);
     }

@@ -9,7 +9,7 @@ use crate::support::{copy, start_member};
 
 const FORCE: &str = "--force-new-cluster";
 
-async fn save(cluster: &Cluster) -> PathBuf {
+pub(super) async fn save(cluster: &Cluster) -> PathBuf {
     let mut client = cluster.members[0].client().maintenance();
     let response = client.snapshot(pb::SnapshotRequest {}).await;
     let (mut chunks, mut bytes) = (response.unwrap().into_inner(), Vec::new());
@@ -21,7 +21,7 @@ async fn save(cluster: &Cluster) -> PathBuf {
     file
 }
 
-fn restore_alone(cluster: &mut Cluster, at: usize, backup: &Path) {
+pub(super) fn restore_alone(cluster: &mut Cluster, at: usize, backup: &Path) {
     wipe(cluster, at);
     let member = &cluster.members[at];
     let restored = Restored {

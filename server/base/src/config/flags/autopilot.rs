@@ -52,7 +52,7 @@ pub(in crate::config) const AUTOPILOT: &[Flag] = &[
         "",
         Text,
         Honored,
-        "File with the password of the user root, or its bcrypt hash. A new cluster then enables authentication before it serves clients.",
+        "File with the password of the user root, or its bcrypt hash. A cluster that is created or recovered without authentication then enables it before it serves clients.",
     ),
     flag(
         "autopilot-insecure",

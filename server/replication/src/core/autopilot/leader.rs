@@ -159,7 +159,7 @@ impl Core {
                 !self.knows_all_changes(),
                 "a member has not started yet or last ran a release before 0.1.5",
             ),
-            // The founder sets the size after it has enabled authentication.
+            // A new or recovered cluster gets its size only after `root_password::require`.
             (roster.expected_size == 0, "the leader is still starting"),
             (
                 self.membership().was_removed(joiner.id),

@@ -36,15 +36,10 @@ pub(super) fn check_peers(config: &Config) -> Result<(), BootError> {
 }
 
 /// Returns the remaining steps of a cluster's creation, if this member has begun one.
-pub(super) fn founding(config: &Config) -> Result<Option<Founding>, BootError> {
+pub(super) fn founding(config: &Config) -> Option<Founding> {
+    let expected_size = config.autopilot.as_ref()?.expected_size;
     let is_founding = Marker::founding(&config.data_dir).exists();
-    let Some(settings) = config.autopilot.as_ref().filter(|_| is_founding) else {
-        return Ok(None);
-    };
-    Ok(Some(Founding {
-        root_password_hash: settings.root_password_hash(config.auth.password_cost)?,
-        expected_size: settings.expected_size,
-    }))
+    is_founding.then_some(Founding { expected_size })
 }
 
 /// Once the member is ready, ends the creation of its cluster, and applies a changed `--expected-size`. An unchanged one has no
