@@ -225,7 +225,11 @@ impl Member {
             }
         };
         remove_server_variables(&mut command);
-        let own = self.arguments();
+        // The server refuses flags that disagree with its config file.
+        let own = match flags.iter().any(|flag| flag.starts_with("--config-file")) {
+            true => Vec::new(),
+            false => self.arguments(),
+        };
         let kept = own
             .iter()
             .filter(|own| flags.iter().all(|flag| name(flag) != name(own)));

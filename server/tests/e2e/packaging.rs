@@ -207,7 +207,7 @@ fn a_variable_overrides_one_default_of_the_container() {
 }
 
 #[test]
-fn arguments_or_a_config_file_replace_all_defaults_of_the_container() {
+fn arguments_replace_all_defaults_of_the_container() {
     let directory = tempfile::tempdir().expect("a directory");
     let file = directory.path().join("batond.yaml");
     std::fs::write(&file, "name: n1").expect("written");
@@ -215,11 +215,24 @@ fn arguments_or_a_config_file_replace_all_defaults_of_the_container() {
     for config in [
         in_container(&["--name=n1"], &[]),
         in_container(&["--config-file", file], &[]),
-        in_container(&[], &[("ETCD_CONFIG_FILE", file)]),
     ] {
         // Existing volumes have their data here.
         assert_eq!(config.expect("valid").data_dir.to_str(), Some("n1.etcd"));
     }
+}
+
+#[test]
+fn a_config_file_in_a_variable_must_override_the_defaults_of_the_container() {
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let env = [("ETCD_CONFIG_FILE", file.path().to_str().expect("UTF-8"))];
+    let urls = "listen-client-urls: http://0.0.0.0:1\nadvertise-client-urls: http://a:1\n";
+    std::fs::write(&file, urls).expect("written");
+    let error = in_container(&[], &env).expect_err("the data directory would change");
+    assert!(error.contains("--data-dir is"), "{error}");
+
+    std::fs::write(&file, format!("{urls}data-dir: /d")).expect("written");
+    let config = in_container(&[], &env).expect("valid");
+    assert_eq!(config.data_dir.to_str(), Some("/d"));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The YAML config file, whose keys are flag names.
 
-use serde_saphyr::DuplicateKeyPolicy;
+use serde_saphyr::{DuplicateKeyPolicy, Location};
 
 use super::flags::{self, Flag};
 use super::value::Kind;
@@ -37,6 +37,29 @@ const DISCOVERY_CLIENT: &[(&str, &str)] = &[
     ("auth.password", "discovery-password"),
 ];
 
+/// The paths of etcd's keys that have no flag, and that Baton does not need.
+const UNUSED: &[&str] = &[
+    "client-transport-security.skip-client-san-verification",
+    "discovery-config.client.auth.token",
+    "discovery-config.client.max-recv-bytes",
+    "discovery-config.client.max-request-bytes",
+    "discovery-config.client.secure.server-name",
+];
+
+/// Returns whether `path` is a real key of etcd, although it sets no flag.
+pub(super) fn is_unused_key_of_etcd(path: &str) -> bool {
+    UNUSED.iter().any(|it| it.eq_ignore_ascii_case(path))
+}
+
+/// Returns the paths of the nested keys outside the TLS sections, each with its flag.
+pub(super) fn nested_keys() -> impl Iterator<Item = (String, &'static Flag)> {
+    let tables = [("", NESTED), ("discovery-config.client.", DISCOVERY_CLIENT)];
+    tables.into_iter().flat_map(|(prefix, table)| {
+        let keys = table.iter();
+        keys.filter_map(move |(path, flag)| Some((format!("{prefix}{path}"), flags::find(flag)?)))
+    })
+}
+
 /// A key in the file, with its value as it would be written on a command line.
 #[derive(Debug)]
 pub(super) struct Entry {
@@ -46,6 +69,8 @@ pub(super) struct Entry {
     /// `None` for an unknown key.
     pub(super) flag: Option<&'static Flag>,
     pub(super) text: String,
+    /// Where the value is written. An alias has the location of its anchor.
+    pub(super) origin: Location,
 }
 
 impl Entry {
@@ -127,6 +152,10 @@ fn collect(
         [] if name == "version" => None,
         // Only the command line can select `--dev` and its options.
         [] if matches!(&*name, "dev" | "members" | "peer-proxies" | "prefer-env") => None,
+        // etcd 3.6 spells this key differently from its flag.
+        [] if name == "experimental-snapshot-catch-up-entries" => {
+            flags::find("experimental-snapshot-catchup-entries")
+        }
         [] => flags::find(&name),
         [section] if section.eq_ignore_ascii_case(CLIENT_SECTION) => {
             flags::find(&client_flag(&name))
@@ -142,9 +171,10 @@ fn collect(
         Value::Bool(value) if !flag.is_some_and(is_text) => Some(value.to_string()),
         _ => yaml::spelling(node, source).map(str::to_owned),
     };
+    let origin = node.defined;
     let text = match node.value {
         Value::Null => return Ok(()),
-        // Unknown mappings are searched too, because they may contain a misplaced security setting.
+        // Unknown mappings are searched too, because they may contain a misplaced setting.
         Value::Mapping(children) if flag.is_none() => {
             let parents = [parents, &[key]].concat();
             let mut children = children.into_iter();
@@ -169,6 +199,7 @@ fn collect(
             key,
             flag,
             text,
+            origin,
         });
     }
     Ok(())
@@ -192,11 +223,7 @@ fn peer_flag(key: &str) -> String {
 }
 
 fn nested_flag(path: &str) -> Option<&'static Flag> {
-    let (table, path) = match path.strip_prefix("discovery-config.client.") {
-        Some(rest) => (DISCOVERY_CLIENT, rest),
-        None => (NESTED, path),
-    };
-    flags::find(table.iter().find(|(known, _)| *known == path)?.1)
+    nested_keys().find_map(|(known, flag)| (known == path).then_some(flag))
 }
 
 /// Whether a flag's value keeps its spelling. The retention is a number, and declared as text only because it may have a unit.

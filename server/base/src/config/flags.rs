@@ -54,6 +54,14 @@ impl Flag {
     pub(super) fn is_own(&self) -> bool {
         OWN.iter().chain(AUTOPILOT).any(|own| own.name == self.name)
     }
+
+    /// Returns the flag that this one is a deprecated name of, or else this one.
+    pub(super) fn current(&self) -> &Self {
+        match self.effect {
+            OldNameOf(new) => find(new).unwrap_or(self),
+            _ => self,
+        }
+    }
 }
 
 use Effect::{Honored, Ignored, OldNameOf, Refused, RefusedWithoutData};
@@ -110,14 +118,14 @@ pub(super) const COMMANDS: &[Flag] = &[
         "false",
         Bool,
         Honored,
-        "Let an environment variable override its flag instead of conflicting with it. Set by the container image's default command.",
+        "Let an environment variable or a key of the config file override its flag instead of conflicting with it. Set by the container image's default command.",
     ),
     flag(
         "config-file",
         "",
         Text,
         Honored,
-        "Read settings from a YAML file whose keys are flag names. All other flags and environment variables are ignored.",
+        "Read settings from a YAML file whose keys are flag names. Another flag or environment variable that disagrees with the file is an error.",
     ),
 ];
 
@@ -236,6 +244,11 @@ pub(super) fn all() -> impl Iterator<Item = &'static Flag> {
         .chain(LEGACY)
 }
 
+/// Returns the flags that configure a member, which are all but the [`COMMANDS`].
+pub(super) fn settings() -> impl Iterator<Item = &'static Flag> {
+    all().filter(|flag| COMMANDS.iter().all(|command| command.name != flag.name))
+}
+
 /// Looks up a flag by name.
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
     all().find(|flag| flag.name == name)
@@ -288,7 +301,7 @@ Usage:
     Print all flags.
 
   batond --config-file <file>
-    Start with the settings in a YAML file, ignoring all other flags and environment variables.
+    Start with the settings in a YAML file, instead of flags and environment variables.
 ";
 
 /// Returns the `--help` text: the effective flags by section, followed by the names of the ignored ones.

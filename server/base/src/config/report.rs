@@ -17,7 +17,7 @@ pub(super) fn redacted(settings: &Settings) -> BTreeMap<&'static str, String> {
 }
 
 /// Judges a flag by its name, so that a new flag for a password is redacted by default.
-fn redact(flag: &Flag, value: &str) -> String {
+pub(super) fn redact(flag: &Flag, value: &str) -> String {
     let is_credential = |word| ["password", "secret", "token", "user"].contains(&word);
     // The URL in `discovery` ends with a token.
     let is_secret = flag.name == "discovery" || flag.name.split('-').any(is_credential);

@@ -1,11 +1,12 @@
 //! Collects raw settings from the command line and environment, or from a config file that replaces both.
 
-mod security;
+mod lost;
+mod near_miss;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{self, Path};
 use std::time::Duration;
 
 use baton_cli_common::variables::CLIENT_VARIABLES;
@@ -171,10 +172,21 @@ impl Settings {
 
 /// Returns whether two texts are the same value of `flag`.
 pub(super) fn same_value(flag: &Flag, text: &str, other: &str) -> bool {
-    match flag.kind {
-        Kind::Bool => value::parse_bool(text) == value::parse_bool(other),
-        _ => text == other,
+    fn agree<T: PartialEq>(texts: [&str; 2], parse: impl Fn(&str) -> Option<T>) -> bool {
+        matches!(texts.map(parse), [Some(one), Some(other)] if one == other)
     }
+    let texts = [text, other];
+    let is_path = flag.name.ends_with("-dir") || flag.name.ends_with("-file");
+    text == other
+        || match flag.kind {
+            Kind::Bool => agree(texts, value::parse_bool),
+            Kind::Duration => agree(texts, value::parse_duration),
+            Kind::Text if is_path => agree(texts, |it| path::absolute(it).ok()),
+            Kind::Text | Kind::OneOf(_) => agree(texts, |it| {
+                Some(super::list(it).into_iter().collect::<BTreeSet<_>>())
+            }),
+            kind => agree(texts, |it| value::parse_number(kind, it)),
+        }
 }
 
 /// Completes the settings of the command line from the environment, or replaces them with those of the config file.
@@ -183,56 +195,57 @@ pub(super) fn complete(
     env: &[(String, String)],
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
 ) -> Result<Settings, ConfigError> {
+    // A developer's environment may configure a real member, whose data and ports a test must not use.
+    if from_args.is_on("dev") {
+        from_args.rename()?;
+        from_args.check_ignored()?;
+        return Ok(from_args);
+    }
     let env = env.iter().filter(|(name, _)| !is_for_clients(name));
     let env = &env.cloned().collect::<Vec<_>>();
-    let path = from_args.given.remove("config-file");
-    let path = match path.as_deref() {
-        None if !from_args.is_on("dev") => config_file_of(env)?,
-        given => given,
-    };
-    if !from_args.is_on("dev") {
-        security::check_selection(&from_args, env, path.is_some(), read_file)?;
-    }
-    let mut settings = match path {
-        // A developer's environment may configure a real member, whose data and ports a test must not use.
-        _ if from_args.is_on("dev") => from_args,
+    let path = config_file(&from_args, env)?;
+    lost::check_selection(&from_args, env, path.is_some(), read_file)?;
+    let mut settings = match &path {
         Some(path) => {
-            let settings = from_file(path, !from_args.given.is_empty(), read_file)?;
-            security::check_overridden(&settings, &from_args, env, path)?;
+            let settings = from_file(path, read_file)?;
+            lost::check_overridden(&settings, &from_args, env, path)?;
             settings
         }
         None => {
             read_env(env, &mut from_args)?;
+            from_args.rename()?;
             from_args
         }
     };
-    settings.rename()?;
+    let is_ours = |name: &str| PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+    for (name, text) in env {
+        if flag_of_variable(name).is_some() || FILE_VARIABLES.contains(&name.as_str()) {
+            continue;
+        }
+        lost::check_unknown_variable(&settings, name, text)?;
+        if path.is_none() && is_ours(name) {
+            let warning = format!("unrecognized environment variable {name} is ignored");
+            settings.warnings.push(warning);
+        }
+    }
     settings.check_ignored()?;
     Ok(settings)
 }
 
 fn from_file(
     path: &str,
-    ignores_flags: bool,
     read_file: &dyn Fn(&str) -> std::io::Result<String>,
 ) -> Result<Settings, ConfigError> {
     let text = read_file(path)
         .map_err(|why| ConfigError::fatal(format!("cannot read the config file {path}: {why}")))?;
     let mut settings = Settings::default();
-    if ignores_flags {
-        settings.warnings.push(format!(
-            "using the config file {path}: all other flags are ignored"
-        ));
-    }
     let invalid = |why| ConfigError::fatal(format!("the config file {path} is not valid: {why}"));
-    let file::Contents {
-        mut entries,
-        dropped,
-    } = file::parse(&text).map_err(invalid)?;
-    for entry in &mut entries {
+    let mut contents = file::parse(&text).map_err(invalid)?;
+    let dropped = contents.dropped.iter_mut().map(|(entry, _)| entry);
+    for entry in contents.entries.iter_mut().chain(dropped) {
         entry.text = with_config_dir(&entry.text, path);
     }
-    for entry in &entries {
+    for entry in &contents.entries {
         let (key, text) = (entry.path(), &entry.text);
         match entry.flag {
             Some(flag) => {
@@ -245,9 +258,9 @@ fn from_file(
                 .push(format!("unknown key {key} in the config file is ignored")),
         }
     }
-    security::check_file(&settings, &entries).map_err(invalid)?;
-    for (entry, why) in &dropped {
-        security::check_dropped(&settings, entry, why).map_err(invalid)?;
+    settings.rename()?;
+    lost::check_file(&settings, &contents).map_err(invalid)?;
+    for (entry, why) in &contents.dropped {
         let warning = format!("{} in the config file is ignored: {why}", entry.path());
         settings.warnings.push(warning);
     }
@@ -291,7 +304,7 @@ pub(super) fn read_args(args: &[String]) -> Result<Request, ConfigError> {
             return Ok(Request::Help);
         }
         let flag = flags::find(name).ok_or_else(|| {
-            let hint = match flags::nearest(name).map(security::unabbreviated) {
+            let hint = match flags::nearest(name).map(lost::unabbreviated) {
                 Some(known) => format!("; did you mean --{known}?"),
                 None => String::new(),
             };
@@ -325,6 +338,7 @@ fn not_a_flag(arg: &str) -> ConfigError {
 }
 
 const PREFIXES: [&str; 2] = ["ETCD_", "BATON_"];
+const FILE_VARIABLES: [&str; 2] = ["ETCD_CONFIG_FILE", "BATON_CONFIG_FILE"];
 
 /// Whether a variable configures the clients or their test fixtures.
 fn is_for_clients(variable: &str) -> bool {
@@ -337,44 +351,46 @@ fn variable(prefix: &str, flag: &Flag) -> String {
     format!("{prefix}{name}")
 }
 
-fn config_file_of(env: &[(String, String)]) -> Result<Option<&str>, ConfigError> {
-    let paths = PREFIXES.map(|prefix| {
-        env.iter()
-            .find(|(name, value)| *name == format!("{prefix}CONFIG_FILE") && !value.is_empty())
-            .map(|(_, value)| value.as_str())
-    });
-    match paths {
-        [Some(one), Some(other)] if one != other => Err(ConfigError::fatal(
-            "ETCD_CONFIG_FILE and BATON_CONFIG_FILE name different files: unset one of them"
-                .to_owned(),
-        )),
-        [one, other] => Ok(one.or(other)),
+/// Returns the variables that set a flag.
+fn variables(flag: &Flag) -> impl Iterator<Item = String> {
+    let prefixes = PREFIXES.into_iter();
+    let prefixes = prefixes.filter(move |prefix| *prefix == "BATON_" || !flag.is_own());
+    prefixes.map(move |prefix| variable(prefix, flag))
+}
+
+fn flag_of_variable(name: &str) -> Option<&'static Flag> {
+    flags::settings().find(|flag| variables(flag).any(|variable| variable == name))
+}
+
+/// Returns the path of the config file, on which the flag and the variables must agree.
+fn config_file(
+    from_args: &Settings,
+    env: &[(String, String)],
+) -> Result<Option<String>, ConfigError> {
+    let of_args = from_args.given.get("config-file");
+    let of_env = env.iter().map(|(name, path)| (name.as_str(), path));
+    let of_env = of_env.filter(|(name, path)| FILE_VARIABLES.contains(name) && !path.is_empty());
+    let of_args = of_args.map(|path| ("--config-file", path));
+    let mut sources = of_args.into_iter().chain(of_env);
+    let Some((name, path)) = sources.next() else {
+        return Ok(None);
+    };
+    match sources.find(|(_, other)| path::absolute(other).ok() != path::absolute(path).ok()) {
+        Some((other_name, other)) => Err(ConfigError::fatal(format!(
+            "{name} is {path:?}, but {other_name} is {other:?}: unset one of them"
+        ))),
+        None => Ok(Some(path.clone())),
     }
 }
 
 /// Reads flags from the environment. Setting a flag both there and on the command line is an error,
 /// unless `--prefer-env` is on.
 fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), ConfigError> {
-    let mut known = vec![
-        "ETCD_CONFIG_FILE".to_owned(),
-        "BATON_CONFIG_FILE".to_owned(),
-    ];
     let on_command_line: Vec<_> = settings.given.keys().copied().collect();
-    for flag in flags::all() {
-        if flags::COMMANDS
-            .iter()
-            .any(|command| command.name == flag.name)
-        {
-            continue;
-        }
+    for flag in flags::settings() {
         let mut set_by: Option<String> = None;
-        for prefix in PREFIXES {
-            if prefix == "ETCD_" && flag.is_own() {
-                continue;
-            }
-            let variable = variable(prefix, flag);
+        for variable in variables(flag) {
             let value = env.iter().find(|(name, _)| *name == variable);
-            known.push(variable.clone());
             let Some((_, text)) = value.filter(|(_, text)| !text.is_empty()) else {
                 continue;
             };
@@ -394,14 +410,6 @@ fn read_env(env: &[(String, String)], settings: &mut Settings) -> Result<(), Con
             })?;
             settings.given.insert(flag.name, text.to_owned());
             set_by = Some(variable);
-        }
-    }
-    for (name, text) in env.iter().filter(|(name, _)| !known.contains(name)) {
-        security::check_unknown_variable(settings, name, text)?;
-        if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-            settings.warnings.push(format!(
-                "unrecognized environment variable {name} is ignored"
-            ));
         }
     }
     Ok(())

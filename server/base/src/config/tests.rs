@@ -466,9 +466,8 @@ something-else: {a: 1}
 ";
 
 #[test]
-fn a_config_file_replaces_flags_and_environment() {
-    let args = ["--config-file=x", "--name=from-flag"];
-    let config = config(&args, &[("ETCD_MAX_TXN_OPS", "1")], FILE);
+fn a_config_file_supplies_the_settings() {
+    let config = config(&["--config-file=x"], &[], FILE);
     assert_eq!(config.name, "from-file");
     assert_eq!(config.max_txn_ops, 128);
     assert_eq!(config.election_timeout, Duration::from_millis(600));
@@ -479,12 +478,6 @@ fn a_config_file_replaces_flags_and_environment() {
     assert_eq!(
         config.compaction.auto,
         AutoCompaction::Periodic(Duration::from_secs(3600))
-    );
-    assert!(
-        config
-            .warnings
-            .iter()
-            .any(|w| w.contains("all other flags are ignored"))
     );
     assert!(
         config
@@ -709,7 +702,7 @@ fn a_text_setting_keeps_its_spelling() {
             "name: [@ ]",
             "{name: @}",
             "\u{feff}# é\r\nname: @  # comment\r\n",
-            "name: 1\nname: @\n---\nname: 2",
+            "name: 1\nname: @\n---\nx: 2",
             "x: &a @\nname: *a",
             "x: &a {name: @}\n<<: *a",
         ] {

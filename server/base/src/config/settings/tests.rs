@@ -1,4 +1,4 @@
-//! Tests of the checks for misspelled and misplaced security settings.
+//! Tests of the checks for overridden, misspelled and misplaced settings.
 
 use super::*;
 
@@ -42,14 +42,9 @@ fn a_flag_that_selects_configuration_or_recovery_is_never_ignored() {
             &[file, "--force-new-cluster"],
             &[],
             "",
-            "set force-new-cluster in the file",
+            "leaves force-new-cluster as \"false\"",
         ),
-        (
-            &[file, "--force-new-cluster-revoke-holds"],
-            &[],
-            "force-new-cluster: true",
-            "in the file",
-        ),
+        (&[file], &[("ETCD_CONFIG_FILE", "y")], "", "unset one"),
         (
             &[file],
             &[("ETCD_FORCE_NEW_CLUSTER", "true")],
@@ -161,22 +156,36 @@ fn files_as_templates_produce_them_are_read_as_in_etcd() {
 }
 
 #[test]
-fn a_key_that_etcd_drops_causes_a_warning_or_an_error_if_it_is_for_security() {
+fn a_key_that_etcd_drops_is_refused_unless_it_changes_nothing() {
     for (template, reason) in [
         ("name: a\n---\nCLIENT: {KEY: x}", "first document"),
         ("CLIENT: {KEY: x}\nCLIENT: {key-file: y}", "appears again"),
     ] {
-        let settings = load_file(&template.replace("KEY", "cert-file")).unwrap();
-        assert!(!settings.is_given("cert-file"));
+        let settings = load_file(&template.replace("KEY: x", "auto-tls: false")).unwrap();
+        assert!(!settings.is_given("auto-tls"));
         assert!(settings.warnings[0].contains(reason), "{settings:?}");
-        let refusal = load_file(&template.replace("KEY", "trusted-ca-file")).unwrap_err();
+        let refusal = load_file(&template.replace("KEY", "cert-file")).unwrap_err();
         assert!(refusal.contains(reason), "{refusal}");
     }
 }
 
 #[test]
-fn a_misspelled_or_misplaced_security_key_is_refused() {
+fn a_misspelled_or_misplaced_key_is_refused() {
     for (file, expected) in [
+        ("dataDir: a", "setting data-dir"),
+        ("data-directory: a", "setting data-dir"),
+        ("data-dir: a\ndata_dir: b", "setting data-dir"),
+        ("nmae: a", "setting name"),
+        ("log: {level: debug}", "setting log-level"),
+        ("initial-root-pasword-file: a", "root-password-file"),
+        ("root-password: a", "setting initial-root-password-file"),
+        ("min-tls-version: TLS1.3", "setting tls-min-version"),
+        ("socket-options: {reuse-prot: true}", "socket-reuse-port"),
+        (
+            "discovery-config: {client: {secure: {cacrt: a}}}",
+            "setting discovery-cacert",
+        ),
+        ("Data-Dir: a\ndata-dir: b", "remove one"),
         (
             "CLIENT: {trusted-ca-fiel: a}",
             "setting client-transport-security.trusted-ca-file",
@@ -233,10 +242,10 @@ fn a_misspelled_or_misplaced_security_key_is_refused() {
 }
 
 #[test]
-fn unknown_keys_that_weaken_nothing_are_accepted() {
+fn unknown_keys_that_change_nothing_are_accepted() {
     for file in [
         "Version: 3.6\nlog-file: a\nnotes: {owners: [{name: a}]}",
-        "CLIENT: {ca-file: a, trusted-ca-file: b}\nPEER: {ca-file: a, trusted-ca-file: b}",
+        "CLIENT: {ca-file: a, trusted-ca-file: a}\nPEER: {ca-file: b, trusted-ca-file: b}",
         "CLIENT: {ca-file: '', cert-auth: false, future: false}",
         "CLIENT: {skip-client-san-verification: true}",
         "PEER: {peer-client-cert-auth: true, client-cert-auth: true}",
@@ -249,8 +258,15 @@ fn unknown_keys_that_weaken_nothing_are_accepted() {
 }
 
 #[test]
-fn a_misspelled_security_variable_is_refused() {
+fn a_misspelled_variable_is_refused() {
     for (name, value, meant) in [
+        ("ETCD_DATADIR", "a", "ETCD_DATA_DIR"),
+        ("ETCD_AUTOPILOT", "true", "BATON_AUTOPILOT"),
+        (
+            "BATON_INITIAL_ROOT_PASSWORD",
+            "a",
+            "BATON_INITIAL_ROOT_PASSWORD_FILE",
+        ),
         ("ETCD_TRUSTED_CA_FIEL", "a", "ETCD_TRUSTED_CA_FILE"),
         ("ETCD_Trusted_CA_File", "a", "ETCD_TRUSTED_CA_FILE"),
         ("etcd_client_cert_auth", "true", "ETCD_CLIENT_CERT_AUTH"),
@@ -270,21 +286,86 @@ fn a_misspelled_security_variable_is_refused() {
 #[test]
 fn unrelated_variables_are_accepted() {
     let names = "PORT PORT_2379_TCP SERVICE_HOST VERSION ENDPOINTS CERT KEY CACERT CERT_DIR CLIENT_CERT PEER_CERT PEER_KEY \
-                 CRT_FILE LOG_FILE DB_FILE CONF_FILE TOKEN AUTH ROOT_PASSWORD UNSUPPORTED_ARCH";
+                 DISCOVERY_PORT BASE_DIR LOG_FILE DB_FILE CONF_FILE TOKEN AUTH ROOT_PASSWORD UNSUPPORTED_ARCH";
     for name in names.split_whitespace() {
-        load(&[], &[(&format!("ETCD_{name}"), "a")], "").expect(name);
+        for args in [&[][..], &["--config-file=x"]] {
+            load(args, &[(&format!("ETCD_{name}"), "a")], "").expect(name);
+            load(args, &[(&format!("BATON_{name}"), "a")], "").expect(name);
+        }
     }
     load(&["--trusted-ca-file=a"], &[("ETCD_CA_FILE", "b")], "").unwrap();
 }
 
 #[test]
-fn a_security_setting_that_the_config_file_would_discard_is_refused() {
-    let args = ["--config-file=x", "--client-cert-auth"];
-    let env = [("ETCD_CLIENT_CERT_AUTH", "true")];
-    for (args, env) in [(&args[..], &[][..]), (&args[..1], &env[..])] {
-        let message = load(args, env, "name: a").unwrap_err();
-        assert!(message.contains("would be ignored"), "{message}");
-        load(args, env, "client-cert-auth: true").unwrap();
+fn the_keys_of_etcd_and_k3s_are_not_near_misses() {
+    for file in [
+        "discovery-config: {client: {max-request-bytes: 1, max-recv-bytes: 1}}",
+        "discovery-config: {client: {auth: {token: a}, secure: {server-name: a}}}",
+        "grpc-additional-server-options: [a]\ndebug: true\nlog-package-levels: a=DEBUG",
+        "experimental-backend-bbolt-freelist-type: array",
+        "experimental-snapshot-catch-up-entries: 10",
+        "experimental-initial-corrupt-check: true\nheartbeat-interval: 500\n\
+         election-timeout: 5000\nsocket-options: {reuse-address: true, reuse-port: true}\n\
+         CLIENT: {cert-file: a, client-cert-auth: true}\nPEER: {cert-file: b}",
+    ] {
+        load_file(file).expect(file);
     }
-    load(&args[..1], &[("ETCD_CLIENT_CERT_AUTH", "false")], "").unwrap();
+}
+
+/// Loads `file` beside a flag, and beside each of the flag's variables.
+fn load_beside(flag: &str, value: &str, file: &str) -> Vec<Result<Settings, String>> {
+    let args = ["--config-file=x", &format!("--{flag}={value}")];
+    let names = variables(flags::find(flag).unwrap());
+    let of_env = names.map(|name| load(&args[..1], &[(&name, value)], file));
+    of_env.chain([load(&args, &[], file)]).collect()
+}
+
+#[test]
+fn a_setting_that_the_config_file_overrides_is_refused_with_both_values() {
+    for (flag, value, file, expected) in [
+        ("data-dir", "d", "name: a", "leaves data-dir as \"a.etcd\""),
+        ("name", "b", "name: a", "sets name as \"a\""),
+        ("rpc-threads", "2", "", "leaves rpc-threads as \"0\""),
+        ("client-cert-auth", "true", "", "cert-auth as \"false\""),
+        ("auto-tls", "false", "auto-tls: true", "tls as \"true\""),
+        ("experimental-max-learners", "3", "max-learners: 2", "\"2\""),
+    ] {
+        for loaded in load_beside(flag, value, file) {
+            let message = loaded.expect_err(flag);
+            assert!(message.contains(&format!("is {value:?}")), "{message}");
+            assert!(message.contains(expected), "{message}");
+        }
+    }
+}
+
+#[test]
+fn a_setting_beside_the_config_file_is_accepted_if_ignoring_it_changes_nothing() {
+    for (flag, value, file) in [
+        ("client-cert-auth", "1", "client-cert-auth: true"),
+        ("client-cert-auth", "false", ""),
+        ("data-dir", "./d/", "data-dir: ${CONFIG_DIR}/d"),
+        ("data-dir", "a.etcd", "name: a"),
+        ("data-dir", "", "data-dir: d"),
+        ("quota-backend-bytes", "1KiB", "quota-backend-bytes: 1024"),
+        ("corrupt-check-time", "1m", "corrupt-check-time: 60s"),
+        ("log-outputs", "b, a", "log-outputs: [a, b]"),
+        ("max-learners", "3", "experimental-max-learners: 3"),
+        ("max-wals", "3", ""),
+    ] {
+        for loaded in load_beside(flag, value, file) {
+            loaded.expect(flag);
+        }
+    }
+}
+
+#[test]
+fn a_refusal_never_shows_a_secret() {
+    let file = "discovery-password: hunter1";
+    let mut refusals = load_beside("discovery-password", "hunter2", file);
+    refusals.push(load_file(&format!("{file}\nDiscovery-Password: hunter2")));
+    refusals.push(load_file("discovery-pasword: hunter1"));
+    for refusal in refusals {
+        let message = refusal.unwrap_err();
+        assert!(!message.contains("hunter"), "{message}");
+    }
 }
