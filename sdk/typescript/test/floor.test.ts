@@ -89,12 +89,13 @@ test("concurrent and later calls share one check", async (t) => {
 });
 
 test("the check sends no token", async (t) => {
-  const [client, { calls }] = await behind(t, oldCluster, { token: "secret" });
+  const [client, { calls, faults }] = await behind(t, oldCluster, { user: "a:b" });
+  faults.set("/v3/auth/authenticate", (call) => call.reply(200, { token: "secret" }));
+  faults.set("/v3/kv/range", (call) => call.reply(200, {}));
+  await client.kv.get("k");
   await assert.rejects(client.counter("c").get(), Unsupported);
-  assert.deepEqual(
-    calls.map(({ headers }) => headers.authorization),
-    [undefined],
-  );
+  const tokens = calls.map(({ headers }) => headers.authorization);
+  assert.deepEqual(tokens, [undefined, "secret", undefined]);
 });
 
 test("a failover does not repeat the check", async (t) => {
