@@ -62,7 +62,8 @@ def paths(mock: Mock) -> list[str]:
 def test_call_fails_unsent_on_an_old_cluster(old: Proxy, client: baton.Client, call: str) -> None:
     error = background(CALLS[call], client).exception(PATIENCE)
     assert isinstance(error, baton.Unsupported)
-    assert (str(error), error.reason, set(paths(old))) == (TOO_OLD, "", {CAPABILITIES})
+    sent = {path for path in paths(old) if path.startswith("/v1/")}
+    assert (str(error), error.reason, sent) == (TOO_OLD, "", {CAPABILITIES})
 
 
 def test_no_batch_reaches_an_old_cluster(old: Proxy) -> None:

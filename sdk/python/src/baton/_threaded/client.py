@@ -201,5 +201,5 @@ class Client:
         return View(self._run, self._inner.config(prefix))
 
     def capabilities(self) -> Capabilities:
-        """Returns the version, features and limits of the current endpoint, even on an old cluster."""
+        """Returns the version, features and limits of the current endpoint, however old."""
         return self._run(self._inner.capabilities)

@@ -54,7 +54,7 @@ class Attempt:
         self._name = f"job {job.id} of queue {terms.queue!r}"
         # The server takes a worker's limit of 1 for a permanent failure, which would override the job's own limit.
         self._max_attempts: int = job._message.get("max_attempts") or terms.attempts
-        # The server resolves the limit from the job, the worker and the policy, and enforces it too.
+        # The server resolves the limit from the job, worker and policy, and enforces it too.
         self._limit: float = job._message.get("time_limit_ms", 0) / 1000 or math.inf
         self._overdue = Lost(f"the job exceeded its time limit of {self._limit:g} s", "TIME_LIMIT")
         # Without a limit, a suspect runs alone until it ends.

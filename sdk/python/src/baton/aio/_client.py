@@ -182,7 +182,7 @@ class Client:
         return View(self._engine, "/v1/follow", {"prefix": prefix}, lambda message: dict(message.get("values", {})))
 
     async def capabilities(self) -> Capabilities:
-        """Returns the version, features and limits of the current endpoint, even on an old cluster."""
+        """Returns the version, features and limits of the current endpoint, however old."""
         found = await self._engine().read(CAPABILITIES, {})
         return Capabilities(
             found.get("version", ""),

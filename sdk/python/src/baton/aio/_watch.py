@@ -18,7 +18,7 @@ from .._core.wire import Json
 from ..errors import BatonError, Closed, ClusterReset, Compacted, Conflict, Denied, Invalid
 from ..records import KeyEvent
 
-# The silence after which the stream is reopened. A member sends a progress notification about every 2 s.
+# The silence after which the stream is reopened. A member reports progress about every 2 s.
 _SILENCE_TIMEOUT = 6.0
 # Leaves the detection of silence to the watch, whose timeout grows.
 _KEEPALIVE = 600.0
