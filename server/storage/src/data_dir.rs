@@ -10,7 +10,8 @@
 //! <data-dir>/member/load-failed    makes the next start load the keys before it starts Raft
 //! <data-dir>/member/DOUBTED        names the state store if its fsync failed
 //! <data-dir>/member/damaged-state/ an unreadable state store, until it is rebuilt
-//! <data-dir>/member/forced         records that the last start had --force-new-cluster
+//! <data-dir>/member/forced         records that --force-new-cluster was applied and not yet removed
+//! <data-dir>/member/forced.source  names the config file that had the setting
 //! <data-dir>/member/restored.db    a backup that the first start imports
 //! <data-dir>/member/{snap,wal}/    etcd's files, if the member was imported from etcd
 //! ```

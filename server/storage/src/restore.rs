@@ -35,7 +35,7 @@ use crate::{
 const INITIAL_LOG_ID: LogId = LogId { term: 0, index: 0 };
 
 /// Recovery advice for errors that a restart cannot fix.
-const RESTORE_AGAIN_HELP: &str = "This member has not served any requests yet: remove the directory, and run `batonctl \
+const RESTORE_AGAIN_HELP: &str = "This member has not served any requests yet: remove the directory `member` in its data directory, and run `batonctl \
     snapshot restore FILE --data-dir NEW` again";
 
 /// An error from importing a backup. No data from the backup is lost.

@@ -90,6 +90,8 @@ pub struct Config {
     pub autopilot: Option<Autopilot>,
     /// Checks applied to membership changes.
     pub member_rules: MemberRules,
+    /// The config file, if the settings come from one.
+    pub config_file: Option<String>,
     /// Whether to form a single-member cluster from this member's data, after a permanent loss of quorum.
     pub force_new_cluster: bool,
     /// Number of revisions to skip with `force_new_cluster`.
@@ -396,6 +398,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
             is_strict: settings.is_on("strict-reconfig-check"),
             learners_max: settings.within("max-learners")?,
         },
+        config_file: settings.file.clone(),
         force_new_cluster: settings.is_on("force-new-cluster"),
         force_new_cluster_bump: settings.within("force-new-cluster-bump-amount")?,
         force_new_cluster_bump_counters: settings.within("force-new-cluster-bump-counters")?,

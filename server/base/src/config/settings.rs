@@ -23,6 +23,8 @@ pub(super) struct Settings {
     pub(super) warnings: Vec<String>,
     /// An error that prevents startup only if the member has no data.
     pub(super) first_start_refusal: Option<ConfigError>,
+    /// The config file that the settings were read from.
+    pub(super) file: Option<String>,
 }
 
 /// The action that the command line requests.
@@ -229,6 +231,7 @@ pub(super) fn complete(
         }
     }
     settings.check_ignored()?;
+    settings.file = path;
     Ok(settings)
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{self, Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use std::{env, fs, io};
+use std::{fs, io};
 
 use baton_proto::log::command::Op;
 use baton_proto::log::{BumpRevision, Membership, Node, membership::Voters};
@@ -58,20 +58,9 @@ pub(super) fn is_pending(config: &Config, data_dir: &DataDir) -> io::Result<bool
 }
 
 /// Returns the config file of this process, if it has one that can be read again.
-fn config_file() -> Option<String> {
-    let mut args = env::args_os().filter_map(|arg| arg.into_string().ok());
-    let mut given = None;
-    while let Some(arg) = args.next() {
-        match arg.trim_start_matches('-').strip_prefix("config-file") {
-            Some("") => given = args.next(),
-            Some(rest) => given = rest.strip_prefix('=').map(str::to_owned),
-            None => {}
-        }
-    }
-    let variables = ["BATON_CONFIG_FILE", "ETCD_CONFIG_FILE"].map(|name| env::var(name).ok());
-    let mut files = [given].into_iter().chain(variables).flatten();
-    let file = files.find(|file| !file.is_empty())?;
-    Path::new(&file).is_file().then_some(file)
+fn config_file(config: &Config) -> Option<String> {
+    let file = config.config_file.clone();
+    file.filter(|file| Path::new(file).is_file())
 }
 
 /// Returns the configuration that `file` has now, if it is valid.
@@ -88,9 +77,9 @@ fn source_file(data_dir: &DataDir) -> PathBuf {
 }
 
 /// Whether this start bypasses a config file that still has the applied `force-new-cluster`.
-fn bypasses_leftover_key(data_dir: &DataDir) -> bool {
+fn bypasses_leftover_key(config: &Config, data_dir: &DataDir) -> bool {
     let has_key = |file: String| reload(&file).is_some_and(|it| it.force_new_cluster);
-    config_file().is_none() && fs::read_to_string(source_file(data_dir)).is_ok_and(has_key)
+    config_file(config).is_none() && fs::read_to_string(source_file(data_dir)).is_ok_and(has_key)
 }
 
 /// Deletes the record of a forced start, so that `--force-new-cluster` takes effect again.
@@ -107,7 +96,7 @@ fn rearm(data_dir: &DataDir) -> io::Result<()> {
 /// Spawns a task that [rearms](rearm) `force-new-cluster` when the key leaves the config file,
 /// because the member may not restart before it has to be forced again.
 pub(super) fn watch_config_file(config: &Config, data_dir: &Arc<DataDir>) {
-    let Some(file) = config_file().filter(|_| config.force_new_cluster) else {
+    let Some(file) = config_file(config).filter(|_| config.force_new_cluster) else {
         return;
     };
     let (path, data_dir) = (config.data_dir.clone(), Arc::clone(data_dir));
@@ -146,12 +135,12 @@ pub(super) async fn apply_once(
         if has_safeguards {
             tracing::warn!("ignoring the --force-new-cluster-* flags without --force-new-cluster");
         }
-        if !bypasses_leftover_key(data_dir) {
+        if !bypasses_leftover_key(config, data_dir) {
             rearm(data_dir)?;
         }
         return Ok(None);
     }
-    if let Some(file) = config_file() {
+    if let Some(file) = config_file(config) {
         let file = path::absolute(file)?;
         // A full disk must not prevent the start.
         let _ = fs::write(source_file(data_dir), file.as_os_str().as_encoded_bytes());

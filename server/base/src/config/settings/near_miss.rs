@@ -105,6 +105,10 @@ fn by_keywords(key: &str) -> Option<&'static Flag> {
         && has_any(&["client", "cert", "certs", "certificate"])
     {
         "client-cert-auth"
+    } else if has_any(&["cipher", "ciphers"]) {
+        "cipher-suites"
+    } else if has_any(&["host", "hosts"]) && has_any(&["allowlist", "allowed"]) {
+        "host-whitelist"
     } else {
         return None;
     };
