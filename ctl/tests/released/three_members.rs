@@ -107,6 +107,18 @@ async fn a_write_fails_with_the_remedy() {
 
 #[tokio::test]
 #[ignore = "needs curl and jq"]
+async fn status_names_the_member_that_blocks_writes() {
+    let cluster = start_two_of_three().await;
+    let line = format!("{LONG_TIMEOUT} --user=root:secret status");
+    let address = cluster.members[0].address();
+    let output = Tool::batonctl().run(&address, &line, "").await;
+    let mut problems = output.out.lines();
+    let problem = problems.find(|line| line.contains("last ran a release before 0.1.5"));
+    assert!(problem.is_some_and(|it| it.contains("m2")), "{output}");
+}
+
+#[tokio::test]
+#[ignore = "needs curl and jq"]
 async fn a_refused_write_has_no_effect_even_after_the_upgrade() {
     let mut cluster = start_two_of_three().await;
     refused_put(&cluster.members[0]).await;

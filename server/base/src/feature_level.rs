@@ -2,11 +2,12 @@
 //!
 //! All members must apply an entry identically, even if they run different releases. Each member
 //! publishes the level of its release, and the cluster's level is the minimum. Each entry is
-//! stamped with the cluster's level, which selects the rules by which it is applied. A member stops
-//! at an entry above its own level, because skipping the entry would make it diverge.
+//! stamped with a level, which selects the rules by which it is applied. A member stops at an entry
+//! above its own level, because skipping the entry would make it diverge.
 //!
-//! A new kind of entry, or a field that changes an entry's effect, is proposed only once the
-//! cluster has reached [`LEVEL`]. Below [`FLOOR`], the cluster accepts no writes.
+//! Entries are stamped with [`FLOOR`], below which the cluster accepts no writes. A new kind of
+//! entry, or a field that changes an entry's effect, must be stamped with [`LEVEL`], and may be
+//! proposed only once the cluster has reached that level.
 
 use std::io;
 

@@ -9,6 +9,7 @@ use baton_proto::v1::problem::{Kind, Severity};
 use baton_proto::v1::{self as pb, resource::Kind as ResourceKind};
 use batond_base::clock::millis;
 use batond_base::cluster_clock::SKEW_MAX_MS;
+use batond_base::feature_level::{self, FLOOR};
 use batond_base::incarnation::Incarnation;
 use batond_base::telemetry::metrics::Text;
 use batond_replication::core::Core;
@@ -132,6 +133,7 @@ impl<'a> Cluster<'a> {
         }
         found.extend(self.self_checks());
         found.extend(self.alarms());
+        found.extend(self.below_floor());
         let voters = self.voters().count();
         if let Some(expected) = self
             .core
@@ -181,6 +183,18 @@ impl<'a> Cluster<'a> {
             };
             self.of_member(member, Kind::Alarm, Severity::Critical, rest)
         })
+    }
+
+    /// Names the members that keep the cluster below the floor, whether or not they are up.
+    fn below_floor(&self) -> impl Iterator<Item = pb::Problem> {
+        let is_old = |member: &&pb::ClusterMember| {
+            let level = feature_level::of_member(&self.core.stale_state(), member.id);
+            level.is_some_and(|level| level < FLOOR)
+        };
+        let rest = "last ran a release before 0.1.5, so the upgraded members refuse writes: \
+                    upgrade or remove it";
+        let old = self.members.iter().filter(is_old);
+        old.map(|it| self.of_member(it.id, Kind::MemberUnhealthy, Severity::Critical, rest))
     }
 
     fn no_quorum(&self) -> pb::Problem {

@@ -115,11 +115,11 @@ impl Core {
             let proposer = shared.waiters.enter();
             let id = proposer.id();
             let shared_cost = self.shared_cost(&op);
-            let level = match (&op, self.feature_level()) {
-                // A founder of the previous release may not have published its level yet.
-                (Op::Publish(_), _) => 0,
-                (op, level) if level >= FLOOR || works_below_floor(op, caller) => level,
-                _ => Box::pin(self.wait_for_floor()).await?,
+            let level = match self.feature_level() {
+                // Not higher, so that a member of the previous release can still start or join.
+                FLOOR.. => FLOOR,
+                level if works_below_floor(&op, caller) => level,
+                _ => Box::pin(self.wait_for_floor()).await.map(|()| FLOOR)?,
             };
             let mut command = self.encode(id, level, caller, op)?;
             self.propose_backpressure().await;
@@ -174,16 +174,16 @@ impl Core {
         feature_level::of_cluster(&self.stale_state())
     }
 
-    /// Returns the cluster's feature level once it has reached the floor. The wait covers members
-    /// that start together on old data, and ends before the request timeout, so that the caller
-    /// knows that nothing was proposed.
-    async fn wait_for_floor(&self) -> Result<u32, ProposeError> {
+    /// Waits until the cluster's feature level has reached the floor. The wait covers members that
+    /// start together on old data, and ends before the request timeout, so that the caller knows
+    /// that nothing was proposed.
+    async fn wait_for_floor(&self) -> Result<(), ProposeError> {
         let mut applied = self.shared.applied.clone();
         let deadline = Instant::now() + self.shared.identity.request_timeout / 4;
         loop {
             applied.mark_unchanged();
-            if let level @ FLOOR.. = self.feature_level() {
-                return Ok(level);
+            if self.feature_level() >= FLOOR {
+                return Ok(());
             }
             tokio::time::timeout_at(deadline, applied.changed())
                 .await
@@ -397,7 +397,7 @@ impl Core {
 /// A member with a root password must enable authentication to become ready.
 fn works_below_floor(op: &Op, caller: Option<&Caller>) -> bool {
     match op {
-        Op::AssignToken(_) | Op::Expire(_) | Op::Alarm(_) => true,
+        Op::Publish(_) | Op::AssignToken(_) | Op::Expire(_) | Op::Alarm(_) => true,
         Op::UserDelete(_)
         | Op::UserAdd(_)
         | Op::RoleAdd(_)

@@ -139,7 +139,7 @@ impl Deployment {
         let (client, started) = (self.client(0)?, Instant::now());
         let member = self.cluster.members.len();
         let url = self.cluster.another().peer_url();
-        // A new cluster refuses until its members have published their feature level.
+        // A new cluster may not have a leader yet.
         while let Err(error) = client.member_add_observer(vec![url.clone()]).await {
             ensure!(
                 started.elapsed() < TIMEOUT / 3,

@@ -58,10 +58,9 @@ pub fn reason(status: &Status) -> Option<Reason> {
 fn is_final(status: &Status) -> bool {
     use Reason::*;
     let is_transient = |reason| {
-        // A cluster supports sessions once all members have published their feature level.
         matches!(
             reason,
-            Unavailable | OutcomeUnknown | Overloaded | Unauthenticated | Unsupported
+            Unavailable | OutcomeUnknown | Overloaded | Unauthenticated
         )
     };
     reason(status).is_some_and(|reason| !is_transient(reason))

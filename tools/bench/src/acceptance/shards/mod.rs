@@ -165,8 +165,7 @@ async fn create_group(cluster: &Cluster, count: u32) -> Result<()> {
     Ok(())
 }
 
-/// Makes an idempotent call of the setup. A member refuses it until the cluster's feature level is known, and may shed it
-/// when all workers start at once.
+/// Makes an idempotent call of the setup. A member may shed it when all workers start at once.
 async fn call_with_retries<A: Message + Default>(
     connection: &Connection,
     path: &str,
