@@ -25,7 +25,7 @@ pub fn is_pending(core: &Core) -> bool {
     let settings = core.identity().autopilot.as_ref();
     settings.is_some_and(Autopilot::has_root_password)
         && core.membership().expected_size().is_none()
-        && !core.stale_state().auth().is_enabled()
+        && !core.lease_view().auth().is_enabled()
 }
 
 /// Enables authentication if it [is pending](is_pending), which only a read barrier shows

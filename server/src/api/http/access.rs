@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use baton_proto::etcdserverpb::Member;
 use baton_proto::v1::error::Reason;
+use batond_base::core_thread::pausable;
 use http::header::{
     ACCEPT_LANGUAGE, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_ALLOW_ORIGIN, AsHeaderName, HOST, HeaderValue, ORIGIN, UPGRADE, USER_AGENT,
@@ -21,6 +22,9 @@ const FETCH_SITE: &str = "sec-fetch-site";
 const FETCH_MODE: &str = "sec-fetch-mode";
 /// Sent by the web UI. A page of another origin cannot send it, because no preflight allows it.
 const SAME_ORIGIN: &str = "baton-same-origin";
+
+/// Returns the cluster's members, for which it locks the state.
+type Members = dyn Fn() -> Vec<Member> + Send + Sync;
 
 /// Allowlists of origins and hosts. `*` allows everything.
 pub(super) struct Access {
@@ -46,12 +50,12 @@ impl Access {
     }
 
     /// Returns the response to a request that must not be served. `client` is its source address.
-    pub(super) fn refusal(
+    pub(super) async fn refusal(
         &self,
         paths: Paths,
         request: &request::Parts,
         client: Option<SocketAddr>,
-        members: &dyn Fn() -> Vec<Member>,
+        members: &Members,
     ) -> Option<HttpResponse> {
         let (host, port) = split_port(authority(request));
         // A certificate already ties a TLS request to the server's names.
@@ -83,7 +87,7 @@ impl Access {
         } else {
             return None;
         };
-        (!self.allows(&page, members)).then(|| {
+        (!self.allows(&page, members).await).then(|| {
             // Any page can pose as `null`, so the message must not suggest allowing that.
             let page = if page == "null" { "another origin" } else { &page };
             let message = format!(
@@ -94,24 +98,23 @@ impl Access {
     }
 
     /// Returns the `Access-Control-Allow-Origin` value, if the request needs and deserves one.
-    pub(super) fn reader(
+    pub(super) async fn reader(
         &self,
         request: &request::Parts,
-        members: &dyn Fn() -> Vec<Member>,
+        members: &Members,
     ) -> Option<HeaderValue> {
         if self.origins.has("*") {
             return Some(HeaderValue::from_static("*"));
         }
         let origin = origin(request).filter(|_| is_cross_origin(request))?;
-        HeaderValue::from_str(origin)
-            .ok()
-            .filter(|_| self.allows(origin, members))
+        let is_allowed = self.allows(origin, members).await;
+        HeaderValue::from_str(origin).ok().filter(|_| is_allowed)
     }
 
     /// Whether `origin` is in `--cors`, or is that of a member, whose web UI calls all members.
-    fn allows(&self, origin: &str, members: &dyn Fn() -> Vec<Member>) -> bool {
+    async fn allows(&self, origin: &str, members: &Members) -> bool {
         let serves = |member: &Member| member.client_ur_ls.iter().any(|url| is_same(url, origin));
-        self.origins.has(origin) || members().iter().any(serves)
+        self.origins.has(origin) || pausable(async { members() }).await.iter().any(serves)
     }
 }
 

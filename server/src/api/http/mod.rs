@@ -149,13 +149,13 @@ impl Http {
     async fn handle(&self, paths: Paths, request: Request<RequestBody>) -> HttpResponse {
         let (request, body) = request.into_parts();
         let (client, members) = (body.origin().address, &*self.probe.members);
-        if let Some(refusal) = self.access.refusal(paths, &request, client, members) {
+        if let Some(refusal) = self.access.refusal(paths, &request, client, members).await {
             return refusal;
         }
         if paths != Paths::Client {
             return self.route(paths, &request).await;
         }
-        let origin = self.access.reader(&request, members);
+        let origin = self.access.reader(&request, members).await;
         let path = request.uri.path();
         let mut mounts = self.mounts.iter();
         let mounts = mounts.find(|(prefix, _)| path.starts_with(prefix));
