@@ -72,7 +72,9 @@ impl Access {
             );
             return Some(deny(request, StatusCode::MISDIRECTED_REQUEST, message));
         }
-        let page = if is_cross_origin(request) {
+        let page = if paths == Paths::Client && is_ui_file(request) {
+            return None;
+        } else if is_cross_origin(request) {
             // A browser omits the origin of an image or a script.
             origin(request).unwrap_or("null").to_owned()
         } else if is_unlisted
@@ -118,6 +120,16 @@ impl Access {
     }
 }
 
+/// Whether the request reads a static file of the web UI. Behind a proxy that replaces `Host`, the
+/// UI's own scripts look foreign.
+fn is_ui_file(request: &request::Parts) -> bool {
+    is_read(request) && request.uri.path().starts_with("/ui")
+}
+
+fn is_read(request: &request::Parts) -> bool {
+    matches!(request.method, Method::GET | Method::HEAD)
+}
+
 /// Whether a browser sent the request on behalf of a page of another origin.
 fn is_cross_origin(request: &request::Parts) -> bool {
     match (header(request, FETCH_SITE), origin(request)) {
@@ -129,32 +141,40 @@ fn is_cross_origin(request: &request::Parts) -> bool {
         // Browsers send `Sec-Fetch-Site` only to HTTPS and loopback URLs, and not always with a
         // WebSocket. A reverse proxy may have replaced `Host`.
         (None, Some(origin)) => {
-            let is_at = |host: &str| {
-                let sender = origin.split_once("://");
-                sender.is_some_and(|(_, sender)| is_same(sender, host))
-            };
-            !is_at(authority(request))
-                && !header(request, "x-forwarded-host").is_some_and(is_at)
+            !is_at(origin, authority(request))
+                && !header(request, "x-forwarded-host").is_some_and(|host| is_at(origin, host))
                 && !request.headers.contains_key(SAME_ORIGIN)
         }
     }
 }
 
 /// Whether a same-origin request comes from a browser that uses plain HTTP, and not from a program
-/// or through a proxy that terminates TLS. A page can change none of these signs.
+/// or through a proxy that terminates TLS.
 fn is_from_plain_page(request: &request::Parts) -> bool {
+    let is_browser = header(request, USER_AGENT).is_some_and(|it| it.starts_with("Mozilla/"));
     let Some(origin) = origin(request) else {
-        // Of the usual programs, only Node.js names a language, and it also sends the mode.
-        return request.headers.contains_key(ACCEPT_LANGUAGE)
-            && !request.headers.contains_key(FETCH_MODE);
+        // A browser omits the origin only from a read, and always names a language, as Node.js does.
+        // Firefox lets a page change the agent, so that does not decide for the keys of the v2 API.
+        return is_read(request)
+            && request.headers.contains_key(ACCEPT_LANGUAGE)
+            && (is_browser || request.uri.path().starts_with("/v2/"));
     };
+    // Any other origin means that a proxy has replaced `Host` with the name of this member.
+    if origin != "null" && !is_at(origin, authority(request)) {
+        return false;
+    }
     let is_secure = origin.starts_with("https://");
     if request.headers.contains_key(UPGRADE) {
         // WebSocket libraries send an origin too.
-        let agent = header(request, USER_AGENT).unwrap_or_default();
-        return !is_secure && agent.starts_with("Mozilla/");
+        return !is_secure && is_browser;
     }
     !is_secure || !request.headers.contains_key(FETCH_SITE)
+}
+
+/// Whether `origin` has this host and port, with any scheme.
+fn is_at(origin: &str, authority: &str) -> bool {
+    let sender = origin.split_once("://");
+    sender.is_some_and(|(_, sender)| is_same(sender, authority))
 }
 
 /// Whether a DNS server decides what `host` refers to.

@@ -308,7 +308,7 @@ const REBOUND: [&str; 5] = [
     "POST host=evil:1 origin=http://evil:1",
     "POST host=evil:1 origin=https://evil:1",
     "POST host=evil:1 origin=null baton-same-origin=1",
-    "GET host=evil:1 accept-language=en",
+    "GET host=evil:1 accept-language=en user-agent=Mozilla/5.0",
     "GET host=evil:1 origin=http://evil:1 upgrade=websocket user-agent=Mozilla/5.0",
 ];
 
@@ -320,7 +320,9 @@ async fn a_foreign_or_rebound_page_is_refused_on_every_listener_and_route() {
         member.cors = cors;
         for head in FOREIGN.into_iter().chain(REBOUND) {
             for paths in [Paths::Client, Paths::Monitoring, Paths::Peer] {
-                for path in page_paths(paths).chain(MOUNTS) {
+                // Every page may read the static files of the web UI.
+                let is_open = |path: &&str| *path == "/ui" && head.starts_with("GET");
+                for path in page_paths(paths).chain(MOUNTS).filter(|it| !is_open(it)) {
                     let (parts, body) = member.send_to(paths, request(head, path)).await;
                     assert_eq!(parts.status, 403, "{paths:?} {path} {head}");
                     assert!(body.contains("--cors"), "{body}");
@@ -363,6 +365,7 @@ async fn the_web_ui_is_served_directly_and_through_tunnels_and_proxies() {
         "POST host=proxy:9 origin=https://proxy:9 sec-fetch-site=same-origin",
         "POST host=upstream origin=https://proxy sec-fetch-site=same-origin",
         "POST host=127.0.0.1:1 origin=http://proxy baton-same-origin=1",
+        "POST host=upstream:1 origin=http://proxy baton-same-origin=1",
         "GET host=upstream origin=https://proxy x-forwarded-host=proxy upgrade=websocket",
     ] {
         assert!(FakeMember::healthy().serves(head).await, "{head}");
@@ -370,10 +373,24 @@ async fn the_web_ui_is_served_directly_and_through_tunnels_and_proxies() {
 }
 
 #[tokio::test]
+async fn the_scripts_of_the_web_ui_load_through_a_proxy_that_replaces_the_host() {
+    let script = request("GET host=127.0.0.1:1 origin=http://proxy", "/ui/main.js");
+    assert_ne!(FakeMember::healthy().send(script).await.0.status, 403);
+}
+
+#[tokio::test]
+async fn a_rebound_page_that_changes_its_agent_reads_no_v2_keys() {
+    let head = "GET host=evil:1 user-agent=node accept-language=*";
+    let (parts, _) = FakeMember::healthy().send(request(head, "/v2/keys")).await;
+    assert_eq!(parts.status, 403);
+}
+
+#[tokio::test]
 async fn programs_are_served_under_any_name() {
     for head in [
         "POST host=any:1",
-        "POST host=any:1 sec-fetch-mode=cors accept-language=*",
+        "POST host=any:1 user-agent=node accept-language=*",
+        "GET host=any:1 user-agent=node accept-language=*",
         "GET host=any:1 user-agent=Mozilla/5.0",
         "GET host=any:1 origin=http://any:1 upgrade=websocket",
         "GET host=any:1 origin=http://localhost/ upgrade=websocket",
@@ -389,7 +406,8 @@ async fn a_browser_may_use_any_name_from_another_machine_and_a_listed_one_from_t
     members[1].cors = vec!["http://name:1".to_owned()];
     members[2].hosts = vec!["name".to_owned()];
     for member in members {
-        assert!(member.serves("GET host=name:1 accept-language=en").await);
+        let read = "GET host=name:1 accept-language=en user-agent=Mozilla/5.0";
+        assert!(member.serves(read).await);
         assert!(member.serves("POST host=name:1 origin=http://name:1").await);
     }
 }

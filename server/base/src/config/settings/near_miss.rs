@@ -10,6 +10,13 @@ use crate::config::flags::{self, Flag};
 /// Shorter names, such as `metrics`, also end the names of unrelated things.
 const DISTINCTIVE_LEN: usize = 10;
 
+/// Common names for settings whose own names are spelled very differently.
+const SYNONYMS: [(&str, &str); 3] = [
+    ("ciphers", "cipher-suites"),
+    ("tls-ciphers", "cipher-suites"),
+    ("host-allowlist", "host-whitelist"),
+];
+
 /// Returns the setting that an unknown key of the config file is a near miss of.
 pub(super) fn of_key(entry: &Entry) -> Option<&'static Flag> {
     let path = entry.path();
@@ -61,8 +68,10 @@ fn words(name: &str) -> Vec<String> {
 fn nearest(name: &str) -> Option<&'static Flag> {
     let name = words(name);
     let names = flags::settings().map(|flag| (flag.name.to_owned(), flag));
+    let synonyms = SYNONYMS.map(|(name, flag)| Some((name.to_owned(), flags::find(flag)?)));
     let matches = names
         .chain(file::nested_keys())
+        .chain(synonyms.into_iter().flatten())
         .filter_map(|(known, flag)| Some((distance(&name, &words(&known))?, flag)));
     let nearest = matches.min_by_key(|(distance, _)| *distance);
     nearest.map(|(_, flag)| flag)
@@ -105,10 +114,6 @@ fn by_keywords(key: &str) -> Option<&'static Flag> {
         && has_any(&["client", "cert", "certs", "certificate"])
     {
         "client-cert-auth"
-    } else if has_any(&["cipher", "ciphers"]) {
-        "cipher-suites"
-    } else if has_any(&["host", "hosts"]) && has_any(&["allowlist", "allowed"]) {
-        "host-whitelist"
     } else {
         return None;
     };

@@ -261,6 +261,8 @@ fn unknown_keys_that_change_nothing_are_accepted() {
 fn a_misspelled_variable_is_refused() {
     for (name, value, meant) in [
         ("ETCD_DATADIR", "a", "ETCD_DATA_DIR"),
+        ("ETCD_TLS_CIPHERS", "a", "ETCD_CIPHER_SUITES"),
+        ("ETCD_HOST_ALLOWLIST", "a", "ETCD_HOST_WHITELIST"),
         ("ETCD_AUTOPILOT", "true", "BATON_AUTOPILOT"),
         (
             "BATON_INITIAL_ROOT_PASSWORD",
