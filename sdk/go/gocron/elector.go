@@ -95,19 +95,26 @@ func (e *Elector) run(ctx context.Context, hold *baton.Hold) {
 
 // keep blocks for as long as the elector should lead.
 func (e *Elector) keep(ctx context.Context, hold *baton.Hold) {
-	await := func(event <-chan struct{}) {
-		select {
-		case <-event:
-		case <-hold.Context().Done():
-		case <-ctx.Done():
-		}
+	select {
+	case <-e.client.Closing():
+	case <-hold.Context().Done():
+	case <-ctx.Done():
 	}
-	await(e.client.Closing())
+	select {
+	case <-e.client.Closing():
+	default:
+		return
+	}
 	e.mu.Lock()
 	jobs := maps.Clone(e.jobs)
 	e.mu.Unlock()
+	// A Close that times out ends the hold, but a release would then let another leader run beside
+	// these jobs.
 	for done := range jobs {
-		await(done)
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
 	}
 }
 
