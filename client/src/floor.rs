@@ -20,7 +20,7 @@ const FLOOR_RELEASE: &str = "0.2.0";
 /// How long a cluster is assumed to be etcd, which Baton can replace at the same address.
 const ETCD_RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What `GetCapabilities` has shown. Errors are not remembered, so a client survives an upgrade.
+/// Cached result of `GetCapabilities`. Errors are not cached, so a client survives an upgrade.
 #[derive(Default)]
 pub(crate) struct Floor {
     is_met: AtomicBool,

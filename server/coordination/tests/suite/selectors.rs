@@ -1,4 +1,4 @@
-//! Which waiting SelectQueue calls a claimable job wakes.
+//! Tests of how a claimable job wakes waiting SelectQueue calls.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Which web pages and host names may use the server (`--cors`, `--host-whitelist`).
+//! Origin and host checks for HTTP requests (`--cors`, `--host-whitelist`).
 //!
 //! A browser's request is served only if its page comes from this member, from another member, or
 //! from an origin in `--cors`. CORS alone would only hide the response, after the write.
@@ -99,7 +99,7 @@ impl Access {
         })
     }
 
-    /// Returns the `Access-Control-Allow-Origin` value, if the request needs and deserves one.
+    /// Returns the `Access-Control-Allow-Origin` value, for an allowed cross-origin request.
     pub(super) async fn reader(
         &self,
         request: &request::Parts,
@@ -153,8 +153,9 @@ fn is_cross_origin(request: &request::Parts) -> bool {
 fn is_from_plain_page(request: &request::Parts) -> bool {
     let is_browser = header(request, USER_AGENT).is_some_and(|it| it.starts_with("Mozilla/"));
     let Some(origin) = origin(request) else {
-        // A browser omits the origin only from a read, and always names a language, as Node.js does.
-        // Firefox lets a page change the agent, so that does not decide for the keys of the v2 API.
+        // Browsers omit `Origin` only from reads, and always send `Accept-Language`. Node.js sends
+        // it too, so `User-Agent` tells them apart. Firefox lets a page override `User-Agent`, so
+        // the v2 API, where a GET returns keys, does not rely on that header.
         return is_read(request)
             && request.headers.contains_key(ACCEPT_LANGUAGE)
             && (is_browser || request.uri.path().starts_with("/v2/"));
@@ -223,8 +224,8 @@ fn header(request: &request::Parts, name: impl AsHeaderName) -> Option<&str> {
     Some(request.headers.get(name)?.to_str().unwrap_or_default())
 }
 
-/// Returns the request's origin. One that ends in a slash is a WebSocket library's placeholder,
-/// which no browser sends.
+/// Returns the request's origin. Ignores an origin with a trailing slash: browsers never send that
+/// form, but some WebSocket libraries use it as a placeholder.
 fn origin(request: &request::Parts) -> Option<&str> {
     header(request, ORIGIN).filter(|origin| origin.ends_with("//") || !origin.ends_with('/'))
 }
