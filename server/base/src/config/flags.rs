@@ -153,14 +153,6 @@ pub(super) const OWN: &[Flag] = &[
         "Size of the cache for values larger than 64 bytes. A miss reads from disk. 0 keeps no values in memory, not even small ones.",
     ),
     flag(
-        "keep-holds-on-disconnect",
-        "false",
-        Bool,
-        Honored,
-        "When a client disconnects, keep its hold until the validity period already promised to it ends, instead of releasing \
-         the hold immediately.",
-    ),
-    flag(
         "metrics-names",
         "",
         Text,

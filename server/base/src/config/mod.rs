@@ -100,8 +100,6 @@ pub struct Config {
     pub force_new_cluster_bump_counters: i64,
     /// Whether `force_new_cluster` revokes all holds.
     pub force_new_cluster_revoke_holds: bool,
-    /// Whether a hold outlives its client's connection until the time that was promised.
-    pub keep_holds_on_disconnect: bool,
 
     /// Interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
@@ -403,7 +401,6 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         force_new_cluster_bump: settings.within("force-new-cluster-bump-amount")?,
         force_new_cluster_bump_counters: settings.within("force-new-cluster-bump-counters")?,
         force_new_cluster_revoke_holds: settings.is_on("force-new-cluster-revoke-holds"),
-        keep_holds_on_disconnect: settings.is_on("keep-holds-on-disconnect"),
         heartbeat_interval,
         election_timeout,
         // As in etcd, 0 selects the default.

@@ -19,8 +19,6 @@ pub struct Limits {
     pub min_lease_ttl: i64,
     /// Minimum TTL of a lease that the server renews for a hold.
     pub min_hold_ttl: Duration,
-    /// Whether a hold outlives its client's connection until the time promised to the client has passed.
-    pub keep_holds_on_disconnect: bool,
     /// Interval between the progress notifications of a watch.
     pub watch_progress_interval: Duration,
     /// Rate at which compacted history is removed.
@@ -44,7 +42,6 @@ impl Limits {
             max_request_bytes: config.max_request_bytes,
             min_lease_ttl: min_lease_ttl(config.election_timeout, config.heartbeat_interval),
             min_hold_ttl: config.heartbeat_interval * 3,
-            keep_holds_on_disconnect: config.keep_holds_on_disconnect,
             watch_progress_interval: config.watch_progress_notify_interval,
             compaction_pace: Pace {
                 batch: config.compaction.batch,

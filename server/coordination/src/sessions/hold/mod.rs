@@ -159,8 +159,7 @@ impl Hold {
         let session = Session::open(&coordinator, &caller, request.session, request.ttl_ms).await?;
         let wait_timeout = request.wait_ms.map(u64::from).map(Duration::from_millis);
         let mut hold = Self {
-            keeps_on_disconnect: request.keep_on_disconnect
-                || coordinator.rpc.limits.keep_holds_on_disconnect,
+            keeps_on_disconnect: request.keep_on_disconnect.unwrap_or(true),
             coordinator,
             caller,
             target,
