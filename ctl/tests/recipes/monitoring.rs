@@ -129,6 +129,7 @@ async fn waiters_of_every_interface_count_once_in_the_sum_over_all_members() {
     let hold = pb::HoldRequest {
         what: Some(pb::hold_request::What::Lock("jobs/1".to_owned())),
         ttl_ms: 600_000,
+        keep_on_disconnect: Some(false),
         ..pb::HoldRequest::default()
     };
     let hold = tokio::spawn(async move {

@@ -36,7 +36,8 @@ class Hold:
         """Yields after each promise that the lock is held."""
         sent = time.monotonic()
         ttl_ms = 1000 * int(os.environ["BATON_TTL"].removesuffix("s"))
-        self._connection.request("POST", "/v1/hold", json.dumps({"lock": self._name, "ttl_ms": ttl_ms}))
+        request = {"lock": self._name, "ttl_ms": ttl_ms, "keep_on_disconnect": False}
+        self._connection.request("POST", "/v1/hold", json.dumps(request))
         for line in self._connection.getresponse():
             result = json.loads(line)["result"]
             if "held" in result:

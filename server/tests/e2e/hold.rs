@@ -24,7 +24,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::support::hold::{
-    Call, candidate, group_member, in_session, job, lock, push, resuming, semaphore,
+    Call, candidate, group_member, in_session, job, lock, push, request_for, resuming, semaphore,
     until_leases_are, with_ttl,
 };
 use crate::support::{
@@ -144,10 +144,9 @@ async fn a_calls_lease_ends_with_it_unless_another_call_shares_the_lease() {
 async fn a_holder_fails_over_when_its_member_stops() {
     let mut fixture = Fixture::of(3).await;
     let request = HoldRequest {
-        what: Some(What::Election("main".to_owned())),
         value: "me".to_owned(),
         ttl_ms: 60_000,
-        ..HoldRequest::default()
+        ..request_for(What::Election("main".to_owned()))
     };
     let mut call = Call::of(&fixture.clients[0], request.clone()).await;
     let (session, held) = call.held_with_session().await;
@@ -245,11 +244,11 @@ async fn a_hung_holder_loses_the_lock_at_its_time_limit() {
 }
 
 #[tokio::test]
-async fn a_hold_over_http1_lasts_until_the_connection_closes() {
+async fn a_script_can_release_by_closing_its_http1_connection() {
     let fixture = Fixture::of(1).await;
     let member = &fixture.cluster.members[0];
     let mut stream = TcpStream::connect(member.address()).await.expect("start");
-    let body = r#"{"lock":"job"}"#;
+    let body = r#"{"lock":"job","ttl_ms":3600000,"keep_on_disconnect":false}"#;
     let request = format!(
         "POST /v1/hold HTTP/1.1\r\nHost: baton\r\nContent-Length: {}\r\n\r\n{body}",
         body.len()
@@ -620,14 +619,13 @@ async fn watch_service_reports_registration_draining_and_removal() {
     let mut baton = BatonClient::new(client.channel());
     let service = "services/mail".to_owned();
     let instance = |status: Status| HoldRequest {
-        what: Some(What::Service(service.clone())),
         instance: Some(Instance {
             address: "10.0.0.7:8080".to_owned(),
             status: status.into(),
             ..Instance::default()
         }),
         ttl_ms: 300_000,
-        ..HoldRequest::default()
+        ..request_for(What::Service(service.clone()))
     };
     let find = FindServiceRequest {
         service: service.clone(),

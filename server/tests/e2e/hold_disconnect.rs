@@ -1,26 +1,26 @@
-//! `keep_on_disconnect`: a closed connection does not end a hold before the time that the holder was promised.
+//! By default, a closed connection does not end a hold before the time that the holder was promised.
 
 use std::time::Duration;
 
 use baton_proto::v1::baton_client::BatonClient;
 use baton_proto::v1::hold_response::Event;
-use baton_proto::v1::{HoldRequest, ReleaseRequest, release_request};
+use baton_proto::v1::{HoldRequest, ReleaseRequest, SetLimitRequest, release_request};
 use baton_test_cluster::client::Client;
 use tokio::time::Instant;
 
-use crate::baton;
 use crate::hold_permissions::every_kind;
 use crate::support::hold::{
-    Call, candidate, group_member, in_session, lock, push, resuming, with_ttl,
+    Call, candidate, group_member, in_session, lock, push, resuming, semaphore, with_ttl,
 };
-use crate::support::{Fixture, requests, until_queue_len};
+use crate::support::{Fixture, requests, revoke, until_queue_len};
 
 /// A TTL that does not run out during a test.
 const HOUR_MS: u32 = 3_600_000;
 
+/// Returns `request` with the default of `keep_on_disconnect`.
 fn kept(request: HoldRequest, ttl_ms: u32) -> HoldRequest {
     HoldRequest {
-        keep_on_disconnect: true,
+        keep_on_disconnect: None,
         ttl_ms,
         ..request
     }
@@ -70,10 +70,10 @@ async fn every_kind_of_hold_survives_a_disconnect() {
 }
 
 #[tokio::test]
-async fn the_flag_keeps_holds_but_not_waiters() {
-    let fixture = Fixture::with(&baton().flag("--keep-holds-on-disconnect"), 1).await;
+async fn a_disconnect_removes_a_waiter_but_not_the_holder() {
+    let fixture = Fixture::of(1).await;
     let client = fixture.client();
-    let request = with_ttl(lock("job"), HOUR_MS);
+    let request = kept(lock("job"), HOUR_MS);
     let mut holder = Call::of(client, request.clone()).await;
     let held = holder.held().await;
     let mut waiter = Call::of(client, request).await;
@@ -81,6 +81,59 @@ async fn the_flag_keeps_holds_but_not_waiters() {
     disconnect(client, [holder, waiter]).await;
     until_queue_len(client, "job", 1).await;
     assert!(exists(client, held.key).await);
+}
+
+#[tokio::test]
+async fn a_resumed_waiter_leaves_the_wait_queue_when_it_disconnects() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let _holder = Call::holding(client, lock("job")).await;
+    let request = kept(lock("job"), HOUR_MS);
+    let mut first = Call::of(client, request.clone()).await;
+    let waiting = first.response().await.expect("a waiting event");
+    let resume = resuming(request, waiting.session, waiting.fencing_token);
+    let mut second = Call::of(client, resume).await;
+    second.response().await.expect("a waiting event");
+    drop((first, second));
+    until_queue_len(client, "job", 1).await;
+}
+
+#[tokio::test]
+async fn permits_that_are_resumed_above_a_lowered_limit_survive_a_disconnect() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    let request = HoldRequest {
+        limit: 2,
+        ..semaphore("s")
+    };
+    let _other = Call::holding(client, request.clone()).await;
+    let mut first = Call::of(client, with_ttl(request.clone(), HOUR_MS)).await;
+    let (session, held) = first.held_with_session().await;
+    let lower = SetLimitRequest {
+        semaphore: "s".into(),
+        limit: 1,
+    };
+    let lowered = BatonClient::new(client.channel()).set_limit(lower).await;
+    lowered.expect("a lower limit");
+    let resume = resuming(kept(request, 0), session, held.fencing_token);
+    let mut second = Call::of(client, resume).await;
+    second.response().await.expect("an event");
+    disconnect(client, [first, second]).await;
+    assert!(exists(client, held.key).await);
+}
+
+#[tokio::test]
+async fn revoking_the_session_releases_every_kind_of_hold_after_a_disconnect() {
+    let fixture = Fixture::of(1).await;
+    let client = fixture.client();
+    push(client, "q").await;
+    for request in every_kind("") {
+        let mut call = Call::of(client, kept(request, HOUR_MS)).await;
+        let (session, held) = call.held_with_session().await;
+        drop(call);
+        revoke(client, session).await;
+        assert!(!exists(client, held.key.clone()).await, "{held:?}");
+    }
 }
 
 #[tokio::test]

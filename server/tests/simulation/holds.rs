@@ -14,7 +14,7 @@ use baton_proto::v1::{
 use batond::api::grpc::AuthInterceptor;
 use futures_util::future::join_all;
 use tokio::time::{Instant, sleep, timeout};
-use tonic::{Code, Status, Streaming};
+use tonic::{Code, IntoRequest, Status, Streaming};
 
 use crate::sim_cluster::{MEMBERS, put_request, serve, with_cluster, with_simulated_clock};
 
@@ -32,7 +32,7 @@ fn lock() -> HoldRequest {
 struct Call(Streaming<HoldResponse>);
 
 impl Call {
-    async fn open(member: &AuthInterceptor, request: HoldRequest) -> Self {
+    async fn open(member: &AuthInterceptor, request: impl IntoRequest<HoldRequest>) -> Self {
         let call = BatonClient::new(member.clone()).hold(request).await;
         Self(call.expect("a stream").into_inner())
     }
@@ -93,6 +93,47 @@ fn safe_until_does_not_outlast_the_hold_when_renewals_are_slow() {
             Duration::ZERO,
             "two clients believe that they hold the lock"
         );
+    });
+}
+
+/// A proxy can drop its connection to the member while the client still relies on the hold.
+#[test]
+fn a_hold_lasts_until_its_promised_deadline_after_a_disconnect() {
+    with_simulated_clock(1, |cluster| async move {
+        let member = serve(&cluster, cluster.leader() % MEMBERS + 1);
+        let sent = Instant::now();
+        let mut holder = Call::open(&member, lock()).await;
+        holder.held().await.expect("the lock is free");
+        let mut next = Call::open(&member, lock()).await;
+        next.queued().await;
+        let renewed = holder.next().await.expect("a renewal");
+        drop(holder);
+        next.held().await.expect("the lock is free again");
+        assert!(sent.elapsed() >= Duration::from_millis(renewed.safe_until_ms));
+    });
+}
+
+/// The client has not disconnected, and the error may never reach it.
+#[test]
+fn a_stream_that_the_member_ends_keeps_its_promise_even_if_a_disconnect_would_release() {
+    with_simulated_clock(1, |cluster| async move {
+        let (leader, member) = (cluster.leader(), cluster.leader() % MEMBERS + 1);
+        let mut request = tonic::Request::new(HoldRequest {
+            ttl_ms: 10 * TTL_MS,
+            keep_on_disconnect: Some(false),
+            ..lock()
+        });
+        let required = "true".parse().expect("a header value");
+        request.metadata_mut().insert("hasleader", required);
+        let sent = Instant::now();
+        let mut holder = Call::open(&serve(&cluster, member), request).await;
+        let held = holder.next().await.expect("the lock is free");
+        cluster.isolate(member);
+        while holder.next().await.is_ok() {}
+        cluster.heal();
+        let mut next = Call::open(&serve(&cluster, leader), lock()).await;
+        next.held().await.expect("the lock is free again");
+        assert!(sent.elapsed() >= Duration::from_millis(held.safe_until_ms));
     });
 }
 
@@ -180,6 +221,7 @@ fn assert_one_try_succeeds_after_release(
     let with_wait = |wait_ms| HoldRequest {
         ttl_ms: 600_000,
         wait_ms,
+        keep_on_disconnect: Some(false),
         ..request.clone()
     };
     let try_acquire = async |member: &AuthInterceptor| {

@@ -157,11 +157,10 @@ impl Actor {
         let started_at = self.now();
         request.ttl_ms = self.rng.random_range(TTL_MS);
         let member = self.context.any_member(&mut self.rng);
-        // By default, a closed connection is a release, even if the holder has not noticed it.
-        request.keep_on_disconnect = self.context.resets_connections;
-        let release_via = request
-            .keep_on_disconnect
-            .then(|| life.process.line(member));
+        // Releasing by a disconnect is safe only if no fault closes a holder's connection.
+        let resets = self.context.resets_connections;
+        request.keep_on_disconnect = (!resets).then_some(false);
+        let release_via = resets.then(|| life.process.line(member));
         let baton = life.process.baton(member);
         let responses = Responses::of(baton, request, self.context.call_timeout);
         let held = async { responses.await?.held(release_via).await };

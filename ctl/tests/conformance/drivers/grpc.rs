@@ -62,6 +62,8 @@ pub fn hold_request(
 ) -> (pb::HoldRequest, Option<u64>) {
     let (mut request, mut retry_ms) = (pb::HoldRequest::default(), None);
     (request.ttl_ms, request.wait_ms) = (millis(TTL), timeout.map(millis));
+    // The driver releases a hold by dropping its stream.
+    request.keep_on_disconnect = Some(false);
     let what = match resource {
         Resource::Lock => What::Lock,
         Resource::SharedLock => {

@@ -101,9 +101,11 @@ impl Call {
     }
 }
 
+/// Returns a request whose hold a test releases by dropping its [`Call`].
 pub fn request_for(what: What) -> HoldRequest {
     HoldRequest {
         what: Some(what),
+        keep_on_disconnect: Some(false),
         ..Default::default()
     }
 }

@@ -22,7 +22,6 @@ fn pausing_example(address: &str) -> String {
     let mut blocks = blocks.filter_map(|rest| rest.split("```").next());
     let example = blocks.find(|block| block.contains(CRITICAL_SECTION));
     let example = example.expect("the page has the example");
-    assert!(example.contains("keep_on_disconnect"));
     example
         .replace(CRITICAL_SECTION, "echo inside; cat > /dev/null")
         .replace("127.0.0.1:2379", address)

@@ -102,9 +102,8 @@ async fn each_kind_of_stream_delivers_its_first_response_while_it_is_open() {
             "action",
         )
         .await;
-    let hold = nginx
-        .expect("POST /v1/hold", r#"{"lock": "a"}"#, "held")
-        .await;
+    let request = r#"{"lock": "a", "keep_on_disconnect": false}"#;
+    let hold = nginx.expect("POST /v1/hold", request, "held").await;
     drop(hold);
     until_queue_len(fixture.client(), "a", 0).await;
 }

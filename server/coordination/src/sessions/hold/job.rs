@@ -43,6 +43,8 @@ impl Hold {
             true => Some(self.enter().await?),
             false => None,
         };
+        // A resumed waiter holds nothing that the client could rely on.
+        self.end_retention();
         // The call has granted its lease or passed a read barrier, so this member's state is current.
         let ahead = if self.is_try() {
             0
@@ -59,8 +61,6 @@ impl Hold {
             Some(waiter) => waiter,
             None => self.enter().await?,
         };
-        // A resumed waiter holds nothing that the client could rely on.
-        self.retention.lock().take();
         let idle = IdleWorker::new(coordinator, queue, waiter);
         let mut timeout = pin!(sleep_or_pending(self.wait_timeout));
         let mut progress = pin!(self.report_position(&idle, responses));

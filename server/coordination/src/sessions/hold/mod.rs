@@ -1,7 +1,9 @@
 //! The `Hold` RPC: acquires a lock, permits, a leadership, a job or a registration, and keeps it while the stream is open.
 //!
-//! The server grants and renews the lease. The call owns its keys, which are deleted when the call ends: at once, or after a
-//! [`Retention`].
+//! The server grants and renews the lease, and the call owns its keys. A waiter's keys are deleted
+//! when its call ends. A holder may not learn that its call has ended, so a [`Retention`] keeps its
+//! keys until the last `safe_until_ms` has passed. The only exception is the disconnect of a client
+//! that has set `keep_on_disconnect` to false.
 
 mod job;
 mod loss;
@@ -182,8 +184,8 @@ impl Hold {
             session,
         };
         hold.caller = hold.coordinator.established(&hold.caller)?;
-        if hold.keeps_on_disconnect && is_joined {
-            // The client relies on these keys already, so a disconnect while it resumes must not release them.
+        if is_joined {
+            // The client relies on these keys already, so an interrupted resumption must keep them.
             hold.retain(&hold.resumed_keys());
         }
         Ok(hold)
@@ -220,6 +222,11 @@ impl Hold {
         *self.retention.lock() = Some(retention);
     }
 
+    /// Makes the call's keys end with it, because the client does not rely on them.
+    fn end_retention(&self) {
+        *self.retention.lock() = None;
+    }
+
     /// Returns the maximum duration of the hold.
     fn time_limit(&self) -> Result<Option<Duration>, RpcError> {
         let (None, Target::Job { queue, .. }) = (self.time_limit, &self.target) else {
@@ -238,14 +245,6 @@ impl Hold {
     pub async fn serve(self, responses: Responses, end: impl Future<Output = RpcError>) {
         // If the channel is full, the client has unread responses anyway.
         let renewed = || drop(responses.try_send(Ok(self.response(None))));
-        let end = async {
-            let error = end.await;
-            if let (RpcError::OutOfService, Some(keys)) = (&error, self.held_keys.get()) {
-                // The holder did not release, and can resume on another member.
-                pausable(async { self.retain(keys) }).await;
-            }
-            error
-        };
         // Whatever reads the state is `pausable`, so that it never blocks the renewals.
         let ended = tokio::select! {
             biased;
@@ -255,6 +254,9 @@ impl Hold {
             denied = pausable(self.until_denied()) => Some(denied.map(Event::from)),
             ended = pausable(self.run(&responses)) => Some(ended),
         };
+        if ended.is_none() && !self.keeps_on_disconnect {
+            self.end_retention();
+        }
         let last = ended.map(|ended| Ok(self.response(Some(ended?))));
         let finish = async move {
             if let Some(last) = last {
@@ -283,10 +285,7 @@ impl Hold {
                 .try_for_each(|key| state.may_write(Some(&self.caller), key))
         });
         let error = denied.await;
-        let keys = self.held_keys.get().ok_or(error)?;
-        // The holder did not release and may learn of the loss late, so keep the keys for the time that it was promised.
-        self.retain(keys);
-        Ok(Loss::DENIED)
+        self.held_keys.get().map(|_| Loss::DENIED).ok_or(error)
     }
 
     /// Keeps the retained keys until every `safe_until_ms` that the client was given has passed.
@@ -337,7 +336,7 @@ impl Hold {
                 return match error {
                     RpcError::MutexExpired | RpcError::ElectionExpired => {
                         // A failed resumption must not retain the keys of another hold of its session.
-                        self.retention.lock().take();
+                        self.end_retention();
                         Ok(self.loss().await)
                     }
                     error => Err(error),
@@ -350,16 +349,6 @@ impl Hold {
             // `run` sends the result instead.
             return Ok(Loss::TASK_COMPLETED);
         }
-        let time_limit = self.time_limit()?;
-        if let Some(time_limit) = time_limit {
-            let _ = self.time_limit_at.set(uptime() + time_limit);
-        }
-        let keys = self.held_keys.get_or_init(|| held.keys());
-        if self.keeps_on_disconnect {
-            self.retain(keys);
-        }
-        let fencing_token = held.create_revision();
-        self.fencing_token.store(fencing_token, Ordering::Relaxed);
         let limit = match self.target.semaphore() {
             Some(directory) => {
                 let stored = self.coordinator.wait_queues.limit(directory).await;
@@ -368,6 +357,15 @@ impl Hold {
             }
             None => 0,
         };
+        let time_limit = self.time_limit()?;
+        if let Some(time_limit) = time_limit {
+            let _ = self.time_limit_at.set(uptime() + time_limit);
+        }
+        let keys = self.held_keys.get_or_init(|| held.keys());
+        // No await before the response: a client that leaves earlier was promised nothing.
+        self.retain(keys);
+        let fencing_token = held.create_revision();
+        self.fencing_token.store(fencing_token, Ordering::Relaxed);
         let reported = pb::Held {
             fencing_token,
             limit,
@@ -399,6 +397,8 @@ impl Hold {
                     }
                 };
                 registration.until_ended(&self.coordinator, report).await;
+                // The key may now belong to a later call of the same session.
+                self.end_retention();
                 return Ok(self.loss().await);
             }
         }
@@ -498,6 +498,10 @@ impl Hold {
             () = waiter.blocked() => {}
         }
         if self.is_joined {
+            if !self.may_hold_permits(waiter) {
+                // A resumed waiter holds nothing that the client could rely on.
+                self.end_retention();
+            }
             let (coordinator, lease) = (&self.coordinator, self.session.lease);
             let checked = Box::pin(coordinator.check_deadlock(&self.caller, waiter, lease));
             tokio::select! {
@@ -506,8 +510,6 @@ impl Hold {
                 checked = checked => checked?,
             }
         }
-        // A resumed waiter holds nothing that the client could rely on.
-        self.retention.lock().take();
         let mut reported = 0;
         loop {
             let ahead = self.coordinator.wait_queues.ahead(waiter);

@@ -1,6 +1,7 @@
 //! Resumes a position in a wait queue. A call that resumes never creates a key, so it cannot acquire under a new token.
 
 use baton_proto::etcdserverpb::RangeRequest;
+use baton_recipes_core::wait_queue::semaphore::limit_key;
 use batond_replication::core::overload::Proposer;
 use batond_replication::core::scan;
 use bytes::Bytes;
@@ -62,6 +63,13 @@ impl Hold {
                 found => found?.is_some(),
             };
         Ok(is_same.then(|| (vec![leader], elected_at)))
+    }
+
+    /// Whether a blocked waiter may be a holder from before its semaphore's limit was lowered.
+    pub(super) fn may_hold_permits(&self, waiter: &Waiter) -> bool {
+        self.target.semaphore().is_some_and(|semaphore| {
+            self.state().mod_revision(&limit_key(semaphore)) > Some(waiter.create_revision)
+        })
     }
 
     /// Returns the key in `range` that had the resumed session and fencing token at `revision`.

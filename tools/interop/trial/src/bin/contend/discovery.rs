@@ -64,6 +64,7 @@ pub async fn a_service_by_calls(
         let wanted = pb::HoldRequest {
             what: Some(What::Service(name.to_owned())),
             instance: Some(instance),
+            keep_on_disconnect: Some(false),
             ..pb::HoldRequest::default()
         };
         let _registration = wait_until_held(&mut baton, wanted).await?;

@@ -114,6 +114,7 @@ async fn hold(kind: &str, endpoints: &str, name: &str, turns: usize, stays: bool
     };
     let wanted = pb::HoldRequest {
         what: Some(what),
+        keep_on_disconnect: Some(false),
         ..pb::HoldRequest::default()
     };
     for turn in 0..turns + usize::from(stays) {
