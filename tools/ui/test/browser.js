@@ -53,6 +53,16 @@ export class Ui {
     /** @param {string} route */
     async go(route) {
         await this.page.goto(`${this.origin}/ui/#/${route}`)
+        await this.#rendered()
+    }
+
+    /**
+     * Waits until no earlier route is on the screen. Rendering is throttled, so the previous page
+     * outlasts a navigation. The skip link has the URL of the latest render.
+     */
+    async #rendered() {
+        const isCurrent = () => (document.querySelector("a.skip")?.getAttribute("href") ?? location.hash) === location.hash
+        await eventually(async () => assert.ok(await this.page.evaluate(isCurrent), "the previous page is still shown"))
     }
 
     /** @param {string} name */
@@ -65,6 +75,7 @@ export class Ui {
     /** @param {string | RegExp} text */
     async shows(text) {
         const pattern = typeof text === "string" ? new RegExp(text.replace(/[^\w ]/g, "\\$&")) : text
+        await this.#rendered()
         await eventually(async () => assert.match((await this.page.locator("body").innerText()).replace(/\s+/g, " "), pattern))
     }
 
@@ -82,6 +93,7 @@ export class Ui {
      * @param {Locator} [scope]
      */
     async click(name, scope = this.main) {
+        await this.#rendered()
         await scope.getByRole("button", { name, exact: true }).click()
     }
 
@@ -113,6 +125,7 @@ export class Ui {
      * @param {string[]} columns
      */
     async rows(table, columns) {
+        await this.#rendered()
         const [titles = [], ...rows] = await this.main
             .getByRole("table", { name: table, exact: true })
             .locator("tr")
