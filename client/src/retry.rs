@@ -203,9 +203,12 @@ pub(crate) fn classify(status: &Status) -> Failure {
     }
 }
 
-/// Whether a healthy member rejected the request because of its load or the user's rate limit.
+/// Whether a healthy member rejected the request because of its load, a recovery or the user's rate limit.
 pub(crate) fn is_shed(status: &Status) -> bool {
-    status.message() == "etcdserver: too many requests" || Refusal::of(status).is_rate_limited()
+    matches!(
+        status.message(),
+        "etcdserver: too many requests" | baton_proto::AWAITING_OLD_HOLDER
+    ) || Refusal::of(status).is_rate_limited()
 }
 
 /// Classifies a transport error by whether the server can have processed the request.

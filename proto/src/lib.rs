@@ -86,3 +86,7 @@ pub const RPCS: &[&str] = include!("generated/rpcs.rs");
 /// Response metadata of etcd's `LeaseGrant` and `LeaseKeepAlive`, with the decimal
 /// `cluster_incarnation` of a session. No stream outlasts an incarnation.
 pub const INCARNATION_HEADER: &str = "baton-incarnation";
+
+/// Message of the error for an acquisition that a recovery delays. The request had no effect.
+pub const AWAITING_OLD_HOLDER: &str = "baton: the cluster was recovered, and grants this hold only \
+    after its old holder has given up: retry, and see `batonctl status`";

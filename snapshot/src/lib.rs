@@ -21,16 +21,16 @@ mod format;
 pub mod fuzz;
 mod last_backup;
 mod read;
+mod recovery;
 mod restored;
-mod safeguards;
 mod write;
 
 pub use contents::{Change, Contents, Summary};
 pub use extensions::Extensions;
 pub use last_backup::LastBackup;
 pub use read::{Arriving, Database, Error, Rows};
+pub use recovery::Recovery;
 pub use restored::{NotRestored, Restored};
-pub use safeguards::Safeguards;
 pub use write::{Layout, Writer};
 
 /// The names of etcd's buckets.

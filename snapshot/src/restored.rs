@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::contents::Summary;
 use crate::read::{Database, Error, hex};
-use crate::safeguards::Safeguards;
+use crate::recovery::Recovery;
 
 const META: &str = "member/meta.json";
 const DATABASE: &str = "member/restored.db";
@@ -43,12 +43,13 @@ pub struct Restored {
 #[derive(Serialize, Deserialize)]
 struct Meta {
     format: u32,
-    /// `None` until the snapshot is complete.
+    /// `None` until the snapshot is complete. A server that would not fence the old cluster does
+    /// not know this name, and so refuses the directory as an unfinished restore.
+    #[serde(default, alias = "safeguarded")]
+    recovery: Option<(Restored, Recovery)>,
+    /// Where releases before 0.2.0 stored a restore with the default choices.
+    #[serde(default, skip_serializing)]
     restored: Option<Restored>,
-    /// Replaces `restored` if counters are bumped or holds revoked. A server that would silently skip those safeguards sees an
-    /// unfinished restore instead, and refuses to start.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    safeguarded: Option<(Restored, Safeguards)>,
 }
 
 /// An error from staging a snapshot in a data directory, or from loading a staged one.
@@ -109,9 +110,9 @@ impl Restored {
         log_dir: Option<&Path>,
         read: &mut dyn FnMut(u64),
     ) -> Result<Summary, NotRestored> {
-        let safeguards = self.own_safeguards();
+        let recovery = Recovery::default();
         self.put_with(
-            safeguards,
+            recovery,
             snapshot,
             must_have_digest,
             data_dir,
@@ -120,20 +121,13 @@ impl Restored {
         )
     }
 
-    fn own_safeguards(&self) -> Safeguards {
-        Safeguards {
-            bump_revision: self.bump_revision,
-            ..Safeguards::default()
-        }
-    }
-
-    /// Like [`put`](Self::put), and has the server apply `safeguards`. Their `bump_revision` overrides the one in `self`.
+    /// Like [`put`](Self::put), with the operator's choices.
     ///
     /// # Errors
     /// See [`NotRestored`].
     pub fn put_with(
         mut self,
-        safeguards: Safeguards,
+        recovery: Recovery,
         snapshot: &Database,
         must_have_digest: bool,
         data_dir: &Path,
@@ -174,8 +168,7 @@ impl Restored {
                 .unwrap_or_else(|panic| resume_unwind(panic))
                 .map_err(about(&path))?;
             self.digest = hex(&digest);
-            self.bump_revision = safeguards.bump_revision;
-            write_meta(data_dir, Some((self, safeguards)))?;
+            write_meta(data_dir, Some((self, recovery)))?;
             let parent = data_dir.parent().filter(|parent| *parent != Path::new(""));
             let parent = parent.unwrap_or(Path::new("."));
             sync(data_dir).map_err(about(data_dir))?;
@@ -197,16 +190,14 @@ impl Restored {
     /// # Errors
     /// The restore is unfinished, or its metadata cannot be read.
     pub fn find(data_dir: &Path) -> Result<Option<Self>, NotRestored> {
-        Ok(Self::find_with_safeguards(data_dir)?.map(|(restored, _)| restored))
+        Ok(Self::find_with_recovery(data_dir)?.map(|(restored, _)| restored))
     }
 
-    /// Like [`find`](Self::find), and also returns the safeguards to apply.
+    /// Like [`find`](Self::find), and also returns the operator's choices.
     ///
     /// # Errors
     /// The restore is unfinished, or its metadata cannot be read.
-    pub fn find_with_safeguards(
-        data_dir: &Path,
-    ) -> Result<Option<(Self, Safeguards)>, NotRestored> {
+    pub fn find_with_recovery(data_dir: &Path) -> Result<Option<(Self, Recovery)>, NotRestored> {
         let path = data_dir.join(META);
         let json = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -215,15 +206,12 @@ impl Restored {
         match serde_json::from_slice(&json) {
             Ok(Meta {
                 format: Self::FORMAT,
+                recovery,
                 restored,
-                safeguarded,
             }) => {
-                let plain = restored.map(|restored| {
-                    let safeguards = restored.own_safeguards();
-                    (restored, safeguards)
-                });
+                let plain = restored.map(|restored| (restored, Recovery::default()));
                 let unfinished = || NotRestored::Unfinished(data_dir.to_owned());
-                safeguarded.or(plain).map(Some).ok_or_else(unfinished)
+                recovery.or(plain).map(Some).ok_or_else(unfinished)
             }
             // Any other format belongs to the server, which validates it.
             _ => Ok(None),
@@ -279,22 +267,13 @@ fn sync(dir: &Path) -> io::Result<()> {
 }
 
 /// Replaces `meta.json` atomically, so a crash leaves either the old or the new version.
-fn write_meta(
-    data_dir: &Path,
-    complete: Option<(Restored, Safeguards)>,
-) -> Result<(), NotRestored> {
+fn write_meta(data_dir: &Path, recovery: Option<(Restored, Recovery)>) -> Result<(), NotRestored> {
     let path = data_dir.join(META);
     let new = path.with_extension("new");
-    let (restored, safeguarded) = match complete {
-        Some((restored, safeguards)) if safeguards.invalidation().is_none() => {
-            (Some(restored), None)
-        }
-        complete => (None, complete),
-    };
     let meta = Meta {
         format: Restored::FORMAT,
-        restored,
-        safeguarded,
+        recovery,
+        restored: None,
     };
     let write = || {
         let mut file = create(&new)?;

@@ -16,6 +16,7 @@ pub mod latch;
 pub mod name;
 pub mod priority;
 pub mod rate_limiter;
+pub mod recovery;
 pub mod resource;
 pub mod run_once;
 pub mod session;

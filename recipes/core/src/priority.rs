@@ -112,7 +112,9 @@ impl Priority {
             Some(_) => Self::Bulk,
             // A session's bookkeeping does not lower the priority of the transaction that it accompanies.
             None if session_lease(&put.key).is_some() => Self::Release,
-            None if is_coordination_key(&put.key) || is_lock_key(put, scope) => Self::Acquire,
+            None if is_coordination_key(&put.key) || is_lock_key(put, scope.conditions) => {
+                Self::Acquire
+            }
             None => Self::Bulk,
         }
     }
@@ -208,7 +210,7 @@ fn is_coordination_key(key: &[u8]) -> bool {
 
 /// Whether `put` writes a leased key that is named after its lease, as in a wait queue, or that the transaction tests for
 /// existence, as locks with a single key do.
-fn is_lock_key(put: &PutRequest, scope: Scope<'_>) -> bool {
+pub(crate) fn is_lock_key(put: &PutRequest, conditions: &[Compare]) -> bool {
     let is_named_after_lease = || {
         let last = split_last(&put.key).and_then(|(_, last)| str::from_utf8(last).ok());
         last.is_some_and(|last| i64::from_str_radix(last, 16) == Ok(put.lease))
@@ -220,7 +222,7 @@ fn is_lock_key(put: &PutRequest, scope: Scope<'_>) -> bool {
         ) && condition.key == put.key
     };
     (put.lease != 0 || put.ignore_lease)
-        && (is_named_after_lease() || scope.conditions.iter().any(is_tested))
+        && (is_named_after_lease() || conditions.iter().any(is_tested))
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Disaster recovery: invalidates the counter values and holds that a lost cluster may have moved past.
 
+use std::sync::LazyLock;
+
 use baton_proto::etcdserverpb::PutRequest;
 use baton_proto::log::Invalidate;
 use baton_recipes_core::wait_queue::keys;
@@ -12,7 +14,18 @@ use crate::entry::with_value;
 use crate::revision::NextRevision;
 use crate::{ApplyError, KeyRange, Lease, Response, State};
 
+static COUNTERS: LazyLock<KeyRange> = LazyLock::new(|| {
+    let all = txn::prefix(&counter::PREFIX.into());
+    KeyRange::new(all.key, all.range_end)
+});
+
 impl State {
+    /// Returns the names of all counters, in order.
+    pub fn counter_names(&self) -> impl Iterator<Item = &[u8]> {
+        let counters = self.index.live(&COUNTERS);
+        counters.map(|counter| &counter.key()[counter::PREFIX.len()..])
+    }
+
     /// Applies regardless of alarms and write guards, because the cluster is not safe to use without it.
     pub(crate) fn invalidate(
         &mut self,
@@ -41,9 +54,7 @@ impl State {
         response_context: ResponseContext<'_>,
         changes: &mut Changes,
     ) {
-        let all = txn::prefix(&counter::PREFIX.into());
-        let all = KeyRange::new(all.key, all.range_end);
-        let counters = self.index.live(&all);
+        let counters = self.index.live(&COUNTERS);
         let puts = counters.filter_map(|counter| {
             let visible = self.index.get(counter.key())?;
             let lease = visible.0.lease;

@@ -62,6 +62,11 @@ impl Marker {
         Self::of_member(data_dir, "restored")
     }
 
+    /// Holds the [record](crate::fence_file) of the last restore or forced start.
+    pub(crate) fn fence(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "fence")
+    }
+
     /// Holds the peer URLs that a forced or restored member knew of when it was refused, one per line.
     pub fn refused(data_dir: &Path) -> Self {
         Self::of_member(data_dir, "refused")

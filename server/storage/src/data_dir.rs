@@ -23,7 +23,7 @@ use std::iter;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 
-use baton_snapshot::{Restored, Safeguards};
+use baton_snapshot::Restored;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
@@ -40,7 +40,7 @@ const FORMAT: u32 = 1;
 const META: &str = "member/meta.json";
 /// File with the members' peer URLs, by hexadecimal member ID.
 const MEMBERS: &str = "members.json";
-/// The safeguards that `--force-new-cluster` applied. Exists until a start without that flag.
+/// Exists from a start with `--force-new-cluster` until the flag is removed.
 const FORCED: &str = "forced";
 /// Subdirectory for the WAL in a `--wal-dir` that holds etcd's WAL.
 const WAL_SUBDIRECTORY: &str = "baton";
@@ -299,18 +299,9 @@ impl DataDir {
         self.path.join("member").join(FORCED)
     }
 
-    /// Returns the safeguards of the recorded forced start. A record that cannot be parsed counts as missing.
-    pub fn forced_start(&self) -> io::Result<Option<Safeguards>> {
-        match fs::read(self.forced_start_file()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            json => Ok(serde_json::from_slice(&json?).ok()),
-        }
-    }
-
     /// Durably records a forced start.
-    pub fn save_forced_start(&self, safeguards: Safeguards) -> io::Result<()> {
-        let json = serde_json::to_vec_pretty(&safeguards)?;
-        write_durably(&self.path.join("member"), FORCED, &json)
+    pub fn save_forced_start(&self) -> io::Result<()> {
+        write_durably(&self.path.join("member"), FORCED, &[])
     }
 
     /// Durably removes the record of a forced start, if there is one.

@@ -13,6 +13,7 @@ pub mod compactor;
 mod data_dir;
 mod disk;
 pub mod etcd;
+pub mod fence_file;
 mod fjall_journal;
 mod fjall_store;
 mod fjall_view;
@@ -65,11 +66,10 @@ pub const REPLACE_MEMBER_HELP: &str = "If the other members have quorum, run `ba
 pub const LOST_MEMBER_HELP: &str = "The other members keep serving as long as they have quorum. To replace this member, run \
     `batonctl member replace NAME` against one of them, and restart it with an empty data directory. If it is the only \
     member, restore any copy of its data directory, or a backup with `batonctl snapshot restore FILE --data-dir NEW`, and \
-    start it with that directory. Both roll writes back: see docs/recovery.md for the safeguards that keep fencing tokens and \
-    counters from repeating";
+    start it with that directory. Both roll writes back: see docs/recovery.md";
 
 /// Recovery advice for a member that lost its applied state and cannot rebuild it from the WAL.
-pub const LOST_STATE_HELP: &str = "If there are other members, start this one with the --initial-cluster and --initial-cluster-token of its first start, so that it can fetch the state from one of them. If it is the only one, restore a backup: run `batonctl snapshot restore FILE --data-dir NEW`, and start it with that directory. See `batonctl snapshot restore --help` for the safeguards that keep fencing tokens and counters from repeating";
+pub const LOST_STATE_HELP: &str = "If there are other members, start this one with the --initial-cluster and --initial-cluster-token of its first start, so that it can fetch the state from one of them. If it is the only one, restore a backup: run `batonctl snapshot restore FILE --data-dir NEW`, and start it with that directory. See docs/recovery.md";
 
 /// Recovery advice for a member that exited because a write failed.
 pub const FAILED_DISK_HELP: &str = "No acknowledged write is lost. Repair the disk or free up space on it, and \

@@ -9,13 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use baton_proto::log::command::Op;
 use baton_proto::log::{
     self, LogId, Membership, Node, StoredAuth, StoredMembership, StoredStateHash,
 };
 use baton_proto::mvccpb::KeyValue;
 use baton_snapshot::{
-    Change, Contents, Database, Error, Extensions, NotRestored, Restored, Safeguards,
+    Change, Contents, Database, Error, Extensions, NotRestored, Recovery, Restored,
 };
 use baton_state_machine::{InitialState, RowChange, Table};
 use batond_base::config::Bootstrap;
@@ -24,6 +23,7 @@ use prost::Message;
 use tokio::sync::oneshot;
 
 use super::autopilot_files::Marker;
+use super::fence_file::Fence;
 use super::inheritance;
 use super::wal::{self as wal, Log, LogEntry, OpenError, Payload};
 use crate::{
@@ -75,7 +75,7 @@ pub async fn import(
     open_log: impl FnOnce(&DataDir) -> Result<Log, OpenError>,
     open_state: impl FnOnce() -> Result<Arc<dyn StateStore>, StateError>,
 ) -> Result<(), RestoreError> {
-    let Some((restored, safeguards)) = Restored::find_with_safeguards(path)? else {
+    let Some((restored, recovery)) = Restored::find_with_recovery(path)? else {
         return Ok(Restored::forget(path)?);
     };
     let mut data_dir = DataDir::open(path)?;
@@ -91,15 +91,12 @@ pub async fn import(
         return Err(RestoreError::EarlierLog(path.to_owned()));
     }
     tracing::info!(name = restored.name, "importing a restored snapshot");
-    for warning in safeguards.restore_warnings() {
-        tracing::warn!("restored from a backup: {warning}");
-    }
     let database = Restored::open(path)?;
-    let extensions = Extensions::read(&database)?;
-    let cluster = cluster(restored.clone(), safeguards, &extensions)?;
+    let cluster = cluster(restored.clone(), recovery)?;
     let import = Import::read(&database, membership(&cluster), restored.bump_revision)?;
     import.write(&*open_state()?, cluster.cluster_id)?;
-    begin_log(&log, safeguards).await?;
+    begin_log(&log).await?;
+    Fence::begin(path, recovery, Some(import.revision()))?;
     let identity = Identity {
         cluster_id: cluster.cluster_id,
         member_id: cluster.member_id,
@@ -122,51 +119,18 @@ pub async fn import(
 }
 
 /// Derives the cluster ID from everything that shapes the initial state, so that members that would start from different states
-/// reject each other. That includes members of a release that ignores the extensions.
-fn cluster(
-    mut restored: Restored,
-    safeguards: Safeguards,
-    extensions: &Extensions,
-) -> Result<Bootstrap, RestoreError> {
-    if safeguards.invalidation().is_some() || *extensions != Extensions::default() {
-        let Safeguards {
-            bump_counters,
-            revoke_holds,
-            ..
-        } = safeguards;
-        restored.digest = format!("{}/{bump_counters}/{revoke_holds}", restored.digest);
-    }
-    if !extensions.quotas.is_empty() {
-        restored.digest.push_str("/quotas");
-    }
+/// reject each other. That includes members of a release that does not fence the old cluster.
+fn cluster(mut restored: Restored, recovery: Recovery) -> Result<Bootstrap, RestoreError> {
+    let counters = recovery.bump_counters.unwrap_or(0);
+    let fences = !recovery.is_planned_move;
+    restored.digest = format!("{}/fences={fences}/{counters}", restored.digest);
     Bootstrap::restored(&restored).map_err(RestoreError::Cluster)
 }
 
-/// Starts the log after [`INITIAL_LOG_ID`], as after a snapshot from the leader. If counters are bumped or holds revoked,
-/// every member appends the same entry for that, and the first leader commits it.
-pub async fn begin_log(log: &Log, safeguards: Safeguards) -> io::Result<()> {
+/// Starts the log after [`INITIAL_LOG_ID`], as after a snapshot from the leader.
+pub async fn begin_log(log: &Log) -> io::Result<()> {
     let LogId { term, index } = INITIAL_LOG_ID;
-    let beginning = wal::LogId { term, index };
-    wait_durable(|done| log.purge(beginning, done)).await?;
-    // An interrupted import may have appended the entry already.
-    if let Some(invalidate) = safeguards.invalidation()
-        && log.state().last == Some(beginning)
-    {
-        // No timestamp, because the entry must be identical on all members.
-        append(log, vec![command(Op::Invalidate(invalidate), 0)]).await?;
-    }
-    Ok(())
-}
-
-/// Encodes an operation that no client proposed. `time` is in milliseconds since 1970. It has no
-/// feature level, so that members which restore with different releases apply it alike.
-pub fn command(op: Op, time: u64) -> Payload {
-    let command = log::Command {
-        time,
-        op: Some(op),
-        ..log::Command::default()
-    };
-    Payload::Command(command.encode_to_vec().into())
+    wait_durable(|done| log.purge(wal::LogId { term, index }, done)).await
 }
 
 /// Appends entries in the term of the last one, bypassing Raft, and waits until they are durable.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use baton_snapshot::{Restored, Safeguards};
+use baton_recipes_core::{counter, recovery};
+use baton_snapshot::{Contents, Database, Recovery, Restored};
 use clap::Args;
 
 use super::{in_file, input};
@@ -23,20 +24,18 @@ A restore creates a new cluster: stop all members of the old one first. If the o
 member that lost its data; replace it. See docs/recovery.md.
 
 Accepts a backup of Baton or of etcd 3.4 to 3.7, or a copy of member/snap/db from a stopped etcd member. Restore every member
-of the new cluster from the same file, with the same --initial-cluster, --initial-cluster-token and safeguards. Then start
+of the new cluster from the same file, with the same --initial-cluster, --initial-cluster-token and options. Then start
 batond on each directory with its usual flags. If FILE is -, the backup is read from standard input.
 
 With autopilot, restore only one member and omit --initial-cluster. Start the other members with it, without data.
 
-A restore discards all writes made after the backup. Without the safeguards --bump-revision, --bump-counters and
---revoke-holds, fencing tokens and counter ranges can repeat, and released holds can come back. Omit them only if no write
-was lost.
+A restore discards all writes made after the backup. The new cluster therefore raises its revision above every lost fencing
+token, revokes all holds, and grants new ones only after the old holders have given up. A backup with counters needs
+--bump-counters.
 
 Examples:
-  batonctl snapshot restore backup.db --data-dir /var/lib/baton \\
-    --bump-revision 1000000000 --mark-compacted --bump-counters 1000000000 --revoke-holds
+  batonctl snapshot restore backup.db --data-dir /var/lib/baton
   batonctl snapshot restore backup.db --data-dir /var/lib/baton --name n1 \\
-    --bump-revision 1000000000 --mark-compacted --bump-counters 1000000000 --revoke-holds \\
     --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380 \\
     --initial-advertise-peer-urls http://10.0.0.1:2380"
 )]
@@ -64,18 +63,18 @@ pub struct Restore {
     /// Accept a file whose SHA-256 checksum is missing or wrong
     #[arg(long)]
     skip_hash_check: bool,
-    /// Add this amount to the revision, so that fencing tokens and revisions do not repeat; requires --mark-compacted
+    /// Add this amount to the revision, as etcdutl does; requires --mark-compacted. Fencing does not need it
     #[arg(long, value_name = "NUMBER", default_value = "0", hide_default_value = true, value_parser = bump_amount)]
     bump_revision: i64,
     /// Compact all revisions from before the restore; requires --bump-revision
     #[arg(long)]
     mark_compacted: bool,
-    /// Add this amount to every counter and sequence, so that IDs do not repeat
-    #[arg(long, value_name = "NUMBER", default_value = "0", hide_default_value = true, value_parser = bump_amount)]
-    bump_counters: i64,
-    /// Revoke the leases of all holders and waiters, whose holds may have ended after the backup
-    #[arg(long)]
-    revoke_holds: bool,
+    /// Add this amount to every counter and sequence, so that IDs do not repeat. Required if the backup has any; may be 0
+    #[arg(long, value_name = "NUMBER", value_parser = bump_amount)]
+    bump_counters: Option<i64>,
+    /// Restore the backup unchanged, with its revision, history and holds. Safe only if nothing was written after the backup
+    #[arg(long, conflicts_with = "bump_counters")]
+    planned_move: bool,
     /// Ignored; accepted for compatibility with etcdutl
     #[arg(long, hide = true)]
     initial_memory_map_size: Option<String>,
@@ -117,6 +116,10 @@ impl Restore {
 
         let path = Path::new(path);
         let snapshot = input::open(path, !self.skip_hash_check)?;
+        if self.bump_counters.is_none() && !self.planned_move {
+            let names = counter_names(&snapshot).into_iter();
+            recovery::check_no_counters(names, "--bump-counters").map_err(Failure::error)?;
+        }
         let mut progress = Progress::new("restored", 2 * snapshot.bytes());
         let restored = Restored {
             name: self.name,
@@ -125,13 +128,12 @@ impl Restore {
             bump_revision: self.bump_revision,
             digest: String::new(),
         };
-        let safeguards = Safeguards {
-            bump_revision: self.bump_revision,
+        let recovery = Recovery {
             bump_counters: self.bump_counters,
-            revoke_holds: self.revoke_holds,
+            is_planned_move: self.planned_move,
         };
         let summary = restored.put_with(
-            safeguards,
+            recovery,
             &snapshot,
             !self.skip_hash_check,
             &data_dir,
@@ -149,9 +151,6 @@ impl Restore {
                  those, see docs/recovery.md#when-quorum-is-lost."
             ));
         }
-        for warning in safeguards.restore_warnings() {
-            print_stderr(format_args!("Warning: {warning}"));
-        }
         output::print(format!(
             "Restored {} keys at revision {} to {}. Start batond with this --data-dir. It starts a new cluster, so first stop \
              all members of the old one.\n",
@@ -160,6 +159,22 @@ impl Restore {
             data_dir.display()
         ))
     }
+}
+
+/// Returns the counters in a backup, or none if it is damaged: staging then reports the damage.
+fn counter_names(backup: &Database) -> BTreeSet<Vec<u8>> {
+    let mut names = BTreeSet::new();
+    for change in Contents::changes(backup).into_iter().flatten() {
+        let Ok(change) = change else {
+            return BTreeSet::new();
+        };
+        match change.pair.key.strip_prefix(counter::PREFIX.as_bytes()) {
+            Some(name) if change.is_deletion => names.remove(name),
+            Some(name) => names.insert(name.to_vec()),
+            None => continue,
+        };
+    }
+    names
 }
 
 /// Whether `file` is etcd's database in a data directory that Baton has claimed.

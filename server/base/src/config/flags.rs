@@ -185,25 +185,18 @@ pub(super) const UNSAFE: &[Flag] = &[
         "Form a single-member cluster from this member's data after a permanent loss of quorum. Use it for one start only.",
     ),
     flag(
-        "force-new-cluster-bump-amount",
-        "0",
-        Uint,
-        Honored,
-        "With --force-new-cluster, skip this many revisions so that fencing tokens do not repeat.",
-    ),
-    flag(
         "force-new-cluster-bump-counters",
         "0",
         Uint,
         Honored,
-        "With --force-new-cluster, add this amount to every counter so that ID ranges do not repeat.",
+        "Add this amount to every counter, with --force-new-cluster or after etcdutl's restore. Must be set, even to 0, if the data has counters.",
     ),
     flag(
-        "force-new-cluster-revoke-holds",
+        "force-new-cluster-planned-move",
         "false",
         Bool,
         Honored,
-        "With --force-new-cluster, revoke all holds, because some may have ended in the lost part of the log.",
+        "With --force-new-cluster, keep the revision, the holds and the counters. Safe only if this member has every acknowledged write.",
     ),
     flag(
         "unsafe-no-fsync",

@@ -46,6 +46,7 @@ pub use metric_names::{MetricNames, NamePatterns};
 pub use tls::{Allowed, Dialing, KeyPair, SelfSigned, Tls};
 pub use url::{Scheme, Url};
 
+use baton_snapshot::Recovery;
 use baton_state_machine::ValueCacheLimits;
 
 use crate::auth::AuthOptions;
@@ -94,12 +95,8 @@ pub struct Config {
     pub config_file: Option<String>,
     /// Whether to form a single-member cluster from this member's data, after a permanent loss of quorum.
     pub force_new_cluster: bool,
-    /// Number of revisions to skip with `force_new_cluster`.
-    pub force_new_cluster_bump: u64,
-    /// Amount to add to every counter with `force_new_cluster`.
-    pub force_new_cluster_bump_counters: i64,
-    /// Whether `force_new_cluster` revokes all holds.
-    pub force_new_cluster_revoke_holds: bool,
+    /// The choices for `force_new_cluster`.
+    pub recovery: Recovery,
 
     /// Interval between the leader's heartbeats.
     pub heartbeat_interval: Duration,
@@ -398,9 +395,7 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         },
         config_file: settings.file.clone(),
         force_new_cluster: settings.is_on("force-new-cluster"),
-        force_new_cluster_bump: settings.within("force-new-cluster-bump-amount")?,
-        force_new_cluster_bump_counters: settings.within("force-new-cluster-bump-counters")?,
-        force_new_cluster_revoke_holds: settings.is_on("force-new-cluster-revoke-holds"),
+        recovery: recovery(&settings)?,
         heartbeat_interval,
         election_timeout,
         // As in etcd, 0 selects the default.
@@ -448,6 +443,26 @@ fn resolve(settings: Settings) -> Result<Config, String> {
         memory_limit_bytes: Some(settings.within("memory-limit-bytes")?).filter(|bytes| *bytes > 0),
         warnings,
     })
+}
+
+fn recovery(settings: &Settings) -> Result<Recovery, String> {
+    let (amount, planned) = (
+        "force-new-cluster-bump-counters",
+        "force-new-cluster-planned-move",
+    );
+    let recovery = Recovery {
+        bump_counters: settings
+            .is_given(amount)
+            .then(|| settings.within(amount))
+            .transpose()?,
+        is_planned_move: settings.is_on(planned),
+    };
+    if recovery.is_planned_move && recovery.bump_counters.is_some() {
+        return Err(format!(
+            "--{planned} keeps the counters: remove it or --{amount}"
+        ));
+    }
+    Ok(recovery)
 }
 
 /// Returns the validated heartbeat interval and election timeout.

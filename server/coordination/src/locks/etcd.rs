@@ -86,6 +86,9 @@ impl Coordinator {
         lease: i64,
         value: Option<Bytes>,
     ) -> Result<(Waiter, i64, i64), RpcError> {
+        // Any lease will do, and the one of a call without a lease must not expire in the wait.
+        let key = || vec![Position::exclusive(name, 1).key];
+        self.rpc.wait_for_old_holders(key, 1).await;
         let lease = match lease {
             0 => Box::pin(self.orphan_lease(caller, name)).await?,
             lease => lease,

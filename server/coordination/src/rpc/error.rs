@@ -168,6 +168,7 @@ pub enum RpcError {
     Stopped,
     TooManyRequests,
     AwaitingLeader,
+    AwaitingOldHolder,
     RateLimited(Arc<str>),
     Timeout,
     TimeoutLeaderFailed,
@@ -441,6 +442,7 @@ impl RpcError {
             // `baton-client` matches these two as prefixes.
             Self::QuotaExceeded(_) => (ResourceExhausted, "baton: quota exceeded"),
             Self::RateLimited(_) => (ResourceExhausted, "baton: rate limit exceeded"),
+            Self::AwaitingOldHolder => (Unavailable, baton_proto::AWAITING_OLD_HOLDER),
             Self::AwaitingLeader => (
                 Unavailable,
                 "baton: the cluster is waiting for a leader; retry on the same connection",
@@ -788,9 +790,10 @@ impl RpcError {
             | Self::HistoryLost
             | Self::WatchCanceled
             | Self::PartlyPushed(Code::Unavailable, _) => Reason::OutcomeUnknown,
-            Self::TooManyRequests | Self::RateLimited(_) | Self::AwaitingLeader => {
-                Reason::Overloaded
-            }
+            Self::TooManyRequests
+            | Self::RateLimited(_)
+            | Self::AwaitingLeader
+            | Self::AwaitingOldHolder => Reason::Overloaded,
             Self::NoSpace | Self::QuotaExceeded(_) | Self::ReclaimNeedsSpace => {
                 Reason::QuotaExceeded
             }
@@ -1015,6 +1018,7 @@ impl From<ProposeError> for RpcError {
             ProposeError::Refused(error) => error.into(),
             ProposeError::TooManyRequests => Self::TooManyRequests,
             ProposeError::TooLarge => Self::RequestTooLarge,
+            ProposeError::AwaitingOldHolder => Self::AwaitingOldHolder,
             ProposeError::MembersTooOld => Self::MembersTooOld,
             // `Superseded` occurs only for a proposal that no caller waits for.
             ProposeError::Timeout | ProposeError::Superseded => Self::Timeout,

@@ -153,11 +153,32 @@ impl Core {
     /// waits for the apply loop nor reads the state. On false, the outcome is unknown.
     pub(crate) async fn commit_in_term(&self, term: u64, op: Op) -> bool {
         let command = Command {
-            origin: self.member_id(),
-            request_id: self.unique_id(),
             op: Some(op),
             ..Command::default()
         };
+        self.commit_command(term, command).await
+    }
+
+    /// Like [`commit_in_term`](Self::commit_in_term), for operations that must share an entry. They
+    /// may use the storage reserve.
+    pub(crate) async fn commit_batch_in_term(&self, term: u64, ops: Vec<Op>) -> bool {
+        let time = self.clock().now_ms();
+        let batch = ops.into_iter().map(|op| Command {
+            time,
+            uses_reserve: true,
+            op: Some(op),
+            ..Command::default()
+        });
+        let entry = Command {
+            batch: batch.collect(),
+            ..Command::default()
+        };
+        self.commit_command(term, entry).await
+    }
+
+    async fn commit_command(&self, term: u64, mut command: Command) -> bool {
+        command.origin = self.member_id();
+        command.request_id = self.unique_id();
         let committed = self
             .shared
             .raft

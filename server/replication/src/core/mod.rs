@@ -25,6 +25,7 @@ mod propose_batch;
 mod propose_error;
 mod read;
 mod read_index;
+mod recovery_wait;
 mod reserve;
 pub mod scan;
 mod status;

@@ -111,6 +111,9 @@ impl Core {
         superseded: impl Future<Output = ()>,
     ) -> impl Future<Output = Result<Committed, ProposeError>> {
         async move {
+            if self.must_wait_for_old_holder(&op) {
+                return Err(ProposeError::AwaitingOldHolder);
+            }
             let shared = &*self.shared;
             let proposer = shared.waiters.enter();
             let id = proposer.id();

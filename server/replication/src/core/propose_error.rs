@@ -26,6 +26,9 @@ pub enum ProposeError {
     /// Not proposed: the cluster's feature level is below the floor.
     #[error("the cluster accepts no writes, because a member last ran a release before 0.1.5")]
     MembersTooOld,
+    /// Not proposed: the command may grant a hold that a client of the lost cluster still relies on.
+    #[error("the cluster was recovered, and does not grant this hold yet")]
+    AwaitingOldHolder,
     /// This member is stopping. The outcome is unknown.
     #[error("server stopped")]
     Stopped,
@@ -48,6 +51,7 @@ impl ProposeError {
             | Self::TooManyRequests
             | Self::TooLarge
             | Self::MembersTooOld
+            | Self::AwaitingOldHolder
             | Self::Stopped
             | Self::Superseded => false,
         }

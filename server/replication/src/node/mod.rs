@@ -3,6 +3,7 @@
 //! Raft, the apply loop, peer traffic and the lessor's timer run on the core runtime, where the node is started. Only the WAL
 //! writer, the state flusher and the application of heavy entries use other threads, and not even those in simulation.
 
+mod fence;
 mod founding;
 mod leadership;
 mod lineage;
@@ -48,6 +49,7 @@ use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, Identity};
 use crate::peer::{PeerNet, Peers};
 use crate::raft::{self, Raft, RaftOptions};
+pub use fence::check_counters;
 pub use founding::{Founding, founders};
 pub use lineage::TWIN_HELP;
 pub use peer_handler::{Acceptor, ClusterTokens, TOKEN_MISMATCH};
@@ -372,6 +374,12 @@ impl Node {
         core.loaded().until_keys().await;
         core.raft().recovered().await;
         core.wait_until_voter(|node| node.joins).await;
+        if let Some(data_dir) = &options.data_dir
+            && let Err(reason) = Box::pin(fence::complete(core, data_dir)).await
+        {
+            core.fail(reason);
+            return std::future::pending().await;
+        }
         publish::publish(core, options).await;
         Box::pin(root_password::require(core, options.auth.password_cost)).await;
         Box::pin(core.keep_voters_in_upgrade(options.is_new)).await;

@@ -6,15 +6,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fs, io};
 
-use baton_proto::log::command::Op;
-use baton_proto::log::{BumpRevision, Membership, Node, membership::Voters};
-use baton_snapshot::Safeguards;
-use baton_state_machine::Table;
+use baton_proto::log::{Membership, Node, membership::Voters};
+use baton_state_machine::{State, Table};
 use batond_base::blocking;
-use batond_base::clock::unix_time;
 use batond_base::config::{self, Action, Config};
+use batond_replication::node::check_counters;
 use batond_storage::autopilot_files::Marker;
-use batond_storage::restore::{append, command};
+use batond_storage::fence_file::Fence;
+use batond_storage::restore::append;
 use batond_storage::wal::{Log, Payload};
 use batond_storage::{DataDir, StateStore, inheritance, read_position};
 use prost::Message;
@@ -38,22 +37,10 @@ pub(super) struct StartingMember<'a> {
     pub has_joined: bool,
 }
 
-fn safeguards(config: &Config) -> Safeguards {
-    Safeguards {
-        bump_revision: i64::try_from(config.force_new_cluster_bump).unwrap_or(i64::MAX),
-        bump_counters: config.force_new_cluster_bump_counters,
-        revoke_holds: config.force_new_cluster_revoke_holds,
-    }
-}
-
 /// Whether `--force-new-cluster` is set, and no earlier start has applied it.
 pub(super) fn is_pending(config: &Config, data_dir: &DataDir) -> io::Result<bool> {
     // A member that lost `meta.json` may have a new ID, and has to be forced again.
-    let applied = data_dir
-        .forced_start()?
-        .filter(|_| data_dir.identity().is_some());
-    let is_applied =
-        applied.is_some_and(|it| [it, Safeguards::default()].contains(&safeguards(config)));
+    let is_applied = data_dir.forced_start_file().try_exists()? && data_dir.identity().is_some();
     Ok(config.force_new_cluster && !is_applied)
 }
 
@@ -118,9 +105,30 @@ pub(super) fn watch_config_file(config: &Config, data_dir: &Arc<DataDir>) {
     });
 }
 
-/// Applies `--force-new-cluster` and its safeguards, unless an earlier start already did.
+/// Refuses a forced start before it changes anything, if `state` has counters and no amount for
+/// them is set. The leader checks again once it has applied the rest of the log.
+pub(super) fn check(config: &Config, state: &State) -> Result<(), String> {
+    match config.recovery.is_planned_move {
+        true => Ok(()),
+        false => check_counters(state, config.recovery.bump_counters),
+    }
+}
+
+/// Adds the amount for counters to a recovery that has none, and may have stopped for lack of it.
+fn supply_counter_amount(config: &Config) -> io::Result<()> {
+    if config.recovery.bump_counters.is_some()
+        && let Some(mut fence) = Fence::load(&config.data_dir)?
+        && fence.bump_counters.is_none()
+    {
+        fence.bump_counters = config.recovery.bump_counters;
+        fence.save(&config.data_dir)?;
+    }
+    Ok(())
+}
+
+/// Applies `--force-new-cluster`, unless an earlier start already did.
 ///
-/// Repeating them would remove the members that were added since, bump the counters again and revoke valid holds. Returns
+/// Repeating it would remove the members that were added since, bump the counters again and revoke valid holds. Returns
 /// the member's ID if this start removed the other members.
 pub(super) async fn apply_once(
     config: &Config,
@@ -129,12 +137,8 @@ pub(super) async fn apply_once(
     log: &Log,
     member: StartingMember<'_>,
 ) -> io::Result<Option<u64>> {
-    let safeguards = safeguards(config);
-    let has_safeguards = safeguards != Safeguards::default();
+    supply_counter_amount(config)?;
     if !config.force_new_cluster {
-        if has_safeguards {
-            tracing::warn!("ignoring the --force-new-cluster-* flags without --force-new-cluster");
-        }
         if !bypasses_leftover_key(config, data_dir) {
             rearm(data_dir)?;
         }
@@ -155,7 +159,8 @@ pub(super) async fn apply_once(
     }
     // An empty log normally bootstraps or joins as usual. A lone member may use it to continue a lost cluster's tokens.
     let starts_alone = !member.has_joined && member.members.len() == 1;
-    let is_forced = log.state().last.is_some() || (has_safeguards && starts_alone);
+    let is_forced =
+        log.state().last.is_some() || (starts_alone && !config.recovery.is_planned_move);
     let mut id = member.id;
     if is_forced {
         let removed = Marker::removed(&config.data_dir);
@@ -177,12 +182,17 @@ pub(super) async fn apply_once(
         let peer_urls = registered
             .cloned()
             .unwrap_or_else(|| config.advertised_peer_urls());
-        make_sole_voter(log, id, peer_urls, safeguards).await?;
+        Fence::begin(&config.data_dir, config.recovery, None)?;
+        make_sole_voter(log, id, peer_urls).await?;
         removed.clear()?;
         Marker::stale(&config.data_dir).clear()?;
-        report(safeguards);
+        tracing::warn!(
+            "--force-new-cluster: this is now the only member of its cluster. Remove the setting \
+             before the next start, and add the other members again. \
+             See docs/recovery.md#recover-from-a-surviving-member"
+        );
     }
-    data_dir.save_forced_start(safeguards)?;
+    data_dir.save_forced_start()?;
     Ok(is_forced.then_some(id))
 }
 
@@ -200,66 +210,22 @@ pub(super) async fn detach_sole_copy(
     let is_outdated = member.members.get(&member.id).is_some_and(|it| *it != urls);
     if is_outdated && config.are_peer_urls_given && log.state().last.is_some() {
         inheritance::save_from_log(&config.data_dir, store, log)?;
-        make_sole_voter(log, member.id, urls, Safeguards::default()).await?;
+        make_sole_voter(log, member.id, urls).await?;
     }
     Ok(())
 }
 
-async fn make_sole_voter(
-    log: &Log,
-    member: u64,
-    peer_urls: Vec<String>,
-    safeguards: Safeguards,
-) -> io::Result<()> {
+/// Appends a membership that no quorum agreed to. As the only voter, the member commits it, along with its whole log.
+async fn make_sole_voter(log: &Log, member: u64, peer_urls: Vec<String>) -> io::Result<()> {
     // The member campaigns in the term after its vote's, which an aligned log may have passed.
     floor::adopt_term(log, member, inquiry::position(log.state().last)).await?;
-    append(log, entries(member, peer_urls, safeguards)).await
-}
-
-/// Returns entries that no quorum agreed to. As the only voter, the member commits them, along with its whole log.
-fn entries(member: u64, peer_urls: Vec<String>, safeguards: Safeguards) -> Vec<Payload> {
+    let node = Node {
+        peer_urls,
+        ..Node::default()
+    };
     let alone = Membership {
         configs: vec![Voters { ids: vec![member] }],
-        nodes: [(
-            member,
-            Node {
-                peer_urls,
-                ..Node::default()
-            },
-        )]
-        .into(),
+        nodes: [(member, node)].into(),
     };
-    let bump = BumpRevision {
-        by: safeguards.bump_revision.cast_unsigned(),
-        mark_compacted: true,
-    };
-    let bump = (bump.by > 0).then_some(Op::BumpRevision(bump));
-    let invalidate = safeguards.invalidation().map(Op::Invalidate);
-    let now = u64::try_from(unix_time().as_millis()).unwrap_or(u64::MAX);
-    let mut entries = vec![Payload::Membership(alone.encode_to_vec().into())];
-    entries.extend(
-        bump.into_iter()
-            .chain(invalidate)
-            .map(|op| command(op, now)),
-    );
-    entries
-}
-
-fn report(safeguards: Safeguards) {
-    tracing::warn!(
-        bump_amount = safeguards.bump_revision,
-        bump_counters = safeguards.bump_counters,
-        revoke_holds = safeguards.revoke_holds,
-        "--force-new-cluster: this is now the only member of its cluster. Remove the setting \
-         before the next start, and add the other members again. \
-         See docs/recovery.md#recover-from-a-surviving-member"
-    );
-    let flags = [
-        "--force-new-cluster-bump-amount 1000000000",
-        "--force-new-cluster-bump-counters 1000000000",
-        "--force-new-cluster-revoke-holds",
-    ];
-    for warning in safeguards.warnings("before clients connect, force a new cluster again", flags) {
-        tracing::warn!("--force-new-cluster: {warning}");
-    }
+    append(log, vec![Payload::Membership(alone.encode_to_vec().into())]).await
 }

@@ -396,6 +396,9 @@ pub(super) async fn start_on(
             loaded = Some(recovery::load(&*store, config.values).await);
         }
         if let Some(Ok(state)) = &loaded {
+            if forces {
+                force_new_cluster::check(config, state).map_err(BootError::Refused)?;
+            }
             let aligned = recovery::align_log_with(state, &*store, &log).await;
             aligned.map_err(BootError::Start)?;
         }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use baton_proto::peer::Hello;
 use baton_proto::peer::member_change::Kind;
-use baton_snapshot::{Database, Restored, Safeguards};
+use baton_snapshot::{Database, Restored};
 use batond_base::config::{self, Action, Config};
 use batond_base::core_thread::pausable;
 use batond_replication::core::Core;
@@ -217,20 +217,15 @@ impl SimHost {
     /// Stages a backup in the empty data directory, like `batonctl snapshot restore` without `--initial-cluster`.
     pub fn restore(&self, file: &Path) -> Result<(), Box<dyn Error + Send + Sync>> {
         let config = self.config();
-        let safeguards = Safeguards {
-            bump_revision: 1_000_000_000,
-            bump_counters: 1_000_000_000,
-            revoke_holds: true,
-        };
         let restored = Restored {
             initial_cluster: format!("{}={}", config.name, Self::peer_url(self.number)),
             name: config.name,
             initial_cluster_token: config.first_start.token,
-            bump_revision: safeguards.bump_revision,
+            bump_revision: 0,
             digest: String::new(),
         };
         let backup = Database::open(file)?;
-        restored.put_with(safeguards, &backup, true, &config.data_dir, None, &mut drop)?;
+        restored.put(&backup, true, &config.data_dir, None, &mut drop)?;
         Ok(())
     }
 }

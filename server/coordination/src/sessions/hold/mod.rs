@@ -435,6 +435,13 @@ impl Hold {
 
     async fn acquire(&self, responses: &Responses) -> Result<Acquired, RpcError> {
         let (coordinator, caller, lease) = (&self.coordinator, &self.caller, self.session.lease);
+        // It starts when it is first polled.
+        let mut timeout = pin!(sleep_or_pending(self.wait_timeout));
+        tokio::select! {
+            biased;
+            () = coordinator.rpc.wait_for_old_holders(|| self.target.keys(lease), lease) => {}
+            () = &mut timeout => return Err(RpcError::AwaitingOldHolder),
+        }
         if let Target::Job { queue, attempts } = &self.target {
             let job = Box::pin(self.acquire_job(queue, *attempts, responses)).await?;
             return Ok(Acquired::Claim(Box::new(job)));
@@ -456,7 +463,6 @@ impl Hold {
             return Ok(Acquired::Registration(registration));
         }
         let waiter = self.enter().await?;
-        let mut timeout = pin!(sleep_or_pending(self.wait_timeout));
         if let Target::Election(election) = &self.target
             && waiter.is_candidacy()
         {

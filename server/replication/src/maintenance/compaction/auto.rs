@@ -22,6 +22,8 @@ pub async fn run(mode: AutoCompaction, core: Core) {
     let Some(mut schedule) = Schedule::new(mode) else {
         return;
     };
+    // A recovery takes its first compaction as proof that it is complete.
+    let _ = core.ready().wait_for(|is_ready| *is_ready).await;
     loop {
         tokio::time::sleep(schedule.tick()).await;
         let leads = core.membership().is_leader();

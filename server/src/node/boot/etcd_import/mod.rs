@@ -14,10 +14,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use baton_proto::peer::Migration;
-use baton_snapshot::Safeguards;
+use baton_snapshot::Recovery;
 use batond_base::config::{Bootstrap, Config};
 use batond_storage::autopilot_files::Marker;
 use batond_storage::etcd::{self, EtcdDir, EtcdError, Fingerprint};
+use batond_storage::fence_file::Fence;
 use batond_storage::restore::{self, Import};
 use batond_storage::wal::{Driver, Log, LogOptions};
 use batond_storage::{DataDir, DataDirError, Identity, Origin, StateStore, state_digest};
@@ -161,7 +162,7 @@ pub(super) async fn run(config: &Config, host: &dyn Host) -> Result<(), BootErro
             return Err(error);
         }
     };
-    let begun = restore::begin_log(&log, Safeguards::default()).await;
+    let begun = restore::begin_log(&log).await;
     begun.map_err(ImportError::from)?;
     let nodes = source.membership.nodes.iter();
     let members: BTreeMap<_, _> = nodes.map(|(id, it)| (*id, it.peer_urls.clone())).collect();
@@ -241,6 +242,10 @@ async fn import_state(
     import.set_password_hashes(password_hashes);
     let written = import.rewrite_metadata(&*store, identity.cluster_id);
     written.map_err(ImportError::from)?;
+    if source.is_restored {
+        let revision = Some(import.revision());
+        Fence::begin(data_dir.path(), Recovery::default(), revision).map_err(ImportError::from)?;
+    }
     tracing::info!(
         revision = import.revision(),
         cluster = format!("{:x}", identity.cluster_id),
