@@ -105,7 +105,13 @@ mod tests {
 
     #[test]
     fn renewals_and_releases_must_not_be_shed() {
-        assert!(is_violation(pb::LeaseKeepAliveRequest { id: 1 }, SHED));
+        assert!(is_violation(
+            pb::LeaseKeepAliveRequest {
+                id: 1,
+                ..Default::default()
+            },
+            SHED
+        ));
         assert!(is_violation(delete("lock/1"), SHED));
         assert!(!is_violation(delete_prefix("lock/"), SHED));
         assert!(!is_violation(pb::LeaseGrantRequest::default(), SHED));

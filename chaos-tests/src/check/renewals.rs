@@ -132,7 +132,14 @@ mod tests {
     }
 
     fn renewal(ms: u64, outcome: Outcome) -> Record {
-        call(ms, pb::LeaseKeepAliveRequest { id: ID }, outcome)
+        call(
+            ms,
+            pb::LeaseKeepAliveRequest {
+                id: ID,
+                ..Default::default()
+            },
+            outcome,
+        )
     }
 
     fn ttl(ttl: i64) -> Outcome {

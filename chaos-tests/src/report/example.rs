@@ -313,7 +313,11 @@ fn latency_and_failure(rng: &mut SmallRng, member: Member, at: Nanos) -> (Nanos,
 fn request(rng: &mut SmallRng, workload: &str, id: u64) -> Request {
     let key = format!("{workload}/{}", rng.random_range(0..4));
     if workload == "lease" {
-        return pb::LeaseKeepAliveRequest { id: 0x1234 }.into();
+        return pb::LeaseKeepAliveRequest {
+            id: 0x1234,
+            ..Default::default()
+        }
+        .into();
     }
     if rng.random_bool(0.5) {
         return kv_ops::get(&key).into();

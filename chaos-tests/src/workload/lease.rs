@@ -189,7 +189,10 @@ impl User {
         self.wander();
         let mut lease = self.held.swap_remove(index);
         let sent = self.context.recorder.now();
-        let renewal = pb::LeaseKeepAliveRequest { id: lease.id };
+        let renewal = pb::LeaseKeepAliveRequest {
+            id: lease.id,
+            ..Default::default()
+        };
         match self.client.call(renewal).await {
             Outcome::Ok(Response::LeaseKeepAlive(response)) if response.ttl > 0 => {
                 self.plan_renewal(&mut lease, sent);
@@ -222,7 +225,12 @@ impl User {
         // A renewal at any member must now find the lease gone.
         if self.rng.random_bool(0.5) {
             self.wander();
-            self.client.call(pb::LeaseKeepAliveRequest { id }).await;
+            self.client
+                .call(pb::LeaseKeepAliveRequest {
+                    id,
+                    ..Default::default()
+                })
+                .await;
         }
         self.forget(id);
     }
@@ -268,7 +276,12 @@ impl User {
             let request = pb::LeaseTimeToLiveRequest { id, keys: true };
             self.client.call(request).await;
         } else {
-            self.client.call(pb::LeaseKeepAliveRequest { id }).await;
+            self.client
+                .call(pb::LeaseKeepAliveRequest {
+                    id,
+                    ..Default::default()
+                })
+                .await;
         }
     }
 

@@ -184,7 +184,10 @@ impl Caller {
             }
             Service::Reads => client.call_within(get(&self.name), TIMEOUT).await,
             Service::Renewals => {
-                let renewal = pb::LeaseKeepAliveRequest { id: self.leases[1] };
+                let renewal = pb::LeaseKeepAliveRequest {
+                    id: self.leases[1],
+                    ..Default::default()
+                };
                 client.call_within(renewal, TIMEOUT).await
             }
             Service::Handovers => self.hand_over(number).await,

@@ -142,7 +142,10 @@ impl Renewer {
                 return;
             }
             let sent = self.recorder.now();
-            let renewal = pb::LeaseKeepAliveRequest { id: self.lease };
+            let renewal = pb::LeaseKeepAliveRequest {
+                id: self.lease,
+                ..Default::default()
+            };
             match self.client.call_within(renewal, self.ttl / 3).await {
                 Outcome::Ok(Response::LeaseKeepAlive(response)) if response.ttl > 0 => {
                     let ttl = Duration::from_secs(response.ttl.cast_unsigned());

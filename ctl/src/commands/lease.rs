@@ -182,7 +182,12 @@ impl Renewals {
         let raw = context.client.raw().await;
         let raw = raw.map_err(|error| Failure::from(error).with_code(BAD_CONNECTION))?;
         let (requests, receiver) = mpsc::channel(1);
-        let _ = requests.send(pb::LeaseKeepAliveRequest { id }).await;
+        let _ = requests
+            .send(pb::LeaseKeepAliveRequest {
+                id,
+                ..Default::default()
+            })
+            .await;
         let responses = LeaseClient::new(raw)
             .lease_keep_alive(ReceiverStream::new(receiver))
             .await
@@ -206,7 +211,10 @@ impl Renewals {
         // If the stream has closed, `next` reports the error.
         let _ = self
             .requests
-            .send(pb::LeaseKeepAliveRequest { id: self.id })
+            .send(pb::LeaseKeepAliveRequest {
+                id: self.id,
+                ..Default::default()
+            })
             .await;
     }
 }

@@ -897,6 +897,12 @@ pub mod problem {
         /// Sessions have waited for each other for 10 s, and none of their locks has changed hands. Only
         /// a `WARNING`, because a session's holder and its waiter may be independent tasks.
         PossibleDeadlock = 43,
+        /// In the last hour, a session had seen a higher revision than the cluster has. The data was
+        /// rolled back without a recovery, so fencing tokens repeat.
+        RolledBack = 44,
+        /// A recovered cluster grants no hold on some or all resources until the holders of the old
+        /// cluster have given up. Always a `NOTICE`.
+        RecoveryWait = 45,
     }
     impl Kind {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -949,6 +955,8 @@ pub mod problem {
                 Self::IsolatedJobs => "ISOLATED_JOBS",
                 Self::CertificateRejected => "CERTIFICATE_REJECTED",
                 Self::PossibleDeadlock => "POSSIBLE_DEADLOCK",
+                Self::RolledBack => "ROLLED_BACK",
+                Self::RecoveryWait => "RECOVERY_WAIT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -998,6 +1006,8 @@ pub mod problem {
                 "ISOLATED_JOBS" => Some(Self::IsolatedJobs),
                 "CERTIFICATE_REJECTED" => Some(Self::CertificateRejected),
                 "POSSIBLE_DEADLOCK" => Some(Self::PossibleDeadlock),
+                "ROLLED_BACK" => Some(Self::RolledBack),
+                "RECOVERY_WAIT" => Some(Self::RecoveryWait),
                 _ => None,
             }
         }
@@ -3438,6 +3448,14 @@ pub struct RenewSessionRequest {
     /// ID of the session.
     #[prost(int64, tag = "1")]
     pub session: i64,
+    /// Highest revision that this session has seen, as a fencing token or as the `revision` of a
+    /// renewal. A cluster that is below it has lost writes. That cluster fails the call as if the
+    /// session had expired, and reports the problem `ROLLED_BACK`. 0 skips the check.
+    #[prost(int64, tag = "2")]
+    pub seen_revision: i64,
+    /// As in `OpenSessionResponse`. A cluster with another incarnation ignores `seen_revision`.
+    #[prost(uint64, tag = "3")]
+    pub cluster_incarnation: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewSessionResponse {
@@ -3449,6 +3467,9 @@ pub struct RenewSessionResponse {
     /// session may have expired in between.
     #[prost(uint64, tag = "2")]
     pub cluster_incarnation: u64,
+    /// A revision that the cluster has reached, for `seen_revision`. It is lower on a lagging member.
+    #[prost(int64, tag = "3")]
+    pub revision: i64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseSessionRequest {
@@ -3718,12 +3739,11 @@ pub struct HoldRequest {
     /// stays open. Default: unlimited, or for a `queue` the visibility timeout of its policy. Not allowed for a `service` or a `group`.
     #[prost(uint32, tag = "20")]
     pub time_limit_ms: u32,
-    /// Keeps the hold until the last `safe_until_ms` has passed if the call is cancelled or the connection closes. Without it, a
-    /// proxy that drops the connection releases the hold while the client still relies on it. Release explicitly with `Release`, by
-    /// finishing the job, or by deleting the key in `Held`. A waiter leaves the wait queue immediately either way. The server flag
-    /// `--keep-holds-on-disconnect` sets this for every request.
-    #[prost(bool, tag = "21")]
-    pub keep_on_disconnect: bool,
+    /// Whether the hold lasts until the last `safe_until_ms` has passed if the call is cancelled or the connection closes. Default:
+    /// true. With false, a disconnect releases the hold immediately, so a script can release by exiting. A proxy that drops the
+    /// connection then also releases the hold, while the client still relies on it.
+    #[prost(bool, optional, tag = "21")]
+    pub keep_on_disconnect: ::core::option::Option<bool>,
     /// Resource to acquire. Required. Locks and elections share their names and keys with `v3lockpb.Lock` and
     /// `v3electionpb.Election`.
     #[prost(oneof = "hold_request::What", tags = "1, 2, 7, 10, 15, 17, 22")]
@@ -3761,7 +3781,7 @@ pub mod hold_request {
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct HoldResponse {
     /// Time in milliseconds during which no other client acquires the hold, even if the member fails, unless the hold is released. A
-    /// disconnect counts as a release unless `keep_on_disconnect` is set. Measured from when the server created the response, so
+    /// disconnect counts as a release only if `keep_on_disconnect` is false. Measured from when the server created the response, so
     /// prefer `safe_until_ms`. 0 with `lost`.
     #[prost(uint32, tag = "4")]
     pub safe_ms: u32,
@@ -6875,9 +6895,10 @@ pub mod baton_client {
             self.inner.unary(req, path, codec).await
         }
         /// Acquires a lock, permits, a leadership, a job or a registration, and holds it while the stream is open. The server grants and
-        /// renews the lease. By default, the hold is released as soon as the call is cancelled or the connection closes; see
-        /// `keep_on_disconnect`. This suits `curl` and short scripts. Behind a proxy, which can close the connection of a live client or
-        /// keep that of a dead one open, use `OpenSession` and `Acquire`.
+        /// renews the lease. If the stream ends, the hold lasts until the last `safe_until_ms` has passed. To release it sooner, call
+        /// `Release`, finish the job, or revoke the `session` with `LeaseRevoke`. A waiter leaves the wait queue as soon as it
+        /// disconnects. This call suits `curl` and short scripts. Behind a proxy, which can keep the connection of a dead client open,
+        /// use `OpenSession` and `Acquire`.
         ///
         /// The server sends a response for each event, and a keepalive after each lease renewal, every third of `ttl_ms`. If the last
         /// `safe_until_ms` passes without another response, the client must assume that it has lost the hold.
@@ -8174,9 +8195,10 @@ pub mod baton_server {
             + std::marker::Send
             + 'static;
         /// Acquires a lock, permits, a leadership, a job or a registration, and holds it while the stream is open. The server grants and
-        /// renews the lease. By default, the hold is released as soon as the call is cancelled or the connection closes; see
-        /// `keep_on_disconnect`. This suits `curl` and short scripts. Behind a proxy, which can close the connection of a live client or
-        /// keep that of a dead one open, use `OpenSession` and `Acquire`.
+        /// renews the lease. If the stream ends, the hold lasts until the last `safe_until_ms` has passed. To release it sooner, call
+        /// `Release`, finish the job, or revoke the `session` with `LeaseRevoke`. A waiter leaves the wait queue as soon as it
+        /// disconnects. This call suits `curl` and short scripts. Behind a proxy, which can keep the connection of a dead client open,
+        /// use `OpenSession` and `Acquire`.
         ///
         /// The server sends a response for each event, and a keepalive after each lease renewal, every third of `ttl_ms`. If the last
         /// `safe_until_ms` passes without another response, the client must assume that it has lost the hold.

@@ -548,6 +548,13 @@ pub struct LeaseCheckpointRequest {
 pub struct LeaseKeepAliveRequest {
     #[prost(int64, tag = "1")]
     pub id: i64,
+    /// Baton extension: as in `baton.v1.RenewSessionRequest`. A cluster that is below this revision
+    /// responds with a `TTL` of 0.
+    #[prost(int64, tag = "100")]
+    pub seen_revision: i64,
+    /// Baton extension: the `baton-incarnation` response metadata of the lease's grant.
+    #[prost(uint64, tag = "101")]
+    pub cluster_incarnation: u64,
 }
 /// `TTL` is in seconds, or 0 if the lease no longer exists.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -99,7 +99,10 @@ async fn a_release_request_leaves_the_lease_to_its_holder_and_to_no_other_user()
         (&stranger, Some(Code::PermissionDenied)),
         (&server.user, None),
     ] {
-        let renew = pb::LeaseKeepAliveRequest { id };
+        let renew = pb::LeaseKeepAliveRequest {
+            id,
+            ..Default::default()
+        };
         let put = requests::leased_put("k/data", "", id);
         let revoke = pb::LeaseRevokeRequest { id };
         let outcomes: [Result<(), Status>; 3] = [

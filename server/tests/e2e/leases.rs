@@ -80,7 +80,12 @@ impl KeepAlive {
 
     /// Renews once and returns the TTL in the response.
     async fn renew(&mut self, id: i64) -> Result<i64> {
-        self.requests.send(pb::LeaseKeepAliveRequest { id }).await?;
+        self.requests
+            .send(pb::LeaseKeepAliveRequest {
+                id,
+                ..Default::default()
+            })
+            .await?;
         let response = self.responses.message().await?;
         Ok(response.context("the stream ended")?.ttl)
     }
@@ -174,7 +179,10 @@ async fn keepalives_append_nothing_to_the_raft_log() -> Result {
         for member in [leader, follower] {
             let mut stream = KeepAlive::open(&cluster.members[member].client()).await?;
             for _ in 0..500 {
-                let request = pb::LeaseKeepAliveRequest { id: lease };
+                let request = pb::LeaseKeepAliveRequest {
+                    id: lease,
+                    ..Default::default()
+                };
                 stream.requests.send(request).await?;
             }
             for _ in 0..500 {
@@ -200,7 +208,10 @@ async fn each_renewal_in_a_burst_gets_the_ttl_of_its_own_lease() -> Result {
     for member in [leader, follower] {
         let mut stream = KeepAlive::open(&cluster.members[member].client()).await?;
         for &(id, _) in &burst {
-            let request = pb::LeaseKeepAliveRequest { id };
+            let request = pb::LeaseKeepAliveRequest {
+                id,
+                ..Default::default()
+            };
             stream.requests.send(request).await?;
         }
         for expected in &burst {
@@ -286,7 +297,10 @@ async fn no_keepalive_renews_a_lease_whose_revocation_was_acknowledged() -> Resu
     for round in 0..100 {
         let lease = grant(&clients[round % 3], 60).await?;
         for stream in &streams {
-            let request = pb::LeaseKeepAliveRequest { id: lease };
+            let request = pb::LeaseKeepAliveRequest {
+                id: lease,
+                ..Default::default()
+            };
             stream.requests.send(request).await?;
         }
         revoke(&clients[(round / 3) % 3], lease).await?;

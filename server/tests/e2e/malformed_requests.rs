@@ -448,7 +448,11 @@ async fn a_hundred_thousand_pipelined_keepalives_all_get_a_response() {
     // One HTTP/2 frame per message, as the Go client sends them.
     let messages = (0..MESSAGES).map(|n| {
         let id = i64::try_from(n).expect("a small number") + 1;
-        let message = pb::LeaseKeepAliveRequest { id }.encode_to_vec();
+        let message = pb::LeaseKeepAliveRequest {
+            id,
+            ..Default::default()
+        }
+        .encode_to_vec();
         Ok::<_, Infallible>(Frame::data(Bytes::from(frame(&message))))
     });
     let request = http::Request::post("/etcdserverpb.Lease/LeaseKeepAlive")

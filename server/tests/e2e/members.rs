@@ -481,7 +481,10 @@ async fn sessions_see_one_new_incarnation_on_all_members_of_a_forced_cluster() {
     let opened = opened.expect("a session").into_inner();
     let incarnation = async |member: &Member| {
         let session = opened.session;
-        let request = RenewSessionRequest { session };
+        let request = RenewSessionRequest {
+            session,
+            ..Default::default()
+        };
         let renewed = service(member).renew_session(request).await;
         renewed.expect("a renewal").into_inner().cluster_incarnation
     };

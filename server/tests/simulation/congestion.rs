@@ -41,7 +41,10 @@ impl Session {
     }
 
     async fn renew(&mut self) {
-        let request = RenewSessionRequest { session: self.id };
+        let request = RenewSessionRequest {
+            session: self.id,
+            ..Default::default()
+        };
         self.client.renew_session(request).await.unwrap();
     }
 

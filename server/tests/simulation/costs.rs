@@ -42,7 +42,7 @@ const BASELINE: [(&str, f64); 16] = [
     ("allocations for an event", 1.6),
     ("bytes for an event", 2_008.1),
     ("allocations for a renewal", 33.0),
-    ("bytes for a renewal", 15_162.4),
+    ("bytes for a renewal", 17_210.4),
     ("syncs of the leader's log for 1,000 puts", 72.0),
     ("allocations for a lock and unlock", 1_354.3),
     ("bytes for a lock and unlock", 665_821.2),
@@ -462,7 +462,10 @@ async fn leases(member: AuthInterceptor, count: i64) -> Vec<KeepAlive> {
 async fn renewals(leases: &mut [KeepAlive], times: usize) {
     let renewed = leases.iter_mut().map(async |renewed| {
         for _ in 0..times {
-            let renew = LeaseKeepAliveRequest { id: renewed.lease };
+            let renew = LeaseKeepAliveRequest {
+                id: renewed.lease,
+                ..Default::default()
+            };
             renewed.requests.send(renew).await.expect("an open stream");
             let response = renewed.responses.message().await.expect("a renewal");
             assert_eq!(response.map(|response| response.ttl), Some(600));

@@ -68,7 +68,10 @@ fn a_follower_whose_disk_hangs_ends_its_streams_and_refuses_all_but_renewals() {
         let reopened = client.watch_session(WatchSessionRequest { session }).await;
         assert_eq!(reopened.unwrap_err().code(), Code::Unavailable);
         client
-            .renew_session(RenewSessionRequest { session })
+            .renew_session(RenewSessionRequest {
+                session,
+                ..Default::default()
+            })
             .await
             .unwrap();
     });
@@ -169,6 +172,7 @@ fn a_hung_former_leader_renews_sessions_for_a_limited_time() {
         let opened = client.open_session(OpenSessionRequest::default()).await;
         let renew = RenewSessionRequest {
             session: opened.unwrap().into_inner().session,
+            ..Default::default()
         };
         cluster.disks(leader).hang(true);
         for _ in 0..60 {

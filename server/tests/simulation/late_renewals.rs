@@ -48,7 +48,10 @@ impl Fleet {
     async fn renew_after(&self, pause: Duration) {
         sleep(pause).await;
         let renew = async |&session: &i64| {
-            let request = RenewSessionRequest { session };
+            let request = RenewSessionRequest {
+                session,
+                ..Default::default()
+            };
             self.client.clone().renew_session(request).await.unwrap();
         };
         join_all(self.sessions.iter().map(renew)).await;

@@ -56,7 +56,10 @@ async fn renew_in_partition(
         sleep(TTL / 3 * n / SESSIONS).await;
         let mut client = client.clone();
         loop {
-            let mut request = tonic::Request::new(RenewSessionRequest { session });
+            let mut request = tonic::Request::new(RenewSessionRequest {
+                session,
+                ..Default::default()
+            });
             if let Some(announced) = kind.announced_timeout {
                 let metadata = request.metadata_mut();
                 metadata.insert("baton-attempt-timeout", announced.parse().unwrap());

@@ -48,7 +48,10 @@ impl Lease {
 
     /// Returns the renewed TTL, or `None` if the renewal fails.
     async fn renew(&mut self) -> Option<i64> {
-        let requests = tokio_stream::iter([LeaseKeepAliveRequest { id: self.id }]);
+        let requests = tokio_stream::iter([LeaseKeepAliveRequest {
+            id: self.id,
+            ..Default::default()
+        }]);
         let responses = self.client.lease_keep_alive(requests).await.ok()?;
         Some(responses.into_inner().message().await.ok()??.ttl)
     }

@@ -100,7 +100,10 @@ fn a_keepalive_in_flight_to_a_lost_leader_is_served_by_its_successor() {
         let mut client = LeaseClient::new(services(&cluster, follower));
         let renewals = client.lease_keep_alive(ReceiverStream::new(queue)).await;
         let mut renewals = renewals.expect("a stream").into_inner();
-        let renew = LeaseKeepAliveRequest { id: 7 };
+        let renew = LeaseKeepAliveRequest {
+            id: 7,
+            ..Default::default()
+        };
         requests.send(renew).await.unwrap();
         renewals.message().await.expect("a renewal");
 

@@ -57,7 +57,10 @@ fn a_member_restores_quorum_before_it_has_loaded_its_keys() {
         sleep(5 * ELECTION).await;
         let leader = cluster.core(cluster.leader()).unwrap();
         let mut leases = LeaseClient::new(services(&cluster, cluster.leader()));
-        let renewal = stream::iter([LeaseKeepAliveRequest { id: 7 }]);
+        let renewal = stream::iter([LeaseKeepAliveRequest {
+            id: 7,
+            ..Default::default()
+        }]);
         let mut responses = leases.lease_keep_alive(renewal).await.unwrap().into_inner();
         let renewed = timeout(ELECTION, responses.message()).await.unwrap();
         assert_eq!(renewed.unwrap().unwrap().ttl, 3600);

@@ -63,7 +63,10 @@ fn a_renewed_session_outlives_its_ttl() {
             for _ in 0..6 {
                 sleep(TTL / 3).await;
                 let session = it.session;
-                let renewal = it.baton.renew_session(pb::RenewSessionRequest { session });
+                let renewal = it.baton.renew_session(pb::RenewSessionRequest {
+                    session,
+                    ..Default::default()
+                });
                 let _ = renewal.await;
             }
             it.acquire().await.is_ok()

@@ -96,7 +96,10 @@ impl Session {
         let opened = baton.open_session(pb::OpenSessionRequest { ttl_ms, label });
         let session = opened.await?.into_inner().session;
         // No test lasts until a renewal is due.
-        let renewed = baton.renew_session(pb::RenewSessionRequest { session });
+        let renewed = baton.renew_session(pb::RenewSessionRequest {
+            session,
+            ..Default::default()
+        });
         assert!((1..ttl_ms).contains(&renewed.await?.into_inner().safe_ms));
 
         let stream = baton.watch_session(pb::WatchSessionRequest { session });

@@ -186,7 +186,10 @@ impl Session {
     }
 
     pub async fn renew(&self) -> Result<(), Status> {
-        let request = self.authorized(pb::RenewSessionRequest { session: self.id });
+        let request = self.authorized(pb::RenewSessionRequest {
+            session: self.id,
+            ..Default::default()
+        });
         baton(&self.client).renew_session(request).await.map(drop)
     }
 

@@ -49,7 +49,10 @@ async fn renew(server: &AuthServer, token: &str, session: i64) -> Result<(), Sta
         .call(
             token,
             "/baton.v1.Baton/RenewSession",
-            pb::RenewSessionRequest { session },
+            pb::RenewSessionRequest {
+                session,
+                ..Default::default()
+            },
         )
         .await
 }
@@ -93,7 +96,14 @@ async fn a_simple_token_that_its_session_keeps_in_use_is_valid_until_the_session
 async fn keep_alive(server: &AuthServer, token: &str, id: i64) -> Result<(), Status> {
     let path = "/etcdserverpb.Lease/LeaseKeepAlive";
     server
-        .call(token, path, etcd::LeaseKeepAliveRequest { id })
+        .call(
+            token,
+            path,
+            etcd::LeaseKeepAliveRequest {
+                id,
+                ..Default::default()
+            },
+        )
         .await
 }
 

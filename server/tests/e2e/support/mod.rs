@@ -178,7 +178,10 @@ pub async fn grant(client: &Client, ttl: i64) -> i64 {
 
 /// Renews a lease once.
 pub async fn renew(client: &Client, id: i64) {
-    let requests = tokio_stream::once(pb::LeaseKeepAliveRequest { id });
+    let requests = tokio_stream::once(pb::LeaseKeepAliveRequest {
+        id,
+        ..Default::default()
+    });
     let responses = client.lease().lease_keep_alive(requests).await;
     let response = responses.expect("a stream").into_inner().message().await;
     let ttl = response.expect("a response").expect("an open stream").ttl;

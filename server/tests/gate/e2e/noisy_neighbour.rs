@@ -79,7 +79,10 @@ async fn keep_lease(member: &Member, user: &User, id: i64) {
     let body = format!("{{\"ID\":\"{id}\"}}");
     let headers = format!("{authorization}Content-Length: {}\r\n", body.len());
     loop {
-        let request = pb::LeaseKeepAliveRequest { id };
+        let request = pb::LeaseKeepAliveRequest {
+            id,
+            ..Default::default()
+        };
         let renewal = user.call("/etcdserverpb.Lease/LeaseKeepAlive", request);
         let renewed = timeout(TTL, renewal)
             .await

@@ -24,7 +24,10 @@ pub async fn renewals(
         let connection = connection.clone();
         generator.spawn(|recorder| async move {
             let id = rpc::grant(&connection, LONG_TTL).await?;
-            let renew = pb::LeaseKeepAliveRequest { id };
+            let renew = pb::LeaseKeepAliveRequest {
+                id,
+                ..Default::default()
+            };
             let mut sent = Instant::now();
             let stream = connection.stream(KEEP_ALIVE, &renew).await?;
             loop {

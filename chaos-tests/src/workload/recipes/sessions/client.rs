@@ -168,7 +168,10 @@ impl Session {
         let attempt = |mut baton: Baton| {
             let call = async move {
                 let sent = Instant::now();
-                let renewed = baton.renew_session(pb::RenewSessionRequest { session });
+                let renewed = baton.renew_session(pb::RenewSessionRequest {
+                    session,
+                    ..Default::default()
+                });
                 Ok(renewed.await?.map(|renewed| (sent, renewed.safe_ms)))
             };
             recorded(&self.journal, call, |response| {

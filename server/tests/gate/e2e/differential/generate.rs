@@ -86,6 +86,7 @@ impl Generator {
             }),
             870..885 => Request::LeaseKeepAlive(pb::LeaseKeepAliveRequest {
                 id: self.lease(known),
+                ..Default::default()
             }),
             885..905 => {
                 let keys = self.random.random_bool(0.7);

@@ -33,7 +33,10 @@ impl Client {
         let stream: Stream = loop {
             ticks.tick().await;
             if let Some(id) = due.pop() {
-                let first = pb::LeaseKeepAliveRequest { id };
+                let first = pb::LeaseKeepAliveRequest {
+                    id,
+                    ..Default::default()
+                };
                 break connection.stream(KEEP_ALIVE, &first).await?;
             }
             due = self.unrenewed_for(Duration::ZERO);
@@ -43,7 +46,12 @@ impl Client {
             while in_flight < IN_FLIGHT_MAX
                 && let Some(id) = due.pop()
             {
-                stream.send(&pb::LeaseKeepAliveRequest { id }).await?;
+                stream
+                    .send(&pb::LeaseKeepAliveRequest {
+                        id,
+                        ..Default::default()
+                    })
+                    .await?;
                 in_flight += 1;
             }
             tokio::select! {

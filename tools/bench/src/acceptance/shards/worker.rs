@@ -101,7 +101,10 @@ impl Worker {
         let session = self.session;
         loop {
             sleep(ttl / 3).await;
-            let request = pb::RenewSessionRequest { session };
+            let request = pb::RenewSessionRequest {
+                session,
+                ..Default::default()
+            };
             self.connection
                 .call_and_discard(RENEW_SESSION, &request)
                 .await?;
