@@ -183,6 +183,8 @@ tests:
       - { series: 'baton_clock_offset_seconds{job="baton", instance="b"}', values: 0.2x5 }
       - { series: 'baton_diverged_states_saved{job="baton", instance="a"}', values: 1x5 }
       - { series: 'baton_diverged_states_saved{job="baton", instance="b"}', values: 0x5 }
+      - { series: 'baton_rollback_detected{job="baton", instance="a"}', values: 1x5 }
+      - { series: 'baton_rollback_detected{job="baton", instance="b"}', values: 0x5 }
     promql_expr_test:
       - expr: *firing
         eval_time: 3m
@@ -190,6 +192,7 @@ tests:
           - { labels: '{alertname="BatonMemberUnhealthy"}', value: 1 }
           - { labels: '{alertname="BatonClockSkew"}', value: 1 }
           - { labels: '{alertname="BatonDivergedStateSaved"}', value: 1 }
+          - { labels: '{alertname="BatonRolledBack"}', value: 1 }
 
   - name: a backup is overdue once the newest record exceeds its limit
     interval: 1m

@@ -105,6 +105,13 @@ groups:
           summary: "{{ $labels.instance }} has saved a diverged state"
           description: "It may hold writes that the cluster lacks. Review diverged/ in the data directory, then move the files elsewhere."
 
+      - alert: BatonRolledBack
+        expr: max by (job, namespace, cluster) (baton_rollback_detected{job="baton"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "The cluster's data was rolled back, so fencing tokens repeat"
+          description: "A session has seen a higher revision than the cluster has. `batonctl status` names it. Stop all members, and recover with --force-new-cluster."
+
       # Every member reports every alarm. server_id is the member that the alarm names, or 0 for the whole cluster.
       - alert: BatonCorruptAlarm
         expr: max by (job, namespace, cluster, server_id) (etcd_debugging_server_alarms{job="baton", alarm_type="CORRUPT"}) > 0

@@ -1,5 +1,6 @@
 //! Leases and their renewal.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::etcdserverpb as pb;
@@ -7,7 +8,7 @@ use pb::lease_client::LeaseClient;
 use tokio::sync::oneshot;
 
 use crate::core::call;
-use crate::renewals::{Renewal, RenewalRequest};
+use crate::renewals::{Renewal, RenewalRequest, Seen};
 use crate::retry::Rpc;
 use crate::{Client, Error};
 
@@ -64,7 +65,7 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A renewal is always safe to retry.
     pub async fn renew(&self, id: i64) -> Result<Option<Renewal>, Error> {
-        self.renew_on_stream(id, None).await
+        self.renew_on_stream(id, None, None).await
     }
 
     /// Like [`renew`](Self::renew), but leaves a hung member before a lease of this `ttl` expires.
@@ -75,16 +76,35 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A renewal is always safe to retry.
     pub async fn renew_hedged(&self, id: i64, ttl: Duration) -> Result<Option<Renewal>, Error> {
-        self.renew_on_stream(id, Some(ttl)).await
+        self.renew_on_stream(id, Some(ttl), None).await
+    }
+
+    /// Like [`renew_hedged`](Self::renew_hedged), but also returns `None` if a Baton cluster has
+    /// lost a revision that the session has `seen`. Raises `seen` to the response's revision.
+    #[doc(hidden)]
+    pub async fn renew_checked(
+        &self,
+        id: i64,
+        ttl: Duration,
+        seen: Arc<Seen>,
+    ) -> Result<Option<Renewal>, Error> {
+        self.renew_on_stream(id, Some(ttl), Some(seen)).await
     }
 
     async fn renew_on_stream(
         &self,
         id: i64,
         ttl: Option<Duration>,
+        seen: Option<Arc<Seen>>,
     ) -> Result<Option<Renewal>, Error> {
         let (reply, replied) = oneshot::channel();
-        let _ = self.renewals().send(RenewalRequest { id, ttl, reply });
+        let request = RenewalRequest {
+            id,
+            ttl,
+            seen,
+            reply,
+        };
+        let _ = self.renewals().send(request);
         let limit = self.shared.core.options.request_timeout;
         match tokio::time::timeout(limit, replied).await {
             Ok(Ok(result)) => result,

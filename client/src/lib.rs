@@ -150,6 +150,8 @@ pub use options::{Credentials, Options};
 pub use parts::Parts;
 pub use quotas::{Quota, QuotaSubject};
 pub use renewals::Renewal;
+#[doc(hidden)]
+pub use renewals::Seen;
 pub use resume_point::{RangeSample, ResumePoint};
 #[cfg(feature = "srv")]
 pub use srv::Domain;

@@ -76,8 +76,11 @@ impl<'a> Hedges<'a> {
     }
 
     /// Starts a hedge after each delay, at the endpoints in turn, until one succeeds.
-    /// `pending_lease` returns a lease whose renewal a caller still waits for. Cancel safe.
-    pub(super) async fn winner(&mut self, pending_lease: impl Fn() -> Option<i64>) -> Winner {
+    /// `pending` returns a renewal that a caller still waits for. Cancel safe.
+    pub(super) async fn winner(
+        &mut self,
+        pending: impl Fn() -> Option<pb::LeaseKeepAliveRequest>,
+    ) -> Winner {
         while let Some(delay) = self.delay {
             // A load balancer may route a hedge to the hung member, so the second follows soon.
             // Then back off, because handshakes add to the load of a member that is merely slow.
@@ -95,10 +98,10 @@ impl<'a> Hedges<'a> {
                 Ok(None) => tokio::time::sleep_until(due).await,
                 Err(_) => {}
             }
-            match pending_lease() {
-                Some(id) => {
+            match pending() {
+                Some(request) => {
                     self.running
-                        .push(hedge(self.core, self.started, id).boxed());
+                        .push(hedge(self.core, self.started, request).boxed());
                     (self.since, self.started) = (Instant::now(), self.started + 1);
                 }
                 None => self.disarm(),
@@ -110,14 +113,18 @@ impl<'a> Hedges<'a> {
 
 /// Renews a lease at the first endpoint that accepts a connection. The connection is a new one,
 /// because it may lead to another address of the name, or another member behind a load balancer.
-async fn hedge(core: &Core, earlier_hedges: usize, id: i64) -> Option<Winner> {
+async fn hedge(
+    core: &Core,
+    earlier_hedges: usize,
+    request: pb::LeaseKeepAliveRequest,
+) -> Option<Winner> {
     let mut endpoints = core.endpoints.failover_order();
     let first = earlier_hedges % endpoints.len();
     endpoints.rotate_left(first);
     for endpoint in endpoints {
         if let Ok(connection) = endpoint.second_connection().await {
             let sent = BootInstant::now();
-            let renewal = renew(core, connection.clone(), id);
+            let renewal = renew(core, connection.clone(), request);
             let response = timeout(core.options.attempt_timeout, renewal).await;
             return Some(Winner {
                 endpoint,
@@ -130,7 +137,11 @@ async fn hedge(core: &Core, earlier_hedges: usize, id: i64) -> Option<Winner> {
     None
 }
 
-async fn renew(core: &Core, connection: Connection, id: i64) -> Option<pb::LeaseKeepAliveResponse> {
+async fn renew(
+    core: &Core,
+    connection: Connection,
+    request: pb::LeaseKeepAliveRequest,
+) -> Option<pb::LeaseKeepAliveResponse> {
     let token = core.token_for(&connection, core.options.attempt_timeout);
     let token = token.await.ok()?;
     let via = Raw {
@@ -141,7 +152,7 @@ async fn renew(core: &Core, connection: Connection, id: i64) -> Option<pb::Lease
     };
     // The sender stays open, because a proxy may cancel a call whose request stream has ended.
     let (requests, receiver) = mpsc::unbounded_channel();
-    let _ = requests.send(pb::LeaseKeepAliveRequest { id });
+    let _ = requests.send(request);
     let response = Responses::open(core, via, receiver).next().await;
     if response
         .as_ref()

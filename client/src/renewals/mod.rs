@@ -5,6 +5,7 @@
 
 mod hedge;
 mod responses;
+mod seen;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use tonic::Status;
 
 use self::hedge::{Hedges, Winner};
 use self::responses::Responses;
+pub use self::seen::Seen;
 use crate::connection::Raw;
 use crate::core::Core;
 use crate::endpoints::Endpoint;
@@ -40,7 +42,20 @@ pub(crate) struct RenewalRequest {
     pub(crate) id: i64,
     /// TTL of the lease, if the renewal is to be hedged.
     pub(crate) ttl: Option<Duration>,
+    /// Set if the lease is a session.
+    pub(crate) seen: Option<Arc<Seen>>,
     pub(crate) reply: oneshot::Sender<Reply>,
+}
+
+impl RenewalRequest {
+    fn message(&self) -> pb::LeaseKeepAliveRequest {
+        let seen = self.seen.as_deref();
+        pb::LeaseKeepAliveRequest {
+            id: self.id,
+            seen_revision: seen.map_or(0, Seen::revision),
+            cluster_incarnation: seen.map_or(0, |it| it.incarnation),
+        }
+    }
 }
 
 struct Pending {
@@ -63,11 +78,11 @@ fn enqueue(pending: &mut VecDeque<Pending>, hedges: &mut Hedges<'_>, request: Re
     });
 }
 
-/// Returns the lease of the oldest hedged renewal that has not been canceled.
-fn lease_to_hedge(pending: &VecDeque<Pending>) -> Option<i64> {
+/// Returns the oldest hedged renewal that has not been canceled.
+fn renewal_to_hedge(pending: &VecDeque<Pending>) -> Option<pb::LeaseKeepAliveRequest> {
     let mut requests = pending.iter().map(|pending| &pending.request);
     let request = requests.find(|it| it.ttl.is_some() && !it.reply.is_closed())?;
-    Some(request.id)
+    Some(request.message())
 }
 
 /// Runs the renewal task until the last sender is dropped.
@@ -99,9 +114,7 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
         let (requests, receiver) = mpsc::unbounded_channel();
         for pending in &mut pending {
             pending.sent = BootInstant::now();
-            let _ = requests.send(pb::LeaseKeepAliveRequest {
-                id: pending.request.id,
-            });
+            let _ = requests.send(pending.request.message());
         }
         let mut responses = Responses::open(&core, via, receiver);
         let mut last_response = Instant::now();
@@ -123,14 +136,14 @@ pub(crate) async fn serve(core: Arc<Core>, mut incoming: mpsc::UnboundedReceiver
                         if pending.is_empty() {
                             last_response = Instant::now();
                         }
-                        let id = request.id;
+                        let message = request.message();
                         enqueue(&mut pending, &mut hedges, request);
-                        let _ = requests.send(pb::LeaseKeepAliveRequest { id });
+                        let _ = requests.send(message);
                     }
                     None => return,
                 },
                 () = tokio::time::sleep_until(silence), if !pending.is_empty() => break StreamEnd::TimedOut(None),
-                winner = hedges.winner(|| lease_to_hedge(&pending)) => break StreamEnd::TimedOut(Some(Box::new(winner))),
+                winner = hedges.winner(|| renewal_to_hedge(&pending)) => break StreamEnd::TimedOut(Some(Box::new(winner))),
             }
         };
         match end {
@@ -191,7 +204,7 @@ async fn connect(
     loop {
         tokio::select! {
             connected = &mut connected => return Some(connected),
-            winner = hedges.winner(|| lease_to_hedge(pending)) => {
+            winner = hedges.winner(|| renewal_to_hedge(pending)) => {
                 adopt(core, pending, winner);
                 connected.set(core.connected(true));
             }
@@ -231,6 +244,9 @@ fn adopt(core: &Core, pending: &mut VecDeque<Pending>, winner: Winner) {
 }
 
 fn reply(request: RenewalRequest, sent: BootInstant, response: &pb::LeaseKeepAliveResponse) {
+    if let (Some(seen), Some(header)) = (&request.seen, &response.header) {
+        seen.raise(header.revision);
+    }
     let seconds = u64::try_from(response.ttl).ok().filter(|ttl| *ttl > 0);
     let renewal = seconds
         .map(Duration::from_secs)

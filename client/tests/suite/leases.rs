@@ -1,9 +1,10 @@
 //! Leases and their renewal.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use baton_client::{BootInstant, Client, Options, Watch};
+use baton_client::{BootInstant, Client, Options, Seen, Watch};
 use baton_test_cluster::grpc_proxy::{Action, Proxy};
 use baton_test_cluster::process::Program;
 use baton_test_cluster::proxy::Mode;
@@ -18,6 +19,7 @@ use crate::{
 on_both!(
     five_hundred_leases_are_renewed_on_one_stream,
     renewing_a_revoked_lease_returns_none,
+    a_checked_renewal_records_the_revision,
     a_renewal_that_fails_over_reports_the_send_time_of_its_last_attempt,
     renewals_and_watches_replace_an_unresponsive_connection,
     renewals_fail_over_when_their_member_is_killed,
@@ -54,6 +56,18 @@ async fn renewing_a_revoked_lease_returns_none(program: Program) {
     let (gone, there) = tokio::join!(client.renew(goes), client.renew(stays));
     assert_eq!(gone.expect("renewal"), None);
     assert!(there.expect("renewal").is_some());
+}
+
+async fn a_checked_renewal_records_the_revision(program: Program) {
+    let (_cluster, client) = single(&program).await;
+    let (id, ttl) = (grant(&client).await, Duration::from_secs(60));
+    let seen = Arc::new(Seen::new(client.incarnation()));
+    // The second renewal sends the revision back.
+    for _ in 0..2 {
+        let renewal = client.renew_checked(id, ttl, seen.clone()).await;
+        assert!(renewal.expect("renewal").is_some());
+        assert!(seen.revision() > 0);
+    }
 }
 
 async fn renewals_fail_over_when_their_member_is_killed(program: Program) {

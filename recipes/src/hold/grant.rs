@@ -110,6 +110,9 @@ impl Grant {
         blocked_at: i64,
         enclosing: Enclosing,
     ) -> Self {
+        for fence in &fences {
+            session.shared().seen.raise(fence.token.revision());
+        }
         let inner = Arc::new(GrantInner {
             session,
             names,

@@ -65,6 +65,7 @@ impl Job {
 
     pub(super) fn new(claim: Claim) -> Self {
         let queue = &claim.queue;
+        queue.inner.session().seen.raise(claim.token.revision());
         let register = || {
             queue
                 .inner

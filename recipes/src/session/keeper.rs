@@ -73,8 +73,6 @@ pub(super) struct Keeper {
     pub(super) sent: BootInstant,
     /// The latest deadline that a successful renewal has established.
     pub(super) until: BootInstant,
-    /// The cluster's incarnation when the session was opened, or 0 if it is unknown.
-    pub(super) incarnation: u64,
 }
 
 impl Drop for Keeper {
@@ -251,7 +249,7 @@ impl Keeper {
                 // Even while paused: a cleanup cannot settle once the lease is gone.
                 _ = doubted.changed() => {
                     if doubted.borrow().is_some() {
-                        renewals.push(renew(&shared, self.incarnation, is_suspended));
+                        renewals.push(renew(&shared, is_suspended));
                     }
                 }
                 _ = overdue.changed() => {
@@ -273,7 +271,7 @@ impl Keeper {
                         }
                         self.sent = BootInstant::now();
                         next = self.sent.plus(self.interval());
-                        renewals.push(renew(&shared, self.incarnation, is_suspended));
+                        renewals.push(renew(&shared, is_suspended));
                     }
                 }
             }
@@ -304,10 +302,11 @@ impl Keeper {
 /// Renews the lease, or returns why the session is lost.
 async fn renew(
     shared: &Shared,
-    incarnation: u64,
     is_suspended: bool,
 ) -> Result<Result<Renewal, LossReason>, baton_client::Error> {
-    let renewal = shared.client.renew_hedged(shared.id.0, shared.ttl).await?;
+    let (seen, incarnation) = (shared.seen.clone(), shared.seen.incarnation);
+    let renewal = shared.client.renew_checked(shared.id.0, shared.ttl, seen);
+    let renewal = renewal.await?;
     let is_same = match shared.client.incarnation() {
         // A confirmation needs proof that the cluster is the same.
         0 => !is_suspended,

@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicI64;
 use std::time::Duration;
 
 use baton_cli_common::session_id;
-use baton_client::{BootInstant, Client, Put, Renewal};
+use baton_client::{BootInstant, Client, Put, Renewal, Seen};
 use baton_recipes_core::resource::session_denial;
 use baton_recipes_core::session::{self, DEFAULT_TTL_MS};
 use baton_recipes_core::wait_queue::keys;
@@ -235,6 +235,7 @@ impl SessionBuilder {
         let shared = Arc::new(Shared {
             client: self.client,
             id,
+            seen: Arc::new(Seen::new(incarnation)),
             label: self.label.unwrap_or_default(),
             ttl: renewal.ttl,
             margin,
@@ -267,7 +268,6 @@ impl SessionBuilder {
             ttl: renewal.ttl,
             sent: renewal.sent,
             until,
-            incarnation,
         };
         tokio::spawn(keeper.run(receiver));
         Ok(Session {

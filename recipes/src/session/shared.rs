@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use baton_client::mvccpb::KeyValue;
 use baton_client::v1::Wait;
-use baton_client::{BootInstant, Client, Compare, Get, Put, Refusal, Txn, pb};
+use baton_client::{BootInstant, Client, Compare, Get, Put, Refusal, Seen, Txn, pb};
 use baton_recipes_core::wait_queue::keys;
 use parking_lot::Mutex as Lock;
 use tokio::sync::{Semaphore, watch};
@@ -37,6 +37,8 @@ const OVERDUE_AFTER_FAILURES: u32 = 5;
 pub(crate) struct Shared {
     pub(crate) client: Client,
     pub(crate) id: SessionId,
+    /// The highest revision of the session's fencing tokens and renewals.
+    pub(crate) seen: Arc<Seen>,
     pub(super) label: String,
     pub(super) ttl: Duration,
     pub(crate) margin: Duration,

@@ -24,7 +24,7 @@ pub enum LossReason {
     /// No renewal succeeded in time, or the cluster was restored. The lease expires soon, or has.
     #[error("the session's deadline passed without a successful lease renewal")]
     DeadlinePassed,
-    /// The lease no longer exists on the server: a client revoked it.
+    /// A client revoked the lease, or the cluster has lost writes that the session has seen.
     #[error("the session's lease was revoked")]
     Revoked,
     /// The session was closed in this process, or its last handle was dropped.

@@ -307,6 +307,31 @@ def test_another_incarnation_ends_a_live_session(proxy: Proxy, suspend: object, 
             held.check()
 
 
+def await_renewal(proxy: Proxy, seen: int, revision: int = 0) -> dict[str, Any]:
+    """Responds to renewals with `revision`, and returns the first one that has seen `seen`."""
+    bodies: list[dict[str, Any]] = []
+
+    def respond(request: Seen) -> bytes:
+        if request.body["seen_revision"] == str(seen):
+            bodies.append(request.body)
+        return reply({"safe_ms": 600_000, "revision": str(revision)})
+
+    proxy.rules[RENEW] = respond
+    eventually(lambda: bodies)
+    return bodies[0]
+
+
+def test_renewal_carries_the_highest_token_and_the_incarnation(proxy: Proxy, client: baton.Client, name: str) -> None:
+    proxy.rules[RENEW] = lambda request: reply({"safe_ms": 600_000})
+    acquired(client, f"{name}-older")
+    assert int(await_renewal(proxy, acquired(client, name).token)["cluster_incarnation"])
+
+
+def test_renewal_carries_the_revision_of_an_earlier_one(proxy: Proxy, client: baton.Client, name: str) -> None:
+    acquired(client, name)
+    await_renewal(proxy, 2**52, revision=2**52)
+
+
 def test_renewal_without_an_incarnation_is_no_difference(
     proxy: Proxy, suspend: Callable[[Any], None], client: baton.Client, name: str
 ) -> None:

@@ -183,6 +183,87 @@ async fn the_overview_reports_a_lost_quorum_and_the_members_that_are_down() {
     assert_eq!(Api(&members[0], "").problems().await, expected);
 }
 
+/// Opens a session, and returns the body of a renewal that has seen a revision far ahead.
+async fn renewal_ahead(api: &Api<'_>) -> Value {
+    let request = json!({"ttl_ms": 300_000});
+    let opened = api.call("/v1/session/open", request).await;
+    json!({
+        "session": opened["session"],
+        "cluster_incarnation": opened["cluster_incarnation"],
+        "seen_revision": 1_000_000,
+    })
+}
+
+/// Renews until the call fails, which takes a read barrier that is in time.
+async fn until_refused(api: &Api<'_>, renewal: &Value) {
+    let is_refused = async || api.try_call("/v1/session/renew", renewal.clone()).await.0 == 404;
+    until("a refused renewal", is_refused).await;
+}
+
+#[tokio::test]
+async fn a_session_that_is_ahead_of_the_cluster_is_a_critical_problem_on_every_member() {
+    let cluster = start_cluster(&baton(), 3).await;
+    let api = Api(&cluster.members[0], "");
+    until_refused(&api, &renewal_ahead(&api).await).await;
+    let other = Api(&cluster.members[1], "");
+    other.until_problem("CRITICAL ROLLED_BACK -").await;
+    let page = metrics(&cluster.members[0]).await;
+    assert!(page.contains("\nbaton_rollback_detected 1\n"), "{page}");
+}
+
+#[tokio::test]
+async fn a_session_that_was_opened_in_the_lost_writes_reveals_the_rollback() {
+    let cluster = start_cluster(&baton(), 1).await;
+    let api = Api(&cluster.members[0], "");
+    let mut renewal = renewal_ahead(&api).await;
+    renewal["session"] = json!(7);
+    until_refused(&api, &renewal).await;
+    api.until_problem("CRITICAL ROLLED_BACK -").await;
+}
+
+#[tokio::test]
+async fn a_session_that_is_ahead_changes_neither_the_revision_nor_other_sessions() {
+    let cluster = start_cluster(&baton(), 1).await;
+    let api = Api(&cluster.members[0], "");
+    let mut honest = renewal_ahead(&api).await;
+    let lying = renewal_ahead(&api).await;
+    let read = api.call("/v3/kv/range", json!({"key": base64("k")})).await;
+    until_refused(&api, &lying).await;
+    honest["seen_revision"] = read["header"]["revision"].clone();
+    api.call("/v1/session/renew", honest).await;
+    let after = api.call("/v3/kv/range", json!({"key": base64("k")})).await;
+    assert_eq!(after["header"]["revision"], read["header"]["revision"]);
+}
+
+#[tokio::test]
+async fn a_revision_of_another_incarnation_is_ignored() {
+    let cluster = start_cluster(&baton(), 1).await;
+    let api = Api(&cluster.members[0], "");
+    let mut renewal = renewal_ahead(&api).await;
+    renewal["cluster_incarnation"] = json!(1);
+    api.call("/v1/session/renew", renewal).await;
+    let page = metrics(&cluster.members[0]).await;
+    assert!(page.contains("\nbaton_rollback_detected 0\n"), "{page}");
+}
+
+#[tokio::test]
+async fn the_waits_of_a_recovery_are_one_notice_and_no_session() {
+    let cluster = start_cluster(&baton(), 1).await;
+    let api = Api(&cluster.members[0], "");
+    api.put("baton.recovery/orders", "", 7).await;
+    api.put("baton.recovery/baton.recipes/queue/q", "", 8).await;
+    let overview = api.call("/v1/overview", json!({})).await;
+    let mut waits = entries(&overview["problems"]).to_vec();
+    waits.retain(|it| it["kind"] == "RECOVERY_WAIT");
+    assert_eq!(waits.len(), 1, "{overview}");
+    assert_eq!(waits[0]["severity"], "NOTICE");
+    let message = waits[0]["message"].as_str().unwrap();
+    let expected = r#"on 2 resources, including "baton.recipes/queue/q", "orders""#;
+    assert!(message.ends_with(expected), "{message}");
+    let listed = api.call("/v1/session/list", json!({})).await;
+    assert!(entries(&listed["sessions"]).is_empty(), "{listed}");
+}
+
 #[tokio::test]
 async fn a_member_that_is_down_reduces_the_failure_tolerance() {
     let mut cluster = start_cluster(&baton(), 3).await;

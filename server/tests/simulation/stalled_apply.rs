@@ -27,8 +27,16 @@ fn core(cluster: &Cluster, member: u64) -> Core {
 
 /// Returns the TTL in the response, or `None` if there is none within a third of the TTL.
 async fn renew(cluster: &Cluster, member: u64, id: i64) -> Option<i64> {
+    renew_having_seen(cluster, member, id, 0).await
+}
+
+async fn renew_having_seen(cluster: &Cluster, member: u64, id: i64, revision: i64) -> Option<i64> {
     let mut client = LeaseClient::new(services(cluster, member));
-    let requests = stream::iter([LeaseKeepAliveRequest { id }]);
+    let requests = stream::iter([LeaseKeepAliveRequest {
+        id,
+        seen_revision: revision,
+        cluster_incarnation: core(cluster, member).session_incarnation(),
+    }]);
     let mut responses = client.lease_keep_alive(requests).await.ok()?.into_inner();
     let response = timeout(TTL / 3, responses.message()).await;
     Some(response.ok()?.ok()??.ttl)
@@ -96,6 +104,32 @@ fn renewals_are_acknowledged_and_keep_the_lease() {
         hold(&cluster, TTL / 3).await;
         resume(&cluster, leader).await;
         assert!(exists(&cluster, leader, LEASE));
+    });
+}
+
+#[test]
+fn a_session_that_is_ahead_of_a_stalled_member_is_renewed() {
+    with_cluster(1, async |cluster| {
+        let leader = cluster.leader();
+        stall(&cluster, leader, |_| {}).await;
+        let revision = |member| core(&cluster, member).stale_state().revision();
+        let seen = revision(leader % MEMBERS + 1);
+        assert!(seen > revision(leader));
+        let renewed = renew_having_seen(&cluster, leader, LEASE, seen).await;
+        assert_eq!(renewed, Some(3));
+    });
+}
+
+#[test]
+fn a_session_that_is_ahead_of_the_cluster_is_refused_by_every_member() {
+    with_cluster(1, async |cluster| {
+        let leader = core(&cluster, cluster.leader());
+        leader.propose(INTERNAL_CALLER, grant(LEASE)).await.unwrap();
+        let seen = leader.stale_state().revision() + 1;
+        for member in 1..=MEMBERS {
+            let renewed = renew_having_seen(&cluster, member, LEASE, seen).await;
+            assert_eq!(renewed, Some(0), "at {member}");
+        }
     });
 }
 

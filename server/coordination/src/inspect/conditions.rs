@@ -31,6 +31,11 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
             "For NOSPACE, delete keys and compact, or raise --quota-backend-bytes. For CORRUPT, see docs/monitoring.md#when-a-member-diverges."),
         Kind::DivergedStateSaved => ("Diverged state", &["BatonDivergedStateSaved"],
             "Review diverged/ in the member's data directory, then move the files elsewhere."),
+        Kind::RolledBack => ("Rolled-back data", &["BatonRolledBack"],
+            "Stop all members, and recover with --force-new-cluster: see docs/recovery.md#recover-from-a-surviving-member. \
+             If no data directory or volume was put back, the session's client is faulty, and the problem ends after an hour."),
+        Kind::RecoveryWait => ("Waiting after recovery", &[],
+            "Wait. If the old holder of a resource is known to have stopped, run `batonctl del baton.recovery/NAME`."),
         Kind::StoreNearlyFull => ("Store nearly full", &["BatonNearlyFull"],
             "Delete keys or jobs and compact, or raise --quota-backend-bytes."),
         Kind::DiskNearlyFull => ("Disk nearly full", &[],

@@ -2,7 +2,7 @@
 
 use baton_recipes_core::job_queue::{self, Dir};
 use baton_recipes_core::wait_queue::{Position, keys};
-use baton_recipes_core::{RESERVED, double_barrier, shards};
+use baton_recipes_core::{RESERVED, double_barrier, recovery, shards};
 
 /// The role of a leased key.
 #[derive(Debug, PartialEq)]
@@ -34,6 +34,9 @@ pub(super) enum LeasedKey<'a> {
 impl<'a> LeasedKey<'a> {
     /// Returns `None` for a key that is of no interest to an operator, such as a marker.
     pub(super) fn parse(key: &'a [u8], lease: i64) -> Option<Self> {
+        if key.starts_with(recovery::WAITS.as_bytes()) {
+            return None;
+        }
         if let Some(position) = Position::parse(key, lease) {
             return Some(Self::Waiter(position.leader().unwrap_or(position).name()));
         }
@@ -75,6 +78,14 @@ mod tests {
         ] {
             let expected = LeasedKey::Waiter("a/b".to_owned());
             assert_eq!(LeasedKey::parse(&position.key, 31), Some(expected));
+        }
+    }
+
+    #[test]
+    fn the_waits_of_a_recovery_are_not_listed() {
+        for name in ["", "orders", "orders/1f"] {
+            let key = format!("{}{name}", recovery::WAITS);
+            assert_eq!(LeasedKey::parse(key.as_bytes(), 31), None);
         }
     }
 

@@ -15,6 +15,7 @@ pub mod monitoring;
 pub mod overview;
 pub mod possible_deadlocks;
 pub mod problems;
+mod recovery;
 mod resource;
 pub mod sessions;
 mod survey;

@@ -12,9 +12,9 @@ use tokio::time::timeout;
 use super::backup::Backup;
 use super::cluster::{Cluster, PROBE_TIMEOUT};
 use super::problems::schedule_resource;
-use super::resource;
 use super::survey::Survey;
 use super::viewer::Viewer;
+use super::{recovery, resource};
 use crate::Coordinator;
 use crate::rpc::error::RpcError;
 
@@ -60,6 +60,7 @@ pub async fn get(
     found.retain(|it| has_quorum || it.kind() != Kind::PossibleDeadlock);
     found.extend(cluster.problems(has_quorum));
     found.extend(backup.and_then(Backup::problem));
+    found.extend(recovery::waits(&viewer, &survey.recovery_waits).await);
     let mut found = viewer
         .visible(found, |it| it.resource.clone().unwrap_or_default())
         .await;

@@ -25,8 +25,8 @@ const WORKERS_GRACE: Duration = Duration::from_secs(5);
 /// Number of consecutive skipped ticks from which a schedule has a problem.
 const SKIPS_MIN: u32 = 3;
 
-/// Number of resources that the message of a deadlock names.
-const NAMED_MAX: usize = 5;
+/// Number of resources that a message names.
+pub(super) const NAMED_MAX: usize = 5;
 
 /// Number of characters of a failure's reason that a message quotes.
 const QUOTED_MAX: usize = 200;

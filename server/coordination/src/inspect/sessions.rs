@@ -6,6 +6,8 @@ use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::resource::Kind;
 use baton_recipes_core::job_queue::manage::page_size;
+use baton_recipes_core::recovery;
+use baton_recipes_core::recovery;
 use baton_recipes_core::wait_queue::keys::LeaseHex;
 use baton_recipes_core::wait_queue::{Position, lock};
 use bytes::Bytes;
@@ -96,7 +98,9 @@ fn keys_of(viewer: &Viewer<'_>, id: i64, limit: usize) -> Option<Vec<Bytes>> {
 
 fn is_visible(viewer: &Viewer<'_>, id: i64) -> bool {
     if viewer.sees_everything {
-        return keys_of(viewer, id, 0).is_some();
+        // The leases with which a recovered cluster times its waits belong to no client.
+        let is_wait = |key: &Bytes| key.starts_with(recovery::WAITS.as_bytes());
+        return keys_of(viewer, id, 1).is_some_and(|keys| !keys.iter().any(is_wait));
     }
     let keys = keys_of(viewer, id, LISTED_KEYS).unwrap_or_default();
     // Every role that may use sessions may read their own keys, so those do not count.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use baton_proto::v1 as pb;
+use baton_recipes_core::recovery;
 use baton_recipes_core::txn::prefix_end;
 use baton_recipes_core::wait_queue::keys::{self, SEMAPHORES};
 use baton_state_machine::KeyRange;
@@ -51,6 +52,8 @@ pub(crate) struct Survey {
     /// Without the edges of standbys. `None` if the wait-for graph is too large to search.
     pub(super) waits: Option<AllWaits>,
     pub(super) possible_deadlocks: Vec<Vec<Wait>>,
+    /// Names of the keys under [`recovery::WAITS`], without that prefix.
+    pub(super) recovery_waits: Vec<String>,
 }
 
 /// The last survey if it was expensive, and the time until which it is reused. The lock also serializes surveys.
@@ -100,6 +103,7 @@ struct Census {
     /// The directories of services and groups, each with one of its keys and the number of its keys.
     directories: BTreeMap<String, (Bytes, u32)>,
     barriers: BTreeSet<String>,
+    recovery_waits: BTreeSet<String>,
     visited: usize,
 }
 
@@ -142,6 +146,10 @@ impl Census {
 
     fn add(&mut self, key: &Bytes, lease: i64) {
         self.visited += 1;
+        if let Some(name) = key.strip_prefix(recovery::WAITS.as_bytes()) {
+            let name = String::from_utf8_lossy(name);
+            self.recovery_waits.insert(name.into_owned());
+        }
         match LeasedKey::parse(key, lease) {
             Some(LeasedKey::Waiter(name)) => drop(self.wait_queues.insert(name)),
             Some(LeasedKey::Entry { directory, .. }) => {
@@ -195,6 +203,7 @@ impl Census {
             barriers: self.barriers,
             waits,
             possible_deadlocks: stalls.possible_deadlocks(),
+            recovery_waits: Vec::from_iter(self.recovery_waits),
         })
     }
 }

@@ -16,6 +16,7 @@ use tonic::Status;
 
 use super::error::RpcError;
 use super::renewal_batches::Renew;
+use super::rollback::Seen;
 use super::{Context, header};
 
 /// Delay before retrying a request to the leader.
@@ -266,15 +267,23 @@ impl Context {
         requests: Vec<Result<pb::LeaseKeepAliveRequest, Status>>,
     ) -> Vec<Result<pb::LeaseKeepAliveResponse, Status>> {
         let mut ids = Vec::with_capacity(requests.len());
+        let mut suspects = Vec::new();
         let authorized = async {
             for request in requests {
-                let id = request?.id;
+                let request = request?;
+                let id = request.id;
                 if self.auth.is_enabled() {
                     let keys = self.core.lease_view().keys_to_authorize(id);
                     core_thread::leave_to_visit(keys).await;
                 }
                 self.check_lease(&caller, Access::Write, id)?;
                 ids.push(id);
+                let seen = Seen {
+                    session: id,
+                    revision: request.seen_revision,
+                    incarnation: request.cluster_incarnation,
+                };
+                suspects.extend(self.is_ahead(seen).then_some(seen));
             }
             Ok::<(), Status>(())
         };
@@ -286,7 +295,14 @@ impl Context {
         let header = Some(header::without_waiting(&self.core));
         match self.renew_all(&ids).await {
             Ok(ttls) => {
-                let respond = |(id, ttl)| Ok(pb::LeaseKeepAliveResponse { header, id, ttl });
+                let refused = match suspects.is_empty() {
+                    true => Vec::new(),
+                    false => Box::pin(self.rolled_back(&caller, &suspects)).await,
+                };
+                let respond = |(id, ttl)| {
+                    let ttl = if refused.contains(&id) { 0 } else { ttl };
+                    Ok(pb::LeaseKeepAliveResponse { header, id, ttl })
+                };
                 let responses = ids.into_iter().zip(ttls).map(respond);
                 responses.chain(refusal).collect()
             }

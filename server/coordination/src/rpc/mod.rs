@@ -10,6 +10,7 @@ pub mod metadata;
 pub mod reason;
 pub mod receipt;
 mod renewal_batches;
+pub(crate) mod rollback;
 pub mod row;
 pub mod subject;
 pub mod table;
@@ -45,6 +46,7 @@ pub struct Context {
     /// Generates lease IDs for grants that specify none.
     pub lease_ids: Arc<lease::Ids>,
     renewals: Arc<renewal_batches::RenewalBatches>,
+    pub(crate) last_rollback: Arc<rollback::LastRollback>,
 }
 
 impl Context {
@@ -55,6 +57,7 @@ impl Context {
             admission: Admission::new(core.clone()),
             lease_ids: Arc::new(lease::Ids::new(core.seed())),
             renewals: Arc::default(),
+            last_rollback: Arc::default(),
             core,
             lessor,
             auth,

@@ -30,6 +30,7 @@ use bytes::Bytes;
 use super::Coordinator;
 use super::common::lease::{check_session, millis, safe_after_renewal, ttl_or_default};
 use crate::rpc::error::RpcError;
+use crate::rpc::rollback::Seen;
 
 pub use acquire::acquire;
 pub use close::close;
@@ -83,13 +84,23 @@ pub async fn renew(
 ) -> Result<pb::RenewSessionResponse, RpcError> {
     let (rpc, lease) = (&coordinator.rpc, check_session(request.session)?);
     rpc.check_lease(caller, Access::Write, lease)?;
-    if rpc.renew_in_batch(lease, attempt_timeout).await? == 0 {
+    let ttl = rpc.renew_in_batch(lease, attempt_timeout).await?;
+    let seen = Seen {
+        session: lease,
+        revision: request.seen_revision,
+        incarnation: request.cluster_incarnation,
+    };
+    // Also for an unknown session, which may have been opened in the lost writes.
+    let is_refused =
+        rpc.is_ahead(seen) && !Box::pin(rpc.rolled_back(caller, &[seen])).await.is_empty();
+    if is_refused || ttl == 0 {
         return Err(RpcError::LeaseNotFound);
     }
     binding::refresh(coordinator, caller, lease, token_hash);
     Ok(pb::RenewSessionResponse {
         safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
         cluster_incarnation: coordinator.core().session_incarnation(),
+        revision: coordinator.core().hub().published(),
     })
 }
 

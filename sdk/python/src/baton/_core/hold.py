@@ -32,7 +32,7 @@ class Tenure:
 
     def __init__(self, session: Session) -> None:
         self.session = session
-        self.token = 0
+        self._token = 0
         # The resource that errors name, such as `lock 'deploy'`.
         self.resource = ""
         self.lost = Signal()
@@ -50,6 +50,15 @@ class Tenure:
         self.expiry = math.inf
         self._overdue: Lost | None = None
         self._slack = 0.0
+
+    @property
+    def token(self) -> int:
+        return self._token
+
+    @token.setter
+    def token(self, token: int) -> None:
+        self._token = token
+        self.session.see(token)
 
     def limit(self, seconds: float, overdue: Lost, *, slack: float = 0) -> None:
         """Sets the expiry. For `slack` seconds after it, the owner can still postpone it or call `lose`."""

@@ -55,6 +55,8 @@ class Session:
         self._ttl = int(opened.get("ttl_ms", 0)) / 1000
         self._max_safe = self._ttl - min(config.stop_margin, self._ttl / 2) if config.stop_margin else math.inf
         self._incarnation = int(opened.get("cluster_incarnation") or 0)
+        # The highest revision of the session's fencing tokens and renewals.
+        self._seen = 0
         self.grace = config.session_grace
         self.period = Period()
         self._deadline = self._at_risk = -math.inf
@@ -145,11 +147,19 @@ class Session:
         if error := self.error():
             self.end(error)
             return
+        self.see(int(response.get("revision", 0)))
         self.move_deadline(sent, response)
         if is_suspended and now() < self._deadline:
             self.period = Period()
             log.info("the cluster has confirmed the suspended session %s", self)
         self._extended._pulse()
+
+    def see(self, revision: int) -> None:
+        self._seen = max(self._seen, revision)
+
+    def renewal_body(self) -> Json:
+        """Lets a cluster notice that it has lost writes. May be called from any thread."""
+        return {"session": self.id, "seen_revision": str(self._seen), "cluster_incarnation": str(self._incarnation)}
 
     def check_incarnation(self, renewed: Json) -> None:
         """Loses the session if a renewal comes from a restored cluster. May be called from any thread."""
@@ -352,7 +362,7 @@ class Session:
         timeout *= 2 if last_took > timeout else 1
         return Request(
             "/v1/session/renew",
-            {"session": self.id},
+            self.renewal_body(),
             headers={"Grpc-Metadata-Baton-Attempt-Timeout": f"{round(timeout * 1000)}m"},
             deadline=deadline,
             until=until,

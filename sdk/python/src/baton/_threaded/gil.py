@@ -90,7 +90,7 @@ async def _renew(transport: Transport, session: Session) -> None:
     # A slow response is expected here. The client's own renewal fails over quickly from a silent member.
     request = Request(
         "/v1/session/renew",
-        {"session": session.id},
+        session.renewal_body(),
         deadline=session._deadline,
         urgent=True,
         attempt_timeout=session._ttl / 2,

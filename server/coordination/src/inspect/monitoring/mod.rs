@@ -23,7 +23,7 @@ use batond_storage::apply::activity::Activity;
 use tokio::runtime::Handle;
 
 use super::backup::{self, Backup};
-use super::{Survey, cluster};
+use super::{Survey, cluster, recovery};
 use crate::Coordinator;
 use crate::rpc::error::RpcError;
 pub use member::scrape_values;
@@ -57,6 +57,7 @@ impl Coordinator {
         counts.write(&mut text);
         backup::write_gauges(&mut text, Backup::last(self.core()).await);
         cluster::write_gauges(&mut text, self.core());
+        recovery::write_gauge(&mut text, self.rpc.last_rollback.recent().is_some());
         let quotas = self.quota_metrics(&names.quotas);
         if !self.core().membership().is_leader() {
             gauges::write(&mut text, None, names);

@@ -20,7 +20,7 @@ use super::handshakes::Handshakes;
 use super::metric_rules::{self, events};
 use super::trends::Trends;
 use crate::Coordinator;
-use crate::inspect::{problems, resource};
+use crate::inspect::{problems, recovery, resource};
 
 /// Longest time between two checks, which bounds the error in the time of an event.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -55,6 +55,8 @@ impl Coordinator {
             found.extend(metric_rules::of_recipes(&counts, &mut trends));
             found.extend(of_quotas(core, &mut trends));
             found.extend_from_slice(&handshakes.problems);
+            let rollback = self.rpc.last_rollback.recent();
+            found.extend(rollback.as_ref().map(recovery::rolled_back));
             trends.sweep();
             core.health().publish_self_check(HealthDetails {
                 problems: found,
