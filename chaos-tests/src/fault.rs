@@ -53,6 +53,8 @@ pub enum DiskState {
     Stale,
     /// An empty data directory.
     Wiped,
+    /// Only a `create-cluster` file, with which the member does not wait for its peers.
+    Authorized,
 }
 
 /// A second failure while a wiped member joins.

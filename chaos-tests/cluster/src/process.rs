@@ -52,6 +52,17 @@ impl Member {
         Proxy::start(&self.address()).expect("the proxy listens")
     }
 
+    /// Writes the `create-cluster` file, as `batond init` does. Without autopilot, the member then
+    /// founds its cluster even if some of its peers are silent.
+    ///
+    /// # Panics
+    /// If the data directory is not writable.
+    pub fn authorize_creation(&self) {
+        let directory = self.data_directory();
+        std::fs::create_dir_all(&directory).expect("a data directory");
+        std::fs::write(directory.join("create-cluster"), "").expect("a writable directory");
+    }
+
     /// Flags that require mutual TLS from clients and peers, trusting the CAs in `authorities`.
     pub fn mutual_tls(&self, identity: &Identity, authorities: &Path) -> Vec<String> {
         let client = format!("https://{}", self.address());

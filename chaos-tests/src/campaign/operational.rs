@@ -1,7 +1,7 @@
 //! The runs with operational faults: half-alive members, and restarts by an orchestrator. Each is also the trial of a mutant.
 
 use super::with_gates;
-use crate::fault::DiskState::{Intact, Stale, Wiped};
+use crate::fault::DiskState::{Authorized, Intact, Stale, Wiped};
 use crate::plan::Target::{Follower, Leader};
 use crate::plan::{DiskKind, Fault, Gate, Load, Plan, Server, Workload, sequential};
 use crate::seed;
@@ -46,17 +46,19 @@ pub fn slow_follower(seed: u64) -> Plan {
     with_gates(plan)
 }
 
-/// A minority and a majority lose their disks, and the members start in every order.
+/// A minority and a majority lose their disks, and the members start in every order. A wrong
+/// `create-cluster` file lets some start Raft, where only their peers can stop them.
 pub fn wiped_disks(seed: u64) -> Plan {
     let orders = [
-        [Wiped, Stale, Intact],
+        [Authorized, Stale, Intact],
         [Wiped, Intact, Stale],
         [Stale, Wiped, Intact],
         [Stale, Intact, Wiped],
         [Intact, Wiped, Stale],
         [Intact, Stale, Wiped],
         [Wiped, Wiped, Intact],
-        [Wiped, Intact, Wiped],
+        [Authorized, Authorized, Intact],
+        [Authorized, Intact, Wiped],
         [Intact, Wiped, Wiped],
     ];
     let faults = orders.map(|order| {

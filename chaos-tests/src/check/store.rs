@@ -41,6 +41,9 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
                     EmptyStart::Exited => judgement.count("wiped members that exited", 1),
                     EmptyStart::NewCluster => judgement.count("wiped members in a new cluster", 1),
                     EmptyStart::Waiting => {}
+                    EmptyStart::UnauthorizedCluster => {
+                        judgement.violated(wrong("serves a new cluster while a peer is silent"))
+                    }
                     EmptyStart::OldCluster => {
                         judgement.violated(wrong("serves under the old cluster ID"))
                     }

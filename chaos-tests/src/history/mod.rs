@@ -631,9 +631,11 @@ pub enum EmptyStart {
     Exited,
     /// The member served a linearizable read under a new cluster ID, while only wiped members were running.
     NewCluster,
+    /// The same, without a `create-cluster` file.
+    UnauthorizedCluster,
     /// The member served a linearizable read under the old cluster ID.
     OldCluster,
-    /// The member did not serve, after it had found members with data but without quorum.
+    /// The member did not serve while the members with data had no quorum.
     Waiting,
     /// The member neither exited nor formed a new cluster in time.
     Hung,

@@ -132,9 +132,7 @@ impl Cluster {
             cluster.nodes.push(Arc::new(Node::new(layout, recorder)));
         }
         if plan.server.autopilot {
-            let data = cluster.nodes[0].data();
-            fs::create_dir_all(data)?;
-            fs::write(data.join("create-cluster"), "")?;
+            cluster.nodes[0].authorize_creation()?;
         }
         Ok(cluster)
     }

@@ -421,6 +421,15 @@ impl Node {
         Ok(())
     }
 
+    /// Lets the member create a cluster at its next start, as `batond init` does.
+    ///
+    /// # Errors
+    /// If the data directory is not writable.
+    pub fn authorize_creation(&self) -> Result<()> {
+        fs::create_dir_all(&self.data)?;
+        Ok(fs::write(self.data.join("create-cluster"), "")?)
+    }
+
     /// Sends a signal to the process, if it is running.
     pub fn signal(&self, signal: Signal) {
         let process = self.process.lock().clone();

@@ -1,7 +1,8 @@
 //! Wiped disks: all members stop, and start one by one with their original flags, some with an empty data directory.
 //!
-//! The wiped members listen for clients on another port, because a majority of them may form a new cluster, whose responses do
-//! not belong in the history. Healing returns their files, which is safe only because they took no part in the old cluster.
+//! The wiped members listen for clients on another port, because an authorized majority forms
+//! a new cluster, whose responses do not belong in the history. Healing returns their files, which
+//! is safe only because they took no part in the old cluster.
 
 use std::fs;
 use std::path::PathBuf;
@@ -53,9 +54,12 @@ pub(super) async fn disks(injection: &mut Injection, order: &[DiskState]) -> Fau
     kill_all(&with(DiskState::Stale)).await;
     injection.await_service().await;
     kill_all(&nodes).await;
-    let wiped = with(DiskState::Wiped);
+    let wiped = [DiskState::Wiped, DiskState::Authorized].map(with).concat();
     let excuses: Vec<_> = wiped.iter().map(Node::excuse).collect();
     set_aside(&wiped)?;
+    for node in with(DiskState::Authorized) {
+        node.authorize_creation()?;
+    }
     let members: Vec<_> = nodes.iter().map(|node| node.member).collect();
     injection.proved(format!(
         "members {members:?} start with the disks {order:?}"
@@ -83,30 +87,32 @@ async fn start_in_order(
     cluster_id: u64,
 ) -> FaultResult {
     let quorum = nodes.len() / 2 + 1;
-    // The wiped members that have not exited, and whether each started after a survivor.
+    // The wiped members that have not exited, and whether each has founded a cluster.
     let mut wiped = Vec::new();
     let mut survivors = 0;
     for (node, disk) in nodes.iter().zip(order) {
         let address = Party::Member(node.member).address();
-        if *disk == DiskState::Wiped {
+        let is_wiped = matches!(disk, DiskState::Wiped | DiskState::Authorized);
+        if is_wiped {
             let flag = format!("--listen-client-urls=http://{address}:{HIDDEN_PORT}");
             node.start_with(&[flag])?;
-            wiped.push((node, survivors > 0));
+            wiped.push((node, *disk == DiskState::Authorized && survivors == 0));
         } else {
             node.start()?;
             survivors += 1;
         }
-        if *disk != DiskState::Wiped || survivors == 0 {
+        if !is_wiped || survivors == 0 {
             await_start(injection, node).await;
         }
         tokio::time::sleep(injection.hold).await;
         if survivors == 0 && wiped.len() < quorum {
             continue;
         }
-        for (node, is_late) in std::mem::take(&mut wiped) {
+        for (node, is_founder) in std::mem::take(&mut wiped) {
             let look = || reaction(node, cluster_id, survivors > 0);
-            // A member that finds survivors may wait for their quorum, which tells it whether it was added again.
-            let seen = if is_late && survivors < quorum {
+            // Any other member may wait for the survivors' quorum, which tells it whether it was
+            // added again.
+            let seen = if !is_founder && survivors < quorum {
                 until(WAIT_OBSERVED, look)
                     .await
                     .or(Some(EmptyStart::Waiting))
@@ -116,12 +122,15 @@ async fn start_in_order(
             if *injection.over.borrow() {
                 return Ok(());
             }
-            let seen = seen.unwrap_or(EmptyStart::Hung);
+            let seen = match seen.unwrap_or(EmptyStart::Hung) {
+                EmptyStart::NewCluster if !is_founder => EmptyStart::UnauthorizedCluster,
+                seen => seen,
+            };
             node.record(MemberEvent::StartedEmpty(seen));
             match seen {
                 EmptyStart::Exited => {}
-                EmptyStart::NewCluster | EmptyStart::Waiting => wiped.push((node, is_late)),
-                EmptyStart::OldCluster | EmptyStart::Hung => {
+                EmptyStart::NewCluster | EmptyStart::Waiting => wiped.push((node, is_founder)),
+                EmptyStart::UnauthorizedCluster | EmptyStart::OldCluster | EmptyStart::Hung => {
                     injection.nemesis.give_up();
                     return Ok(());
                 }
