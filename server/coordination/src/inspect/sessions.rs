@@ -7,7 +7,6 @@ use baton_proto::v1 as pb;
 use baton_proto::v1::resource::Kind;
 use baton_recipes_core::job_queue::manage::page_size;
 use baton_recipes_core::recovery;
-use baton_recipes_core::recovery;
 use baton_recipes_core::wait_queue::keys::LeaseHex;
 use baton_recipes_core::wait_queue::{Position, lock};
 use bytes::Bytes;
