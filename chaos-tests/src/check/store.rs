@@ -45,7 +45,7 @@ pub fn judge(history: &History, plan: &Plan) -> Judgement {
                         judgement.violated(wrong("serves a new cluster while a peer is silent"))
                     }
                     EmptyStart::OldCluster => {
-                        judgement.violated(wrong("serves under the old cluster ID"))
+                        judgement.violated(wrong("serves in the old cluster"))
                     }
                     EmptyStart::Hung => judgement.violated(wrong("does not exit")),
                 }

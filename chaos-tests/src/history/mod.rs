@@ -629,11 +629,11 @@ pub enum MemberEvent {
 pub enum EmptyStart {
     /// The process exited.
     Exited,
-    /// The member served a linearizable read under a new cluster ID, while only wiped members were running.
+    /// The member served a linearizable read from a new cluster, while only wiped members were running.
     NewCluster,
     /// The same, without a `create-cluster` file.
     UnauthorizedCluster,
-    /// The member served a linearizable read under the old cluster ID.
+    /// The member served a linearizable read from the old cluster.
     OldCluster,
     /// The member did not serve while the members with data had no quorum.
     Waiting,

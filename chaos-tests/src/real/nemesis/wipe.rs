@@ -14,7 +14,7 @@ use rand::seq::SliceRandom;
 use tokio::net::TcpStream;
 
 use super::process::{kill_all, start};
-use super::{FaultResult, Injection, idle, skip};
+use super::{FaultResult, Injection, skip};
 use crate::client::{Dial, Stream, Users};
 use crate::fault::DiskState;
 use crate::history::{EmptyStart, MemberEvent};
@@ -44,10 +44,6 @@ pub(super) async fn disks(injection: &mut Injection, order: &[DiskState]) -> Fau
         let matching = nodes.iter().zip(order).filter(|(_, disk)| **disk == wanted);
         matching.map(|(node, _)| node.clone()).collect()
     };
-    let header = || async { nodes[0].status().await.ok()?.header };
-    let Some(header) = injection.await_event(header).await else {
-        return idle("the cluster ID is unknown");
-    };
     // Every member must have served, and the stale members must miss acknowledged writes.
     injection.await_service().await;
     injection.installing();
@@ -64,7 +60,7 @@ pub(super) async fn disks(injection: &mut Injection, order: &[DiskState]) -> Fau
     injection.proved(format!(
         "members {members:?} start with the disks {order:?}"
     ));
-    start_in_order(injection, &nodes, order, header.cluster_id).await?;
+    start_in_order(injection, &nodes, order).await?;
     injection.healing();
     kill_all(&wiped).await;
     drop(excuses);
@@ -84,7 +80,6 @@ async fn start_in_order(
     injection: &Injection,
     nodes: &[Arc<Node>],
     order: &[DiskState],
-    cluster_id: u64,
 ) -> FaultResult {
     let quorum = nodes.len() / 2 + 1;
     // The wiped members that have not exited, and whether each has founded a cluster.
@@ -109,7 +104,7 @@ async fn start_in_order(
             continue;
         }
         for (node, is_founder) in std::mem::take(&mut wiped) {
-            let look = || reaction(node, cluster_id, survivors > 0);
+            let look = || reaction(node, survivors > 0);
             // Any other member may wait for the survivors' quorum, which tells it whether it was
             // added again.
             let seen = if !is_founder && survivors < quorum {
@@ -141,7 +136,7 @@ async fn start_in_order(
 }
 
 /// Returns the reaction of a wiped member, if it has shown one. A new cluster must still exit once a survivor runs.
-async fn reaction(node: &Node, cluster_id: u64, has_survivor: bool) -> Option<EmptyStart> {
+async fn reaction(node: &Node, has_survivor: bool) -> Option<EmptyStart> {
     if !node.runs() {
         return Some(EmptyStart::Exited);
     }
@@ -151,7 +146,8 @@ async fn reaction(node: &Node, cluster_id: u64, has_survivor: bool) -> Option<Em
     });
     let mut client = KvClient::new(dial.channel(node.member, ""));
     let read = tokio::time::timeout(READ_TIMEOUT, client.range(kv_ops::get("wiped"))).await;
-    match read.ok()?.ok()?.into_inner().header?.cluster_id == cluster_id {
+    // Both clusters have the ID that the flags yield, but no client writes to a new one.
+    match read.ok()?.ok()?.into_inner().header?.revision > 1 {
         true => Some(EmptyStart::OldCluster),
         false => (!has_survivor).then_some(EmptyStart::NewCluster),
     }
