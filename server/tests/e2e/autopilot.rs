@@ -39,12 +39,6 @@ fn start(cluster: &mut Cluster, at: usize, size: usize, more: &[&str]) {
     cluster.members[at].start_with(&flags).unwrap();
 }
 
-fn authorize(cluster: &Cluster, at: usize) {
-    let dir = cluster.members[at].data_directory();
-    std::fs::create_dir_all(&dir).unwrap();
-    std::fs::write(dir.join("create-cluster"), "").unwrap();
-}
-
 async fn until_all_serve(cluster: &mut Cluster) {
     for member in cluster.members.iter_mut().filter(|it| it.pid().is_some()) {
         member.serves().await.unwrap();
@@ -53,7 +47,7 @@ async fn until_all_serve(cluster: &mut Cluster) {
 
 async fn create(size: usize, more: &[&str]) -> Cluster {
     let mut cluster = Cluster::new(&baton(), size).unwrap();
-    authorize(&cluster, 0);
+    cluster.members[0].authorize_creation();
     (0..size).for_each(|at| start(&mut cluster, at, size, more));
     until_all_serve(&mut cluster).await;
     cluster
@@ -122,7 +116,7 @@ async fn an_emptied_cluster_stays_live_and_unready_until_init() {
 #[ignore = "slow"]
 async fn members_that_are_all_authorized_create_one_cluster_once_all_run() {
     let mut cluster = Cluster::new(&baton(), 3).unwrap();
-    (0..3).for_each(|at| authorize(&cluster, at));
+    (0..3).for_each(|at| cluster.members[at].authorize_creation());
     (0..2).for_each(|at| start(&mut cluster, at, 3, &[]));
     until_logged(&cluster.members[0], "waiting for all members").await;
     start(&mut cluster, 2, 3, &[]);

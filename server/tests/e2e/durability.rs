@@ -398,8 +398,10 @@ async fn a_member_that_lost_its_data_directory_cannot_rejoin_under_its_id() -> R
 #[tokio::test]
 async fn a_member_that_never_started_joins_late() -> Result {
     let mut cluster = Cluster::on_disk(&baton(), 3)?;
-    cluster.members[0].start()?;
-    cluster.members[1].start()?;
+    for member in &mut cluster.members[..2] {
+        member.authorize_creation();
+        member.start()?;
+    }
     cluster.ready().await?;
     fill(&cluster.members[0], "key", 5).await?;
     cluster.members[2].start()?;

@@ -14,6 +14,7 @@ async fn a_twin_that_has_met_a_survivor_does_not_start_again() {
     cluster.members.iter_mut().for_each(|member| member.kill());
     for member in &mut cluster.members[..2] {
         std::fs::remove_dir_all(member.data_directory()).unwrap();
+        member.authorize_creation();
         member.start().unwrap();
     }
     cluster.ready().await.unwrap();
@@ -32,6 +33,7 @@ async fn a_twin_that_has_met_a_survivor_does_not_start_again() {
 async fn a_founder_without_data_waits_until_the_others_have_quorum() {
     let mut cluster = Cluster::new(&baton(), 3).unwrap();
     for member in &mut cluster.members[..2] {
+        member.authorize_creation();
         member.start().unwrap();
     }
     cluster.ready().await.unwrap();

@@ -21,6 +21,7 @@ mod failpoints;
 mod field_limits;
 mod field_validation;
 mod file_descriptors;
+mod founding;
 mod gateway;
 mod hold;
 mod hold_disconnect;

@@ -258,8 +258,9 @@ async fn a_new_token_makes_a_new_cluster_at_the_old_addresses() {
         wipe(&mut cluster, at);
         let member = &mut cluster.members[at];
         member.start_with(&flags).expect("start");
-        let claimed = member.data_directory().join("member/meta.json");
-        until("a bootstrap", async || claimed.exists()).await;
+        if at < 2 {
+            until_logged(member, "has data, or another --initial-cluster-token").await;
+        }
     }
     cluster.ready().await.expect("wait until ready");
     for member in &cluster.members {
@@ -298,6 +299,7 @@ async fn a_replacement_whose_flags_list_no_live_peer_joins_through_inbound_conne
     let url = cluster.members[0].peer_url();
     let new = add(&client, url, false).await.expect("add the member");
 
+    cluster.members[0].authorize_creation();
     cluster.members[0].start().expect("start");
     assert_exits_with(&mut cluster, 0, "--initial-cluster-state=existing").await;
     wipe(&mut cluster, 0);

@@ -243,6 +243,8 @@ async fn a_member_whose_certificate_is_rejected_logs_the_tls_alert() {
         let mut flags =
             member.mutual_tls(&identity.expect("a certificate"), &authority.certificate());
         flags.push("--peer-cert-allowed-cn=m0,m1".to_owned());
+        // The rejected member cannot confirm that it is empty.
+        member.authorize_creation();
         member.start_with(&flags).expect("start");
     }
     let [first, second, refused] = &mut cluster.members[..] else {

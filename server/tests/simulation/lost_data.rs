@@ -1,4 +1,5 @@
-//! Founders that restart with empty disks while the members that have the data are down.
+//! Founders that restart with empty disks while the members that have the data are down. They start
+//! Raft without asking their peers, as after a wrong `create-cluster` override.
 
 use tokio::time::sleep;
 
@@ -21,18 +22,18 @@ fn has_failed_with(cluster: &Cluster, id: u64, text: &str) -> bool {
     errors.contains(text)
 }
 
-/// Creates a cluster with ten keys, and then a twin of members 1 to 3. Returns the cluster IDs that clients saw.
+/// Creates a cluster with ten keys, and then a twin of members 1 to 3. Returns their incarnations.
 async fn form_twin(cluster: &Cluster) -> [u64; 2] {
     cluster.publish_all().await;
     cluster.put(10).await;
     sleep(ELECTION).await;
-    let original = cluster.core(1).unwrap().cluster_id();
+    let original = cluster.core(1).unwrap().incarnation().id;
     restart_empty(cluster, &[1, 2, 3]).await;
     cluster.hashes.lock().clear();
     for id in [cluster.leader(), 1, 2, 3] {
         cluster.publish(&cluster.options(id, 1)).await;
     }
-    [original, cluster.core(1).unwrap().cluster_id()]
+    [original, cluster.core(1).unwrap().incarnation().id]
 }
 
 #[test]
@@ -94,9 +95,8 @@ fn an_emptied_member_does_not_elect_members_that_missed_its_first_start() {
 }
 
 #[test]
-fn clients_of_a_twin_see_another_cluster_id() {
+fn a_twin_has_another_incarnation() {
     let [original, twin] = with_cluster(1, |cluster| async move { form_twin(&cluster).await });
-    assert_eq!(original, batond::node::sim::CLUSTER_ID);
     assert_ne!(twin, original);
 }
 
