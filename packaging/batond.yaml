@@ -20,6 +20,7 @@ initial-advertise-peer-urls: http://127.0.0.1:2380
 
 # The members of a new cluster. Use the same value on every member. Three members tolerate one failure:
 #   initial-cluster: n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380
+# The cluster is founded once all of them are running.
 # These three settings are read only at the first start. To join a running cluster, set the state to "existing".
 initial-cluster: default=http://127.0.0.1:2380
 initial-cluster-token: baton

@@ -3,8 +3,9 @@
 # Clients in the cluster connect to http://baton.NAMESPACE:2379. TLS and authentication are off, so restrict access
 # with a NetworkPolicy, or enable them as described in docs/security.md.
 #
-# The membership is static: a pod that loses its volume needs `batonctl member replace`, and two such pods can form a second, empty
-# cluster. The Helm chart prevents both, so prefer it in production: see docs/kubernetes.md.
+# The membership is static: a pod that loses its volume needs `batonctl member replace`. If all three
+# lose theirs, they form a new, empty cluster. The Helm chart prevents both, so prefer it in
+# production: see docs/kubernetes.md.
 apiVersion: v1
 kind: Service
 metadata:
@@ -48,7 +49,7 @@ metadata:
 spec:
   serviceName: baton-members
   replicas: 3
-  # No member becomes ready until a quorum is running, so start them all at once.
+  # A new cluster needs all of its members, and a restart needs a quorum, so start them at once.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: baton }
@@ -104,7 +105,7 @@ spec:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
             - { name: metrics, containerPort: 2381 }
-          # The first start blocks until a quorum is running.
+          # The first start blocks until all members are running.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2

@@ -57,7 +57,7 @@ metadata:
 spec:
   serviceName: {{ $name }}-members
   replicas: {{ ternary 0 (int .Values.members) $state.restoring }}
-  # No member becomes ready until a quorum is running, so start them all at once.
+  # A new cluster needs all of its members, and a restart needs a quorum, so start them at once.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: {{ $name | quote }} }
@@ -156,7 +156,7 @@ spec:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
             - { name: metrics, containerPort: 2381 }
-          # The first start blocks until a quorum is running.
+          # The first start blocks until all members are running.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2
