@@ -166,19 +166,21 @@ def test_a_restored_database_readmits_a_rejected_holder(a, b):
     write(a, OLD, 90)
 
 
-def test_a_restored_cluster_passes_the_fence_only_with_a_revision_bump(a, tmp_path):
+def test_every_restore_of_a_backup_fences_the_previous_holder(a, tmp_path):
     def run(command):
         return subprocess.check_output(command.split(), cwd=tmp_path)
 
     def token(endpoint):
         return int(run(f"env ETCDCTL_ENDPOINTS={endpoint} batonctl lock lock -- printenv BATON_FENCING_TOKEN"))
 
-    def token_after_restore(name, flags=""):
-        run(f"batonctl snapshot restore backup.db --data-dir {name} {flags}")
+    def token_after_restore(name):
+        run(f"batonctl snapshot restore backup.db --data-dir {name}")
         url = f"unix://{name}:1"
         command = f"batond --data-dir {name} --listen-client-urls {url} --advertise-client-urls {url} --listen-peer-urls {url}0"
         with subprocess.Popen(command.split(), cwd=tmp_path) as server:
             try:
+                # The old holders have exited, so end the wait for them.
+                run(f"batonctl --endpoints={url} --command-timeout=60s del --prefix baton.recovery/")
                 return token(url)
             finally:
                 server.kill()
@@ -186,11 +188,11 @@ def test_a_restored_cluster_passes_the_fence_only_with_a_revision_bump(a, tmp_pa
     run("batonctl snapshot save backup.db")
     last = max(token(os.environ["ETCDCTL_ENDPOINTS"]) for _ in range(3))
     read(a, last)
-    with rejected():
-        read(a, token_after_restore("plain"))
-    read(a, token_after_restore("bumped", "--bump-revision 1000000000 --mark-compacted --revoke-holds"))
-    with rejected():
-        write(a, last, 90)
+    for name in "first", "second":
+        old, last = last, token_after_restore(name)
+        read(a, last)
+        with rejected():
+            write(a, old, 90)
 
 
 @pytest.mark.parametrize("first_rolls_back", [False, True])
