@@ -89,8 +89,9 @@ class Release:
 
         until(f"{size} members have the data", is_complete)
 
-    def expect_bumped_revision(self) -> None:
-        assert json.loads(self.exec("batonctl get key -w json"))["header"]["revision"] > 1_000_000_000
+    def is_revision_raised(self) -> bool:
+        revision: int = json.loads(self.exec("batonctl get key -w json"))["header"]["revision"]
+        return revision > 1_000_000_000
 
     @contextmanager
     def stopped(self, *members: int) -> Iterator[None]:
@@ -159,7 +160,7 @@ def secure(release: Release) -> None:
     release.helm("install --wait --wait-for-jobs", *values, f"restore.file={backup}")
     release.helm("upgrade --reset-values --wait", *values)
     release.expect_cluster(3)
-    release.expect_bumped_revision()
+    assert release.is_revision_raised()
     release.exec(f"{app} put app/key value")
 
 
@@ -171,7 +172,7 @@ def next_backup(directory: Path) -> str:
 
 
 def upload(release: Release) -> None:
-    """An uploaded backup is restored once, and not again when the volume is lost."""
+    """An uploaded backup is restored once, as a planned move, and not again when the volume is lost."""
     bucket = WORK / "bucket"
     bucket.mkdir()
     bucket.chmod(0o777)
@@ -182,9 +183,10 @@ def upload(release: Release) -> None:
     backup = next_backup(bucket)
     release.helm("uninstall")
     release.kubectl("delete pvc --all")
-    release.helm("install --wait --wait-for-jobs", values, f'restore.download=cat "$BUCKET/{backup}"')
+    release.helm("install --wait --wait-for-jobs", values, "restore.plannedMove=true", f'restore.download=cat "$BUCKET/{backup}"')
     release.helm("upgrade --reset-values --wait", "members=1")
     release.expect_cluster(1)
+    assert not release.is_revision_raised()
     release.lose_volumes(0)
     release.helm("upgrade --reuse-values")
     release.expect_no_cluster(0)
@@ -226,6 +228,7 @@ def volumes(release: Release) -> None:
     """One lost volume heals. Two lost volumes form no second cluster, and the survivor recovers the data."""
     release.helm("install --wait")
     release.write()
+    release.exec("batonctl counter add ids 1")
     release.lose_volumes(0)
     release.expect_cluster(3)
     with release.stopped(2):
@@ -234,10 +237,11 @@ def volumes(release: Release) -> None:
     release.helm("uninstall")
     release.kubectl("delete pod -l app=baton")
     release.kubectl("delete pvc data-baton-0 data-baton-1")
-    release.helm("install", "restore.survivor=baton-2", "extraArgs={--remove-dead-after=1h}")
+    release.helm("install", "restore.survivor=baton-2,restore.bumpCounters=1000", "extraArgs={--remove-dead-after=1h}")
     release.helm("upgrade --reset-values --wait")
     release.expect_cluster(3)
-    release.expect_bumped_revision()
+    assert release.is_revision_raised()
+    assert release.exec("batonctl counter get ids") == "1001"
 
 
 def scaling(release: Release) -> None:
@@ -304,7 +308,7 @@ def argo(release: Release) -> None:
     release.sync(values, f"restore.file={backup}")
     release.sync(values, "members=3")
     release.expect_cluster(3)
-    release.expect_bumped_revision()
+    assert release.is_revision_raised()
     release.sync(values)
     release.expect_cluster(1)
 
@@ -324,6 +328,8 @@ def upgrade(release: Release) -> None:
     """An upgrade from the chart of the last release keeps the data."""
     release.helm("install --wait", "members=1", chart=release.released_chart)
     release.write()
+    # This also reuses the defaults of values that the chart has removed.
+    release.helm("upgrade --reuse-values --wait")
     release.helm("upgrade --wait", "members=1")
     release.expect_cluster(1)
 
@@ -357,6 +363,22 @@ def plaintext(release: Release) -> None:
     release.expect_cluster(1)
 
 
+def choices(release: Release) -> None:
+    """A recovery gets exactly the options that the values choose."""
+
+    def options(*values: str) -> list[str]:
+        return re.findall(r"(?:bump|planned)-\S+", release.helm("template", *values))
+
+    for source in "restore.file=backup.db", "restore.survivor=baton-2":
+        assert options(source) == []
+        assert options(source, "restore.bumpCounters=0") == ["bump-counters=0"]
+        assert options(source, "restore.plannedMove=true") == ["planned-move"]
+        with refused("keeps the counters"):
+            options(source, "restore.plannedMove=true,restore.bumpCounters=0")
+        with refused("restore.bump was removed"):
+            options(source, "restore.bump=1000000000")
+
+
 def manifest(release: Release) -> None:
     """Without autopilot, the chart renders kubernetes.yaml."""
 
@@ -384,6 +406,7 @@ def main(binaries: str, logs: str, *names: str) -> bool:
             upgrade,
             static,
             plaintext,
+            choices,
             manifest,
         )
     }

@@ -85,8 +85,10 @@ restore:
   download: ""
   # Name of a member whose volume has survived, such as baton-2.
   survivor: ""
-  # Added to the revision and to every counter, so that fencing tokens and IDs do not repeat.
-  bump: 1000000000
+  # Added to every counter, so that IDs do not repeat. Required if the data has counters, and may be 0.
+  bumpCounters: null
+  # Keeps the revision, the holds and the counters. Safe only if the source has every acknowledged write.
+  plannedMove: false
 
 # More flags for batond.
 extraArgs:

@@ -39,9 +39,12 @@ spec:
             - --listen-peer-urls={{ $state.peerScheme }}://127.0.0.1:2380
             - --listen-metrics-urls=http://0.0.0.0:2381
             - --force-new-cluster
-            - --force-new-cluster-bump-amount={{ int64 $.Values.restore.bump }}
-            - --force-new-cluster-bump-counters={{ int64 $.Values.restore.bump }}
-            - --force-new-cluster-revoke-holds
+            {{- if not (kindIs "invalid" $.Values.restore.bumpCounters) }}
+            - --force-new-cluster-bump-counters={{ int64 $.Values.restore.bumpCounters }}
+            {{- end }}
+            {{- if $.Values.restore.plannedMove }}
+            - --force-new-cluster-planned-move
+            {{- end }}
             {{- include "baton.peerFlags" (list $ $state) | nindent 12 }}
             {{- range $.Values.extraArgs }}
             - {{ quote . }}

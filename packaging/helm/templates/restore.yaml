@@ -43,10 +43,12 @@ spec:
             - --data-dir=/var/lib/baton/data
             - --initial-advertise-peer-urls={{ splitList "," $state.join | first }}
             - --initial-cluster-token={{ $name }}-{{ .Release.Namespace }}
-            - --bump-revision={{ int64 $restore.bump }}
-            - --bump-counters={{ int64 $restore.bump }}
-            - --mark-compacted
-            - --revoke-holds
+            {{- if not (kindIs "invalid" $restore.bumpCounters) }}
+            - --bump-counters={{ int64 $restore.bumpCounters }}
+            {{- end }}
+            {{- if $restore.plannedMove }}
+            - --planned-move
+            {{- end }}
           volumeMounts:
             - { name: data, mountPath: /var/lib/baton }
             - { name: tmp, mountPath: /tmp }

@@ -34,6 +34,12 @@
 {{- end }}
 
 {{- if $state.restoring }}
+  {{- if .Values.restore.bump }}
+    {{- fail "restore.bump was removed, because a restore raises the revision by itself: unset it, and set restore.bumpCounters if the data has counters" }}
+  {{- end }}
+  {{- if and .Values.restore.plannedMove (not (kindIs "invalid" .Values.restore.bumpCounters)) }}
+    {{- fail "restore.plannedMove keeps the counters: unset it or restore.bumpCounters" }}
+  {{- end }}
   {{- if $state.installedReplicas }}
     {{- fail "restore cannot replace a running cluster: see docs/kubernetes.md#restore" }}
   {{- end }}
