@@ -111,7 +111,8 @@ pub enum Incident {
     Resize,
     /// A host that was retired starts with its old data.
     BootRetired,
-    /// A majority of the disks is lost, and the cluster is recovered from a survivor or a backup.
+    /// A majority of the disks is lost three times. The cluster is recovered once from a survivor,
+    /// and twice from the same backup.
     Disaster,
     /// The data directories are copied to staging hosts, first carelessly and then by the manual.
     Stage,

@@ -232,6 +232,14 @@ trials! {
         caught by ["operator"] in 5 runs starting with 1;
     "copy-ignores-floor": Simulation, as in |seed| operator::with(seed, [Incident::Overlap; 4]),
         caught by ["one cluster", "durability"] in 20 runs starting with 1;
+    "recovery-keeps-revision": Simulation, as in |seed| operator::with(seed, [Incident::Disaster]),
+        caught by ["fencing"] in 5 runs starting with 1;
+    "recovery-adds-a-billion": Simulation, as in |seed| operator::with(seed, [Incident::Disaster]),
+        caught by ["fencing"] in 5 runs starting with 1;
+    "recovery-skips-wait": Simulation, as in |seed| operator::with(seed, [Incident::Disaster]),
+        caught by ["fencing"] in 5 runs starting with 1;
+    "recovery-keeps-holds": Simulation, as in |seed| operator::with(seed, [Incident::Disaster]),
+        caught by ["fencing"] in 5 runs starting with 1;
     "failover-restarts-ttl": Simulation, as in leader_churn, caught by ["lease"] in 2 runs starting with 1;
 }
 

@@ -199,6 +199,15 @@ mutants! {
     /// A copy of the files votes whatever logs its peers have reported. An outdated one then drops
     /// acknowledged writes.
     CopyIgnoresFloor = "copy-ignores-floor",
+    /// A recovered cluster continues at the revision of its data. Fencing tokens repeat.
+    RecoveryKeepsRevision = "recovery-keeps-revision",
+    /// A recovery skips at least a billion revisions, even beyond the clock. Fencing tokens repeat
+    /// if a backup is restored twice.
+    RecoveryAddsABillion = "recovery-adds-a-billion",
+    /// A recovered cluster grants holds at once. They overlap with those of the lost cluster.
+    RecoverySkipsWait = "recovery-skips-wait",
+    /// A recovery revokes no hold. The token of a superseded holder passes write guards again.
+    RecoveryKeepsHolds = "recovery-keeps-holds",
     /// A new leader never announces the leases that it has inherited. Frequent leader changes keep
     /// an abandoned one for ever.
     FailoverRestartsTtl = "failover-restarts-ttl",

@@ -53,6 +53,7 @@ pub fn with(seed: u64, incidents: impl IntoIterator<Item = Incident>) -> Plan {
         faults: plan::sequential(0, 0, incidents.into_iter().map(fault)),
         gates: vec![
             Gate::new("durability/writes found", 10),
+            Gate::new("fencing/tokens compared", 10),
             Gate::new("one cluster/writes acknowledged", 10),
         ],
     }

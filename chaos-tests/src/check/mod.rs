@@ -16,6 +16,7 @@ pub mod event_log;
 pub mod exclusion;
 pub mod fault_spans;
 pub mod faults;
+pub mod fencing;
 pub mod final_reads;
 pub mod growth;
 pub mod hashes;
@@ -72,6 +73,7 @@ pub fn judge_all(history: &History, plan: &Plan) -> Vec<Judgement> {
         let general = [faults::judge(history, plan), processes::judge(history)];
         return recovery::judge(history)
             .into_iter()
+            .chain([fencing::judge(history)])
             .chain(general)
             .collect();
     }

@@ -39,8 +39,6 @@ impl Operator {
         };
         match advice {
             Advice::Init => self.fleet.init(host),
-            // The operator omits the safeguards only in a move, which loses no write.
-            Advice::Force if line.contains("if any writes were lost") => return Ok(()),
             Advice::Force => self.fleet.force(host).await,
             Advice::RemoveForceFlag if self.fleet.is_restored(host) => self.replace(host).await?,
             Advice::RemoveForceFlag => self.fleet.remove_force_flag(host),

@@ -20,12 +20,7 @@ pub const FOUNDERS: u64 = 3;
 const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// Time after which the operator interrupts a command.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
-const FORCE_FLAGS: [&str; 4] = [
-    "--force-new-cluster",
-    "--force-new-cluster-bump-amount=1000000000",
-    "--force-new-cluster-bump-counters=1000000000",
-    "--force-new-cluster-revoke-holds",
-];
+const FORCE: &str = "--force-new-cluster";
 const BACKUP: &str = "backup.db";
 const IMAGE: &str = "image";
 const DIVERGED: &str = "found data inconsistency";
@@ -227,12 +222,13 @@ impl Fleet {
     }
 
     pub async fn force(&self, host: Member) {
-        self.force_with(host, &FORCE_FLAGS).await;
+        self.force_with(host, &[FORCE]).await;
     }
 
-    /// Forces a member that has all writes, and so needs no safeguards.
-    pub async fn force_complete(&self, host: Member) {
-        self.force_with(host, &FORCE_FLAGS[..1]).await;
+    /// Forces a member that has all writes, and keeps its data unchanged.
+    pub async fn force_for_move(&self, host: Member) {
+        let flags = [FORCE, "--force-new-cluster-planned-move"];
+        self.force_with(host, &flags).await;
     }
 
     async fn force_with(&self, host: Member, flags: &[&str]) {

@@ -11,13 +11,17 @@ use chaos_tests::history::{Member, MemberEvent, Nanos};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
-use super::Operator;
+use super::{Operator, Stuck};
 use crate::cluster::ProcessCommand::{Kill, PowerCut, Stop};
 
 /// Probability of the more harmful of two choices.
 const BIAS: f64 = 0.75;
 /// Enough time for a member to start, win an election and serve, in milliseconds.
 pub(super) const EXPOSURE_MS: Range<u64> = 3000..5000;
+/// Time for which a recovered cluster grants no hold, if no old holder had a longer TTL.
+const RECOVERY_WAIT: Duration = Duration::from_secs(10);
+/// Enough time for a lease to expire, and for a client to acquire the free lock.
+const ACQUISITION_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Operator {
     /// Causes an incident in a cluster that has converged.
@@ -48,7 +52,7 @@ impl Operator {
             Incident::RollBack => self.roll_back(leader).await,
             Incident::Resize => self.resize(leader).await,
             Incident::BootRetired => self.boot_retired(victim).await,
-            Incident::Disaster => self.recover_from_disaster(victim, backed_up).await,
+            Incident::Disaster => self.survive_disasters(backed_up).await,
             Incident::Stage => self.stage(victim).await,
             Incident::Relocate => self.relocate().await,
             Incident::Overlap => self.overlap().await,
@@ -154,7 +158,37 @@ impl Operator {
         Ok(())
     }
 
-    async fn recover_from_disaster(&mut self, victim: Member, backed_up: Nanos) -> Result<()> {
+    /// Loses the cluster three times. Forces a survivor once, and restores the same backup twice.
+    async fn survive_disasters(&mut self, backed_up: Nanos) -> Result<()> {
+        let mut backups = [None, Some(backed_up), Some(backed_up)];
+        backups.shuffle(&mut self.rng);
+        for (round, backup) in backups.into_iter().enumerate() {
+            let since = self.recover_from_disaster(backup, round == 0).await?;
+            // The last disaster strikes while the cluster still delays holds.
+            if round != 1 {
+                self.await_hold(since).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until the cluster, which has converged, grants a hold after the time `since`.
+    async fn await_hold(&mut self, since: Nanos) -> Result<()> {
+        let is_held = |it: &Self| it.clients.held_at() > since;
+        let limit = RECOVERY_WAIT + self.fleet.stretch(ACQUISITION_TIMEOUT);
+        let held = self.attend(limit, is_held).await?;
+        held.then_some(())
+            .with_context(|| Stuck("the recovered cluster grants the lock".to_owned()))
+    }
+
+    /// Restores the backup that was saved at the time `backup`, or else forces a survivor. Returns
+    /// the time at which the recovery began.
+    async fn recover_from_disaster(
+        &mut self,
+        backup: Option<Nanos>,
+        is_first: bool,
+    ) -> Result<Nanos> {
+        let victim = self.members_except(&[])[0];
         // The other hosts' flags are the least likely to list the newest one.
         let newest = self.members.last().copied();
         let host = newest
@@ -173,7 +207,7 @@ impl Operator {
         // Responses that are in flight belong to the old cluster.
         self.pause(100..200).await?;
         let mut others = self.members_except(&[host]);
-        if self.size > 3 && !self.rng.random_bool(BIAS) {
+        if is_first && self.size > 3 && !self.rng.random_bool(BIAS) {
             // A second survivor is presumed lost and replaced, and may boot later.
             let survivor = others.remove(0);
             self.add_host().await?;
@@ -183,10 +217,7 @@ impl Operator {
         for other in &others {
             self.replace(*other).await?;
         }
-        let copied = if self.rng.random() {
-            self.fleet.force(host).await;
-            last_served
-        } else {
+        let copied = if let Some(backed_up) = backup {
             // etcd's runbook restores every member.
             let more = if self.rng.random_bool(0.25) && self.fleet.autopilot {
                 &others[..]
@@ -197,8 +228,12 @@ impl Operator {
                 self.fleet.restore(*restored).await?;
             }
             backed_up
+        } else {
+            self.fleet.force(host).await;
+            last_served
         };
         self.fleet.record(host, MemberEvent::Recovered { copied });
+        let began = self.context.recorder.now();
         self.is_recovering = true;
         self.fleet.start(host).await;
         self.pause(0..4000).await?;
@@ -208,7 +243,7 @@ impl Operator {
         self.converge().await?;
         self.is_recovering = false;
         self.fleet.remove_force_flag(host);
-        Ok(())
+        Ok(began)
     }
 
     /// Starts `hosts`, and causes random partitions and crashes while they find their place.

@@ -54,7 +54,7 @@ pub(crate) fn drive(
         judgement: Judgement::new(
             "operator",
             "After each incident, the advice in the server logs brings all members back, and the expected size is unchanged. \
-             A staging copy never affects its original.",
+             A recovered cluster grants holds once its wait is over. A staging copy never affects its original.",
         ),
     };
     Ok(operator.run(plan.clone()))
@@ -96,7 +96,9 @@ impl Operator {
             let (context, control) = (self.context.clone(), self.fleet.control.clone());
             self.clients.clone().run(host, context, control)
         };
-        let _clients: JoinSet<()> = self.fleet.all().map(client).collect();
+        let mut tasks: JoinSet<()> = self.fleet.all().map(client).collect();
+        let (context, control) = (self.context.clone(), self.fleet.control.clone());
+        tasks.spawn(self.clients.clone().contend(context, control));
         match self.play(&plan).await {
             Ok(()) => {}
             Err(error) if error.is::<Stuck>() => self.violated(error.to_string()),

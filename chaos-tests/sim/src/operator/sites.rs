@@ -61,7 +61,7 @@ impl Operator {
         let moved = self.copy_to_other_site().await?;
         self.decommission(&self.site().collect()).await?;
         (self.members, self.retired) = (moved, BTreeSet::new());
-        self.fleet.force_complete(newest).await;
+        self.fleet.force_for_move(newest).await;
         self.fleet.start(newest).await;
         self.await_write(newest).await?;
         self.fleet.remove_force_flag(newest);
