@@ -164,11 +164,13 @@ class Cluster:
         return backup
 
     async def restore(
-        self, backup: Path, cleanup: contextlib.ExitStack, *safeguards: str, env: Mapping[str, str] = {}
+        self, backup: Path, cleanup: contextlib.ExitStack, *options: str, env: Mapping[str, str] = {}
     ) -> tuple[int, Api]:
         """Starts a separate member from a backup. Returns its port and a client for it."""
+        # A planned move keeps the sessions, so the clients must detect the restore themselves.
+        options += ("--planned-move",)
         data, log, port = backup.with_name("restored"), backup.with_name("restore.log"), free_port()
-        await execute([self.binaries.batonctl, "snapshot", "restore", backup, f"--data-dir={data}", *safeguards], log, {})
+        await execute([self.binaries.batonctl, "snapshot", "restore", backup, f"--data-dir={data}", *options], log, {})
         url = self.urls([port])
         flags = {"data-dir": data, "listen-client-urls": url, "advertise-client-urls": url, **self._tls_flags()}
         flags["listen-peer-urls"] = f"http://{HOST}:{free_port()}"
