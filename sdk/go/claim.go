@@ -59,6 +59,7 @@ func (s *session) newClaim(ctx context.Context, id claimID, terms claimTerms) *c
 	s.lock()
 	defer s.unlock()
 	c.initLocked(ctx, s, enclosing)
+	s.seeLocked(id.Token)
 	s.claims[id] = c
 	s.users++
 	if loss, ended := context.Cause(s.period).(*Error); ended {

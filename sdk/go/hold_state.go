@@ -88,6 +88,7 @@ func (h *Hold) isNewest() bool {
 // only moves forward.
 func (h *Hold) applyLocked(status holdStatus) {
 	defer notify(h.changed)
+	h.s.seeLocked(status.Token)
 	switch status.State {
 	case "WAITING":
 		h.exceedsLimit = h.exceedsLimit || status.ExceedsLimit

@@ -46,6 +46,8 @@ type session struct {
 
 	mu               sync.Mutex
 	deadline, atRisk instant
+	// seen is the highest revision of the session's fencing tokens and renewals.
+	seen int64
 	// period is a child of ctx that also ends with a suspension. When the cluster confirms the
 	// session, a new period begins and confirmed is closed.
 	period    context.Context
@@ -70,6 +72,7 @@ type session struct {
 type renewal struct {
 	Safe        int64  `json:"safe_ms"`
 	Incarnation uint64 `json:"cluster_incarnation,string"`
+	Revision    int64  `json:",string"`
 }
 
 // renewalTimeout is short enough for several attempts before the deadline.
@@ -268,11 +271,17 @@ func (s *session) keepTrying(failure string, task func() error) {
 	}
 }
 
+// seeLocked records a revision for the renewals, so that a cluster can notice that it has lost writes.
+func (s *session) seeLocked(revision int64) { s.seen = max(s.seen, revision) }
+
 // renewOnce sends a renewal, and ends the session if the cluster no longer has it or was restored.
 func (s *session) renewOnce(ctx context.Context, timeout time.Duration) (sent instant, safe time.Duration, err error) {
+	s.mu.Lock()
+	seen := strconv.FormatInt(s.seen, 10)
+	s.mu.Unlock()
 	req := request{
 		path:           "/v1/session/renew",
-		body:           object{"session": s.id},
+		body:           object{"session": s.id, "seen_revision": seen, "cluster_incarnation": strconv.FormatUint(s.incarnation, 10)},
 		lane:           laneRenewal,
 		attemptTimeout: timeout,
 		persistent:     true,
@@ -286,6 +295,11 @@ func (s *session) renewOnce(ctx context.Context, timeout time.Duration) (sent in
 		loss := lostError(LossSessionExpired, "the cluster was reset or restored")
 		s.end(loss)
 		err = loss
+	}
+	if err == nil {
+		s.mu.Lock()
+		s.seeLocked(response.Revision)
+		s.mu.Unlock()
 	}
 	return sent, fromMillis(response.Safe), err
 }

@@ -100,6 +100,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     if (status.release_requested) this.releaseRequested.abort(status.release_requested.reason ?? "");
     if (status.state === "HELD") {
       this.token = int64(status.fencing_token);
+      this.session.see(this.token);
       this.key = status.key ?? "";
       // The response to `Acquire` may be older than an event that has overtaken it.
       if (isStreamed || !this.#hasStreamedStatus) this.isDraining = status.draining ?? false;

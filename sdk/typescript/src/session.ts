@@ -85,6 +85,8 @@ export class Session {
   readonly #releasing = new Map<bigint, PromiseWithResolvers<void>>();
   #lastHoldId = 0n;
   #lastLocalId = 0n;
+  /** The highest revision of the session's fencing tokens and renewals. */
+  #seen = 0n;
   #period = new AbortController();
   #verdict: PromiseWithResolvers<void> = Promise.withResolvers();
   /** The deadline is `safeMs` after `sent` was started. */
@@ -222,6 +224,12 @@ export class Session {
     this.#expire();
   }
 
+  /** Records a revision for the renewals, so that a cluster can notice that it has lost writes. */
+  see(revision: bigint): void {
+    if (revision > this.#seen) this.#seen = revision;
+    this.#standby?.noteSeen(this.#seen);
+  }
+
   /** Registers a hold under a new ID, which is negative if it is never sent: the server allows no gaps. */
   addHold(hold: TrackedHold, isSent: boolean): bigint {
     const id = isSent ? ++this.#lastHoldId : --this.#lastLocalId;
@@ -293,6 +301,7 @@ export class Session {
   }
 
   addClaim(claim: TrackedClaim): void {
+    this.see(claim.token);
     this.#claims.set(claimKey(claim.queue, claim.id, claim.token), claim);
     if (!this.isLive()) claim.lose(this.period.reason as Lost);
   }
@@ -378,11 +387,12 @@ export class Session {
     this.#standby = new Standby(timing, (error) =>
       this.warn(`session ${this.#hexId} cannot be renewed while handlers block the event loop: ${messageOf(error)}`),
     );
+    this.#standby.noteSeen(this.#seen);
     this.#informStandby();
   }
 
   #informStandby(): void {
-    this.#standby?.noteRenewal(this.#lease.sent.elapsed(), this.#transport.describe(RENEW_PATH, { session: this.id }));
+    this.#standby?.noteRenewal(this.#lease.sent.elapsed(), this.#transport.describe(RENEW_PATH, this.#renewalBody()));
   }
 
   /**
@@ -397,7 +407,10 @@ export class Session {
   #takeStandbyRenewals(): void {
     const standby = this.#standby;
     if (!standby || !this.#isRenewalDue()) return;
-    for (let renewal; !this.ended.aborted && (renewal = standby.takeRenewal());) this.#extend(renewal);
+    for (let renewal; !this.ended.aborted && (renewal = standby.takeRenewal());) {
+      this.see(int64(renewal.revision));
+      this.#extend(renewal);
+    }
   }
 
   /** Ends the session if a background task fails beyond its own retries, so that renewals never continue without it. */
@@ -497,11 +510,16 @@ export class Session {
     this.#isReturningStrays = false;
   }
 
+  #renewalBody(): object {
+    return { session: this.id, seen_revision: this.#seen, cluster_incarnation: this.#incarnation ?? "0" };
+  }
+
   async #sendRenewal(limits: CallOptions): Promise<Renewal> {
     // Otherwise every renewal on a slow cluster would fail over, which keeps the watch closed.
     const renewalTimeout = this.#renewalTimeout * (this.#isSlow ? 2 : 1);
     const options = { ...STEADY, renewalTimeout, isTimed: true, ...limits };
-    const renewal = await this.#transport.call<Renewal>(RENEW_PATH, { session: this.id }, options);
+    const renewal = await this.#transport.call<Renewal>(RENEW_PATH, this.#renewalBody(), options);
+    this.see(int64(renewal.revision));
     this.#isSlow = renewal.sent.elapsed() > this.#renewalTimeout;
     return renewal;
   }

@@ -52,6 +52,7 @@ export class Ownership extends Grant {
     this.shard = listed.shard;
     this.#extension = extension;
     this.token = int64(listed.fencing_token);
+    session.see(this.token);
     this.key = listed.key;
     onAbort([this.lost.signal], (loss) => this.stopping.abort(loss));
   }

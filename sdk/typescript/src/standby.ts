@@ -26,16 +26,17 @@ interface Timing {
   timeout: number;
 }
 
-/** Indexes in the shared memory, which holds times of `process.hrtime`. */
+/** Indexes in the shared memory, which holds two times of `process.hrtime` and a revision. */
 const RENEWED = 0;
 const ALLOWED_UNTIL = 1;
+const SEEN = 2;
 
 // Source text, because a bundler would neither include a separate file nor keep a function self-contained.
 const SOURCE = `
 const { readFileSync } = require("node:fs");
 const { uptime } = require("node:os");
 const { json } = require("node:stream/consumers");
-const { port, times, timing } = require("node:worker_threads").workerData;
+const { port, shared, timing } = require("node:worker_threads").workerData;
 let request;
 let failures = 0;
 let renewed = 0n;
@@ -48,13 +49,14 @@ function send({ urls, headers, body, tls }) {
     Object.assign(options, { ca, cert, key, rejectUnauthorized: !tls.skipVerify });
   }
   const client = require(url.protocol === "https:" ? "node:https" : "node:http");
-  return new Promise((resolve, reject) => client.request(url, options, resolve).on("error", reject).end(body));
+  const latest = JSON.stringify({ ...JSON.parse(body), seen_revision: String(Atomics.load(shared, ${SEEN})) });
+  return new Promise((resolve, reject) => client.request(url, options, resolve).on("error", reject).end(latest));
 }
 
 async function check() {
   const sent = process.hrtime.bigint();
-  const isOverdue = [renewed, Atomics.load(times, ${RENEWED})].every((time) => Number(sent - time) / 1e6 >= timing.overdue);
-  if (request && isOverdue && sent <= Atomics.load(times, ${ALLOWED_UNTIL})) {
+  const isOverdue = [renewed, Atomics.load(shared, ${RENEWED})].every((time) => Number(sent - time) / 1e6 >= timing.overdue);
+  if (request && isOverdue && sent <= Atomics.load(shared, ${ALLOWED_UNTIL})) {
     try {
       const sentUptime = uptime();
       const response = await send(request);
@@ -78,14 +80,14 @@ setImmediate(check);
 `;
 
 export class Standby {
-  readonly #times = new BigInt64Array(new SharedArrayBuffer(2 * BigInt64Array.BYTES_PER_ELEMENT));
+  readonly #shared = new BigInt64Array(new SharedArrayBuffer(3 * BigInt64Array.BYTES_PER_ELEMENT));
   readonly #channel = new MessageChannel();
   #thread: Worker | undefined;
 
   /** Calls `onError` if the thread cannot run, for example under the permission model of Node.js. */
   constructor(timing: Timing, onError: (error: unknown) => void) {
     const port = this.#channel.port2;
-    const workerData = { port, times: this.#times, timing };
+    const workerData = { port, shared: this.#shared, timing };
     try {
       // The empty `execArgv` and `env` keep the application's preloaded modules out of the thread.
       this.#thread = new Worker(SOURCE, { eval: true, execArgv: [], env: {}, workerData, transferList: [port] });
@@ -97,13 +99,18 @@ export class Standby {
 
   /** Records a renewal that was sent `age` milliseconds ago, and the request for the next one. */
   noteRenewal(age: number, request: StandbyRequest): void {
-    Atomics.store(this.#times, RENEWED, fromNow(-age));
+    Atomics.store(this.#shared, RENEWED, fromNow(-age));
     this.#channel.port1.postMessage(request);
+  }
+
+  /** Sets the `seen_revision` of the thread's renewals. It changes with every job, so a message would cost too much. */
+  noteSeen(revision: bigint): void {
+    Atomics.store(this.#shared, SEEN, revision);
   }
 
   /** Lets the thread send renewals during the next `ms` milliseconds, and no longer. */
   allow(ms: number): void {
-    Atomics.store(this.#times, ALLOWED_UNTIL, fromNow(ms));
+    Atomics.store(this.#shared, ALLOWED_UNTIL, fromNow(ms));
   }
 
   /** Returns the thread's oldest renewal that was not yet taken. Needs no turn of the event loop. */

@@ -15,6 +15,7 @@ export interface Renewal {
   sent: Stopwatch;
   safe_ms?: number;
   cluster_incarnation?: string;
+  revision?: string;
 }
 
 export interface HoldStatus {

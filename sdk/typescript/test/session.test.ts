@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 
 import { Closed, Lost, Unavailable } from "baton-client";
 
@@ -145,6 +145,35 @@ test("a session ID above 2^53 is sent back exactly", async (t) => {
   const { locks } = await connect(t, { endpoints: fake.endpoint });
   assert.equal(await locks.request("a", (lock) => lock.token), 9007199254740993n);
   assert.equal(fake.calls.find((call) => call.path === RELEASE)?.body.session, session);
+});
+
+/** Neither number fits a `number`. */
+const [HIGH_REVISION, HIGH_INCARNATION] = ["9007199254740993", "18446744073709551615"];
+
+/** Acquires a lock with each token, responds to renewals with `revision`, and returns the first that has seen `HIGH_REVISION`. */
+async function awaitRenewal(t: TestContext, revision: string, tokens: string[]): Promise<unknown> {
+  const responses: Record<string, object> = {
+    "/v1/session/open": { session: "1", ttl_ms: 3000, safe_ms: 3000, cluster_incarnation: HIGH_INCARNATION },
+    [RENEW]: { safe_ms: 3000, revision },
+  };
+  const fake = await member(t, (call) => call.path === WATCH || call.reply(200, responses[call.path] ?? {}));
+  const { locks } = await connect(t, { endpoints: fake.endpoint });
+  for (const token of tokens) {
+    responses[ACQUIRE] = { state: "HELD", fencing_token: token };
+    await locks.request("a", Boolean);
+  }
+  const find = (): unknown => fake.calls.find(({ path, body }) => path === RENEW && body.seen_revision === HIGH_REVISION)?.body;
+  await until(() => find() !== undefined);
+  return find();
+}
+
+test("a renewal carries the highest token and the incarnation", async (t) => {
+  const body = await awaitRenewal(t, "0", ["5", HIGH_REVISION, "7"]);
+  assert.deepEqual(body, { session: "1", seen_revision: HIGH_REVISION, cluster_incarnation: HIGH_INCARNATION });
+});
+
+test("a renewal carries the revision of an earlier one", async (t) => {
+  await awaitRenewal(t, HIGH_REVISION, ["5"]);
 });
 
 test("an acquisition whose response is lost takes effect once", async (t) => {

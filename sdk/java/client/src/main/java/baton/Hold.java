@@ -660,6 +660,7 @@ public final class Hold extends Grant implements AutoCloseable {
         synchronized (monitor) {
             if (!granted) {
                 token = status.number("fencing_token");
+                session.see(token);
                 key = status.bytes("key");
                 granted = status.text("state").equals("HELD");
             }

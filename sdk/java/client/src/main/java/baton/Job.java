@@ -48,6 +48,7 @@ public final class Job extends Grant {
         this.terms = terms;
         this.fields = fields;
         period = session.period();
+        session.see(fields.number("fencing_token"));
     }
 
     @Override

@@ -9,6 +9,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 
 /**
@@ -40,6 +41,9 @@ final class Session {
     private final StateTracker states;
     /** The holds by ID, until they are released. */
     private final Map<Long, Hold> holds = new ConcurrentHashMap<>();
+
+    /** The highest revision of the session's fencing tokens and renewals. */
+    private final AtomicLong seen = new AtomicLong();
 
     private final Set<Member> members = new HashSet<>();
     /** Ends when the session is lost or expired. */
@@ -226,6 +230,7 @@ final class Session {
             call.attemptTimeout *= took > call.attemptTimeout ? 2 : 1;
             try {
                 Json renewed = run(call);
+                see(renewed.number("revision"));
                 took = Clock.now() - call.sentAt;
                 transport.slow = took > Http.ATTEMPT_TIMEOUT;
                 extend(call.sentAt, renewed);
@@ -242,8 +247,16 @@ final class Session {
         renewForHandlers();
     }
 
+    /** Records a revision for the renewals, so that a cluster can notice that it has lost writes. */
+    void see(long revision) {
+        seen.accumulateAndGet(revision, Math::max);
+    }
+
     private Call renewalCall(long until) {
-        Call call = new Call("/v1/session/renew", request(), until);
+        Json body = request()
+                .with("seen_revision", seen.get())
+                .with("cluster_incarnation", incarnation.isEmpty() ? "0" : incarnation);
+        Call call = new Call("/v1/session/renew", body, until);
         call.lane = Call.Lane.RENEWAL;
         call.steady = true;
         call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
@@ -260,7 +273,9 @@ final class Session {
             }
             due = Clock.after(ttl / 3);
             try {
-                if (isRestored(transport.run(renewalCall(due)))) {
+                Json renewed = transport.run(renewalCall(due));
+                see(renewed.number("revision"));
+                if (isRestored(renewed)) {
                     return;
                 }
             } catch (LostException e) {

@@ -341,6 +341,38 @@ class RecoveryTest {
         assertEquals(Code.SESSION_EXPIRED, hold.whenLost().get().code());
     }
 
+    /** Responds to renewals with {@code revision}, and returns the first one that has seen {@code seen}. */
+    private CompletableFuture<Json> renewalThatHasSeen(String seen, String revision) {
+        CompletableFuture<Json> renewal = new CompletableFuture<>();
+        cluster.respond("session/renew", request -> {
+            if (request.body().text("seen_revision").equals(seen)) {
+                renewal.complete(request.body());
+            }
+            return response(200, "{'safe_ms':3000,'revision':'" + revision + "'}");
+        });
+        return renewal;
+    }
+
+    @Test
+    void aRenewalCarriesTheHighestTokenAndTheIncarnation() throws Exception {
+        String incarnation = Long.toUnsignedString(-1);
+        cluster.respond("session/open", MockCluster.session(3000, incarnation));
+        CompletableFuture<Json> renewal = renewalThatHasSeen("9", "0");
+        for (String token : List.of("5", "9", "7")) {
+            cluster.respond("session/acquire", response(200, "{'state':'HELD','fencing_token':'" + token + "'}"));
+            client.lock("a").acquire().close();
+        }
+        assertEquals(incarnation, renewal.get().text("cluster_incarnation"));
+    }
+
+    @Test
+    void aRenewalCarriesTheRevisionOfAnEarlierOne() throws Exception {
+        shortenTtl();
+        CompletableFuture<Json> renewal = renewalThatHasSeen("9", "9");
+        client.lock("a").acquire();
+        renewal.get();
+    }
+
     @Test
     void aRenewalWithoutAnIncarnationIsNoDifference() throws Exception {
         Hold hold = suspendedHold();
