@@ -13,6 +13,8 @@ use baton_test_cluster::programs::tool;
 use crate::support::{Tool, baton, restore};
 
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../server/tests/released");
+/// Restores a backup unchanged, so that it can be compared with the released data.
+const PLANNED: &str = " --planned-move";
 
 /// Returns a cluster that has not started, with the archive `name` unpacked in its directory.
 fn unpack_archive(name: &str, members: usize) -> Cluster {
@@ -102,7 +104,7 @@ async fn a_backup_restores_keys_users_guards_and_recipes() {
 
     let mut cluster = unpack(9);
     let backup = cluster.directory().join("backup.db");
-    restore(&Tool::batonctl(), &cluster.members[0], &backup, "").await;
+    restore(&Tool::batonctl(), &cluster.members[0], &backup, PLANNED).await;
     let [found, expected] = [
         describe(&mut cluster, 9).await,
         expected(&cluster, "stopped"),
@@ -119,7 +121,7 @@ async fn a_backup_restores_keys_users_guards_and_recipes() {
 async fn assert_backup_restores_intact(level: u32) {
     let mut cluster = unpack(level);
     let backup = cluster.directory().join("backup.db");
-    restore(&Tool::batonctl(), &cluster.members[0], &backup, "").await;
+    restore(&Tool::batonctl(), &cluster.members[0], &backup, PLANNED).await;
     assert_eq!(
         describe(&mut cluster, level).await,
         expected(&cluster, "stopped")

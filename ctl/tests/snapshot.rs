@@ -30,6 +30,9 @@ use crate::support::{
 };
 use tonic::transport::Channel;
 
+/// Restores a backup unchanged.
+const PLANNED: &str = " --planned-move";
+
 /// A server's contents, as its API reports them.
 #[derive(Debug, PartialEq)]
 struct Content {
@@ -197,11 +200,17 @@ async fn guards(client: &Client) -> Vec<Guard> {
     guards.expect("guards").into_inner().guards
 }
 
-/// Starts a cluster of `program` whose members `tool` has restored from `snapshot`.
-async fn restored(program: &Program, count: usize, tool: &Tool, snapshot: &Path) -> Cluster {
+/// Starts a cluster of `program` whose members `tool` has restored from `snapshot` with `flags`.
+async fn restored(
+    program: &Program,
+    count: usize,
+    tool: &Tool,
+    snapshot: &Path,
+    flags: &str,
+) -> Cluster {
     let mut cluster = Cluster::new(program, count).expect("a directory");
     for member in &mut cluster.members {
-        restore(tool, member, snapshot, "").await;
+        restore(tool, member, snapshot, flags).await;
         member.start().expect("the server starts");
     }
     cluster.ready().await.expect("the server is ready");
@@ -235,7 +244,7 @@ async fn etcd_restores_a_backup_of_baton() {
         hash_and_revision(&status(&Tool::batonctl(), &file).await)
     );
 
-    let copy = restored(&etcd, 1, &etcdctl, &file).await;
+    let copy = restored(&etcd, 1, &etcdctl, &file, "").await;
     let client = copy.members[0].client();
     assert_eq!(Content::of(&client, &older).await, expected);
     assert_compacted(&client, older[0] - 1).await;
@@ -274,7 +283,7 @@ async fn restores_a_backup_of(source: Program) {
     let expected = Content::of(&client, &older).await;
     let file = save(&Tool::batonctl(), &source).await;
 
-    let mut copy = restored(&baton(), 3, &Tool::batonctl(), &file).await;
+    let mut copy = restored(&baton(), 3, &Tool::batonctl(), &file, PLANNED).await;
     for member in &copy.members {
         assert_eq!(Content::of(&member.client(), &older).await, expected);
         let found = guards(&member.client()).await;
@@ -349,7 +358,7 @@ async fn a_bumped_revision_never_goes_back() {
     let before = client.revision().await.expect("a revision");
 
     let mut copy = Cluster::new(&baton(), 1).expect("a directory");
-    let bump = " --bump-revision 1000 --mark-compacted";
+    let bump = " --planned-move --bump-revision 1000 --mark-compacted";
     restore(&Tool::batonctl(), &copy.members[0], &file, bump).await;
     copy.members[0].start().expect("the server starts");
     copy.ready().await.expect("the server is ready");
@@ -361,6 +370,19 @@ async fn a_bumped_revision_never_goes_back() {
     assert_eq!(client.put("k", "w").await.expect("a put"), before + 1001);
 }
 
+#[tokio::test]
+async fn a_bumped_revision_is_kept_even_if_it_is_ahead_of_the_clock() {
+    const BUMP: i64 = 1 << 55;
+
+    let (source, tool) = (single().await, Tool::batonctl());
+    let file = save(&tool, &source).await;
+    let bump = format!(" --bump-revision {BUMP} --mark-compacted");
+    let copy = restored(&baton(), 1, &tool, &file, &bump).await;
+    let client = copy.members[0].client();
+    assert!(client.revision().await.expect("a revision") > BUMP);
+    assert_compacted(&client, BUMP).await;
+}
+
 /// A restored cluster's ID does not derive from the flags, so the empty member looks like part of a new cluster.
 #[tokio::test]
 #[ignore = "slow"]
@@ -370,7 +392,7 @@ async fn a_restored_member_that_lost_its_disk_is_rejected_and_can_be_replaced() 
     client.put("k", "v").await.expect("a put");
     let tool = Tool::batonctl();
     let file = save(&tool, &source).await;
-    let mut copy = restored(&baton(), 3, &tool, &file).await;
+    let mut copy = restored(&baton(), 3, &tool, &file, "").await;
     let address = copy.members[0].address();
     let lost = &mut copy.members[2];
     lose_disk(lost);
@@ -394,7 +416,7 @@ async fn a_restored_member_that_lost_its_disk_is_rejected_and_can_be_replaced() 
     assert_eq!(output.code, Some(0), "{output}");
     copy.ready().await.expect("the cluster is ready");
     let keys = all_keys(&copy.members[2].client(), 0).await.expect("keys");
-    assert_eq!(keys.kvs.len(), 1);
+    assert!(keys.kvs.iter().any(|pair| pair.key == "k"));
 }
 
 #[tokio::test]
@@ -413,7 +435,7 @@ async fn a_restore_survives_a_crash_during_the_first_start() {
     ] {
         let mut copy = Cluster::new(&baton(), 1).expect("a directory");
         let member = &mut copy.members[0];
-        restore(&Tool::batonctl(), member, &file, "").await;
+        restore(&Tool::batonctl(), member, &file, PLANNED).await;
         member.start().expect("the server starts");
         while !member.data_directory().join(created).exists() && member.is_running() {
             poll_again().await;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use baton_recipes::{Error, LossReason, Session, SessionManager};
 use baton_test_cluster::grpc_proxy::Action;
-use baton_test_cluster::process::Cluster;
+use baton_test_cluster::process::{Cluster, Member};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -102,6 +102,13 @@ on_both! {
     }
 }
 
+/// Restarts a member as another incarnation that still has the sessions and their holds.
+fn force_unchanged(member: &mut Member) {
+    member.kill();
+    let flags = ["--force-new-cluster", "--force-new-cluster-planned-move"];
+    member.start_with(&flags.map(str::to_owned)).unwrap();
+}
+
 #[tokio::test]
 async fn a_renewal_by_another_incarnation_ends_the_session() {
     let mut cluster = Cluster::start(&baton(), 1).await.unwrap();
@@ -110,8 +117,7 @@ async fn a_renewal_by_another_incarnation_ends_the_session() {
     let session = Session::open(&client, Duration::from_secs(20))
         .await
         .unwrap();
-    member.kill();
-    member.start_with(&["--force-new-cluster".into()]).unwrap();
+    force_unchanged(member);
     assert_eq!(session.lost().await, LossReason::DeadlinePassed);
 }
 
@@ -123,8 +129,7 @@ async fn a_restored_copy_of_its_own_hold_does_not_refuse_a_client() {
     let sessions = SessionManager::new(Session::builder(&client).ttl(Duration::from_secs(20)));
     let mutex = sessions.mutex("m");
     let guard = mutex.lock().await.unwrap();
-    member.kill();
-    member.start_with(&["--force-new-cluster".into()]).unwrap();
+    force_unchanged(member);
     guard.lost().await;
     drop(guard);
     assert!(mutex.try_lock().await.unwrap().is_some());

@@ -2,7 +2,9 @@
 
 use std::fs;
 
-use baton_proto::etcdserverpb::LeaseGrantRequest;
+use baton_proto::etcdserverpb::alarm_request::AlarmAction;
+use baton_proto::etcdserverpb::{AlarmRequest, AlarmType, LeaseGrantRequest};
+use baton_recipes_core::recovery::WAITS;
 use baton_state_machine::{RowChange, Table};
 use baton_test_cluster::process::Cluster;
 use batond_storage::{DataDir, StateStore};
@@ -10,11 +12,11 @@ use batond_storage::{DataDir, StateStore};
 use crate::baton;
 use crate::support::http::http1;
 use crate::support::{
-    copy, requests, stable_leader, start_cluster, start_member, start_single, until,
+    copy, id_of, requests, stable_leader, start_cluster, start_member, start_single, until,
 };
 
 #[tokio::test]
-async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
+async fn a_recovery_changes_only_counters_and_the_keys_of_holders_and_waiters() {
     let max = i64::MAX.to_string();
     // Key, lease, value before, value after. No values are cached, so counters are read from the state store.
     let keys = [
@@ -53,7 +55,6 @@ async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
     let force = [
         "--force-new-cluster",
         "--force-new-cluster-bump-counters=1000",
-        "--force-new-cluster-revoke-holds",
     ];
     member
         .start_with(&force.map(str::to_owned))
@@ -69,7 +70,7 @@ async fn safeguards_change_only_counters_and_the_keys_of_holders_and_waiters() {
 }
 
 #[tokio::test]
-async fn a_survivor_whose_state_is_ahead_of_its_wal_is_forced_with_its_writes_and_safeguards() {
+async fn a_survivor_whose_state_is_ahead_of_its_wal_is_forced_with_its_writes_and_fenced() {
     let mut cluster = start_cluster(&stable_leader(), 3).await;
     let leader = cluster.leader().await.expect("a leader");
     let survivor = (leader + 1) % 3;
@@ -87,11 +88,7 @@ async fn a_survivor_whose_state_is_ahead_of_its_wal_is_forced_with_its_writes_an
     .await;
     cluster.members.iter_mut().for_each(|member| member.kill());
 
-    let force = [
-        "--force-new-cluster",
-        "--force-new-cluster-bump-amount=1000",
-    ];
-    let started = cluster.members[survivor].start_with(&force.map(str::to_owned));
+    let started = cluster.members[survivor].start_with(&["--force-new-cluster".to_owned()]);
     started.expect("the member starts");
     cluster.ready().await.expect("the member serves");
     let client = cluster.members[survivor].client();
@@ -101,13 +98,41 @@ async fn a_survivor_whose_state_is_ahead_of_its_wal_is_forced_with_its_writes_an
     assert!(found.header.expect("a header").revision >= revision + 1000);
 }
 
-/// Forces the first member, and returns its revision.
+#[tokio::test]
+async fn a_full_store_is_fenced_and_delays_a_long_hold() {
+    let mut cluster = start_single().await;
+    let member = &mut cluster.members[0];
+    let client = member.client();
+    let grant = LeaseGrantRequest { id: 0x1c, ttl: 600 };
+    client.lease().lease_grant(grant).await.expect("a lease");
+    let put = requests::leased_put("lock/1c", "holder", 0x1c);
+    client.kv().put(put).await.expect("a put");
+    let full = AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: id_of(&client).await,
+        alarm: AlarmType::Nospace.into(),
+    };
+    client.maintenance().alarm(full).await.expect("an alarm");
+    member.kill();
+
+    let started = member.start_with(&["--force-new-cluster".to_owned()]);
+    started.expect("the member starts");
+    cluster.ready().await.expect("the member serves");
+    let mut kv = cluster.members[0].client().kv();
+    for (key, count) in [("lock/1c".to_owned(), 0), (format!("{WAITS}lock"), 1)] {
+        let found = kv.range(requests::get(key.clone())).await.expect("a read");
+        assert_eq!(found.into_inner().count, count, "{key}");
+    }
+}
+
+/// Forces the first member, and returns the revision of the last write of `k`.
 async fn forced_revision(cluster: &mut Cluster) -> i64 {
     let started = cluster.members[0].start_with(&["--force-new-cluster".to_owned()]);
     started.expect("the member starts");
     cluster.ready().await.expect("the member serves");
-    let revision = cluster.members[0].client().revision().await;
-    revision.expect("a read")
+    let mut kv = cluster.members[0].client().kv();
+    let found = kv.range(requests::get("k")).await.expect("a read");
+    found.into_inner().kvs[0].mod_revision
 }
 
 #[tokio::test]

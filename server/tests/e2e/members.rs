@@ -13,7 +13,9 @@ use baton_test_cluster::process::{Cluster, Member, Program, poll_again};
 use tonic::{Code, Status};
 
 use crate::baton;
-use crate::support::{TIMEOUT, id_of, log, start_cluster, start_member, until, until_logged};
+use crate::support::{
+    TIMEOUT, id_of, log, requests, start_cluster, start_member, until, until_logged,
+};
 
 /// Returns a server that accepts membership changes without waiting for stable peer connections.
 fn lenient() -> Program {
@@ -443,6 +445,11 @@ async fn a_single_member_stays_available_while_a_second_is_added() {
     );
 }
 
+async fn assert_has_first_write(client: &Client) {
+    let found = client.kv().range(requests::get("k")).await.expect("a read");
+    assert_eq!(found.into_inner().kvs[0].mod_revision, 2);
+}
+
 #[tokio::test]
 async fn force_new_cluster_recovers_from_a_single_survivor() {
     let mut cluster = start(3).await;
@@ -458,7 +465,7 @@ async fn force_new_cluster_recovers_from_a_single_survivor() {
     cluster.members[0].start_with(&force).expect("start");
     cluster.ready().await.expect("wait until ready");
     let client = cluster.members[0].client();
-    assert_eq!(client.revision().await.expect("a read"), 2);
+    assert_has_first_write(&client).await;
     assert_eq!(names(&client).await, ["m0"]);
 
     cluster.members[1].start().expect("start");
@@ -496,7 +503,8 @@ async fn sessions_see_one_new_incarnation_on_all_members_of_a_forced_cluster() {
     for member in &mut cluster.members {
         member.kill();
     }
-    let force = ["--force-new-cluster".to_owned()];
+    // Only a planned move keeps the session.
+    let force = ["--force-new-cluster", "--force-new-cluster-planned-move"].map(str::to_owned);
     cluster.members[0].start_with(&force).expect("start");
     cluster.ready().await.expect("wait until ready");
     let after = incarnation(&cluster.members[0]).await;
@@ -527,7 +535,7 @@ async fn force_new_cluster_recovers_from_the_wal_alone() {
     for flags in [&force[..], &log] {
         cluster.members[0].start_with(flags).expect("start");
         until_serving(&client).await;
-        assert_eq!(client.revision().await.expect("a read"), 2);
+        assert_has_first_write(&client).await;
         cluster.members[0].kill();
     }
 }

@@ -782,6 +782,24 @@ fn jwt_options_follow_the_etcd_syntax() {
 }
 
 #[test]
+fn an_amount_of_zero_for_counters_differs_from_none() {
+    assert_eq!(flags(&["--force-new-cluster"]).recovery.bump_counters, None);
+    let zero = flags(&["--force-new-cluster", "--force-new-cluster-bump-counters=0"]);
+    assert_eq!(zero.recovery.bump_counters, Some(0));
+}
+
+#[test]
+fn a_planned_move_rejects_an_amount_for_counters() {
+    let message = refusal(&[
+        "--force-new-cluster",
+        "--force-new-cluster-planned-move",
+        "--force-new-cluster-bump-counters=0",
+    ])
+    .message;
+    assert!(message.contains("keeps the counters"), "{message}");
+}
+
+#[test]
 fn dev_rejects_the_flags_that_contradict_it() {
     for flag in [
         "--config-file=a",

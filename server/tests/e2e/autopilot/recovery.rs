@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use baton_snapshot::{Database, Restored};
 
 use super::*;
-use crate::support::{copy, start_member};
+use crate::support::{copy, requests, start_member};
 
 const FORCE: &str = "--force-new-cluster";
 
@@ -37,23 +37,31 @@ pub(super) fn restore_alone(cluster: &mut Cluster, at: usize, backup: &Path) {
         .unwrap();
 }
 
-/// Asserts that all running members serve, and see a write to one of them.
-async fn assert_one_cluster(cluster: &mut Cluster, revision_before: i64) {
+/// Asserts that all running members serve, and see a write of `k` to one of them. Returns the
+/// revision that created the key, and that of the write.
+async fn shared_write(cluster: &mut Cluster) -> (i64, i64) {
     until_all_serve(cluster).await;
     let running = || cluster.members.iter().filter(|it| it.pid().is_some());
-    running()
-        .next()
-        .unwrap()
-        .client()
-        .put("k", "last")
-        .await
-        .unwrap();
+    let first = running().next().unwrap().client();
+    let written = first.put("k", "last").await.unwrap();
+    let mut created = 0;
     for member in running() {
-        assert_eq!(
-            member.client().revision().await.unwrap(),
-            revision_before + 1
-        );
+        let found = member.client().kv().range(requests::get("k")).await;
+        let pair = found.unwrap().into_inner().kvs.remove(0);
+        assert_eq!(pair.mod_revision, written);
+        created = pair.create_revision;
     }
+    (created, written)
+}
+
+/// Asserts that all running members form one cluster, which is at `revision_before`.
+async fn assert_one_cluster(cluster: &mut Cluster, revision_before: i64) {
+    assert_eq!(shared_write(cluster).await.1, revision_before + 1);
+}
+
+/// Asserts that all running members form one cluster, with the key `k` from revision `created`.
+async fn assert_one_recovered_cluster(cluster: &mut Cluster, created: i64) {
+    assert_eq!(shared_write(cluster).await.0, created);
 }
 
 #[tokio::test]
@@ -89,7 +97,7 @@ async fn a_restore_on_every_host_makes_one_cluster() {
     let backup = save(&cluster).await;
     (0..3).for_each(|at| restore_alone(&mut cluster, at, &backup));
     (0..3).for_each(|at| start(&mut cluster, at, 3, &[]));
-    assert_one_cluster(&mut cluster, revision).await;
+    assert_one_recovered_cluster(&mut cluster, revision).await;
 }
 
 #[tokio::test]
@@ -241,7 +249,7 @@ async fn an_emptied_founder_joins_a_forced_host_that_was_added_later_and_has_lef
     start(&mut cluster, 1, 1, &[FORCE]);
     until_all_serve(&mut cluster).await;
     start(&mut cluster, 0, 1, &[]);
-    assert_one_cluster(&mut cluster, 2).await;
+    assert_one_recovered_cluster(&mut cluster, 2).await;
 }
 
 #[tokio::test]

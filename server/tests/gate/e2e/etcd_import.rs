@@ -24,6 +24,7 @@ use crate::support::{
 };
 
 const MIGRATE: &str = "--migrate-from-etcd";
+const COUNTER: &str = "baton.recipes/counter/invoices";
 const WAITING: &str = "waiting for the other members to migrate";
 const INCOMPLETE: &str = "holds committed entries that its database lacks";
 
@@ -281,6 +282,21 @@ async fn a_cluster_with_users_leases_and_history_is_migrated_in_place() {
     servers.serve(&[]).await;
     assert_eq!(dump_all(&servers.cluster, 12).await, before);
     assert!(servers.etcd_files() == files, "etcd's files have changed");
+}
+
+#[tokio::test]
+#[ignore = "needs etcd"]
+async fn a_migration_is_not_fenced() {
+    let mut servers = Servers::start(1, &[]).await;
+    let client = servers.client();
+    let lease = grant(&client, 600).await;
+    let hold = requests::leased_put(format!("lock/{lease:x}"), "", lease);
+    client.kv().put(hold).await.expect("a put");
+    let revision = client.put(COUNTER, "10").await.expect("a put");
+    servers.swap().await;
+    servers.serve(&[MIGRATE]).await;
+    // A revoked hold, or a key that delays new holds, would each take a revision.
+    assert_eq!(servers.client().revision().await.unwrap(), revision);
 }
 
 #[tokio::test]
@@ -583,9 +599,41 @@ async fn directories_that_etcd_restored_start_without_a_flag_and_need_only_a_quo
     for member in &cluster.members {
         let client = member.client();
         assert_eq!(value(&client, "k").await.unwrap(), "v");
-        assert_eq!(client.revision().await.unwrap(), revision);
+        assert!(client.revision().await.unwrap() > revision + 1_000_000_000);
         let id = batond_base::config::member_id(&[member.peer_url()], "baton-test", None);
         assert_eq!(id_of(&client).await, id);
+    }
+}
+
+#[tokio::test]
+#[ignore = "needs etcdctl"]
+async fn a_directory_that_etcd_restored_needs_an_amount_for_its_counters() {
+    const AMOUNT: &str = "--force-new-cluster-bump-counters";
+
+    let source = start_cluster(&baton(), 1).await;
+    let etcdctl = Etcdctl::installed(&source.urls());
+    source.members[0].client().put(COUNTER, "10").await.unwrap();
+    let backup = source.directory().join("backup.db").display().to_string();
+    let saved = etcdctl.run(&["snapshot", "save", &backup]).await;
+    saved.expect("a backup");
+
+    for (amount, expected) in [(0, "10"), (1000, "1010")] {
+        let mut cluster = Cluster::new(&baton(), 1).expect("a cluster");
+        let member = &mut cluster.members[0];
+        let output = restore_command(member, &backup).output().await;
+        assert!(output.expect("the tool runs").status.success());
+        let refusal = startup_error(member.command()).await;
+        let is_helpful = refusal.contains("invoices") && refusal.contains(AMOUNT);
+        assert!(is_helpful, "{refusal}");
+        // The flag is left over at the second start.
+        for _ in 0..2 {
+            member
+                .start_with(&[format!("{AMOUNT}={amount}")])
+                .expect("start");
+            member.serves().await.expect("the member serves");
+            assert_eq!(value(&member.client(), COUNTER).await.unwrap(), expected);
+            member.kill();
+        }
     }
 }
 
