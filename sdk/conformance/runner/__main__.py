@@ -45,7 +45,7 @@ async def _run(plan: Plan, suite: Suite, directory: Path, *, build: bool) -> Non
 
 def main() -> int:
     parser = _parser()
-    options = parser.parse_args()
+    options = cli.parse(parser)
     cases = [case for case in options.scenarios if case.quick or not options.quick]
     if not cases:
         parser.error("none of the selected scenarios is in the quick subset: omit --quick")

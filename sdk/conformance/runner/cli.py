@@ -2,6 +2,7 @@
 
 import argparse
 import asyncio
+import dataclasses
 import os
 import signal
 import tempfile
@@ -33,6 +34,7 @@ def new_parser(program: str, description: str) -> argparse.ArgumentParser:
     add = parser.add_argument
     names = ",".join(language.name for language in LANGUAGES)
     add("--drivers", type=_languages, default=LANGUAGES, metavar="LIST", help=f"drivers to test (default: {names})")
+    add("--sdk", type=Path, metavar="DIR", help="take the SDKs and their drivers from this copy of sdk/")
     add("--secure", action="store_true", help="use mutual TLS and a user with minimal permissions")
     add("--no-build", action="store_true", help="use the drivers as they were last built")
     add("--keep-logs", action="store_true", help="keep the logs even if everything passes")
@@ -47,6 +49,20 @@ def new_parser(program: str, description: str) -> argparse.ArgumentParser:
         help="server, with batonctl beside it (default: $BATON_BATOND or the debug build)",
     )
     return parser
+
+
+def parse(parser: argparse.ArgumentParser) -> argparse.Namespace:
+    """Parses the command line, and applies `--sdk` to the drivers."""
+    options = parser.parse_args()
+    options.drivers = [_relocate(language, options.sdk) for language in options.drivers]
+    return options
+
+
+def _relocate(language: Language, sdk: Path | None) -> Language:
+    """The Rust library is not an SDK, and stays the current one."""
+    if not sdk or language.grpc:
+        return language
+    return dataclasses.replace(language, program=sdk.absolute() / language.program.relative_to(SDK))
 
 
 def find_binaries(parser: argparse.ArgumentParser, batond: Path) -> Binaries:

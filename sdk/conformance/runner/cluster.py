@@ -167,9 +167,8 @@ class Cluster:
         self, backup: Path, cleanup: contextlib.ExitStack, *options: str, env: Mapping[str, str] = {}
     ) -> tuple[int, Api]:
         """Starts a separate member from a backup. Returns its port and a client for it."""
-        # A planned move keeps the sessions, so the clients must detect the restore themselves.
-        options += ("--planned-move",)
-        data, log, port = backup.with_name("restored"), backup.with_name("restore.log"), free_port()
+        port = free_port()
+        data, log = backup.with_name(f"restored-{port}"), backup.with_name("restore.log")
         await execute([self.binaries.batonctl, "snapshot", "restore", backup, f"--data-dir={data}", *options], log, {})
         url = self.urls([port])
         flags = {"data-dir": data, "listen-client-urls": url, "advertise-client-urls": url, **self._tls_flags()}

@@ -15,7 +15,7 @@ from runner.system import HOST
 from runner.waiting import now
 from runner.workload.claims import Claim, Violation
 from runner.workload.recoveries.oracle import (
-    REVISION_BUMP,
+    RESTORE_WAIT,
     judge_call,
     judge_exclusion,
     judge_idle,
@@ -23,6 +23,9 @@ from runner.workload.recoveries.oracle import (
     judge_term,
 )
 from runner.workload.recoveries.plan import draw_timeouts
+
+#: A restored cluster continues at the time in microseconds.
+RESTORED_TOKEN = 1_800_000_000_000_000
 
 
 def term(token: int, started: float, safe_at: float | None = None) -> Span:
@@ -76,15 +79,24 @@ class Oracle(unittest.TestCase):
 
     def test_the_restored_cluster_must_not_extend_an_older_hold(self) -> None:
         judge_incarnation(term(7, 1, 14), restored_at=10, ttl=5)
-        judge_incarnation(term(REVISION_BUMP + 7, 12, 30), restored_at=10, ttl=5)
+        judge_incarnation(term(RESTORED_TOKEN, 12, 30), restored_at=10, ttl=5)
         with self.violating(Claim.INCARNATION):
             judge_incarnation(term(7, 1, 15), restored_at=10, ttl=5)
 
-    def test_holders_of_one_incarnation_must_not_overlap(self) -> None:
-        judge_exclusion([term(7, 1, 14), term(REVISION_BUMP + 7, 12)])
-        for base in (0, REVISION_BUMP):
+    def test_a_restore_extends_the_recovery_only_by_its_wait(self) -> None:
+        judge_idle("election.a", 15, delay=0, tolerance=0.5, wait=RESTORE_WAIT)
+        with self.violating(Claim.RECOVERY):
+            judge_idle("election.a", 16, delay=0, tolerance=0.5, wait=RESTORE_WAIT)
+
+    def test_holders_must_not_overlap_across_a_restore(self) -> None:
+        judge_exclusion([term(7, 1, 11), term(RESTORED_TOKEN, 12)])
+        with self.violating(Claim.EXCLUSION):
+            judge_exclusion([term(7, 1, 14), term(RESTORED_TOKEN, 12)])
+
+    def test_a_second_restore_must_not_repeat_or_lower_a_token(self) -> None:
+        for token in (RESTORED_TOKEN, RESTORED_TOKEN - 1):
             with self.violating(Claim.EXCLUSION):
-                judge_exclusion([term(base + 7, 1, 14), term(base + 8, 12)])
+                judge_exclusion([term(RESTORED_TOKEN, 12, 14), term(token, 25, 26)])
 
 
 class Choices(unittest.TestCase):

@@ -146,7 +146,7 @@ async def cluster_too_old(t: Trial) -> None:
     async with t.group.cpus.reserve():
         # A development cluster hides BATON_* variables from its members, so this needs a separate one.
         backup = await t.cluster.back_up(t.directory)
-        port, t.api = await t.cluster.restore(backup, t.cleanup, env={"BATON_CHAOS_LEVEL": str(_OLD_LEVEL)})
+        port, t.api = await t.cluster.restore(backup, t.cleanup, "--planned-move", env={"BATON_CHAOS_LEVEL": str(_OLD_LEVEL)})
         await until(f"the member to publish level {_OLD_LEVEL}, as only a test build does", is_old)
         driver = await t.spawn(via=[port])
         commands = [driver.send("push", queue=queue, payload="job")]

@@ -8,7 +8,7 @@ from ..case import case
 from ..cluster import ClusterOptions
 from ..driver import Command, Driver, Work
 from ..trial import Trial
-from ..waiting import expect
+from ..waiting import expect, now
 from .loss import SIGNAL_DELIVERY, VIGIL, outlive
 
 _TTL = 10
@@ -153,12 +153,29 @@ async def restored_while_suspended(t: Trial) -> None:
     proxy.cut_off()
     await _expect_paused(leader)
     async with t.group.cpus.reserve():
-        proxy.target, t.api = await t.cluster.restore(backup, t.cleanup)
+        proxy.target, t.api = await t.cluster.restore(backup, t.cleanup, "--planned-move")
     await t.expect_tokens(leader.span.resource, [leader.token], "after the restore")
     await _keep_alive(t, leader)
     proxy.reset()
     expect(not await leader.resume(), "the hold has resumed on the restored cluster")
     await leader.expect_lost("after the verdict")
+
+
+@case(37, seconds=10)
+async def restored_while_active(t: Trial) -> None:
+    """A renewal by a restored cluster does not extend a hold, even if the backup has its session and its token."""
+    driver, proxy = await t.proxied(ttl=t.ttl)
+    work = await driver.hold(t.name("lock"))
+    backup = await t.cluster.back_up(t.directory)
+    async with t.group.cpus.reserve():
+        port, t.api = await t.cluster.restore(backup, t.cleanup, "--planned-move")
+        await t.expect_tokens(work.span.resource, [work.token], "after the restore")
+    await work.expect_safe("before its first renewal by the restored cluster")
+    proxy.target = port
+    proxy.reset()
+    deadline = now() + t.ttl
+    await work.check_until(lambda: now() > deadline)
+    await work.expect_lost("one TTL after the restore")
 
 
 @case(37, seconds=18)

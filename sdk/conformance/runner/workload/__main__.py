@@ -12,7 +12,6 @@ from pathlib import Path
 
 from .. import cli
 from ..cluster import Binaries, Cluster, ClusterOptions
-from ..languages import SDK, Language
 from ..tls import Certificates
 from ..trial import Cpus, Group, Rendezvous, Trial
 from ..waiting import Failure, expect, now
@@ -32,15 +31,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--faults", type=Faults, choices=list(Faults), default=Faults.NONE, help="faults to inject (default: none)")
     add("--scale", type=cli.positive, default=1, metavar="N", help="run N times as many jobs, for N times as long")
     add("--upgrade-from", type=Path, metavar="FILE", help="start on this server, and upgrade to --batond with --faults=restarts")
-    add("--sdk", type=Path, metavar="DIR", help="take the SDKs and their drivers from this copy of sdk/")
     return parser
-
-
-def _relocate(language: Language, sdk: Path | None) -> Language:
-    """The Rust library is not an SDK, and stays the current one."""
-    if not sdk or language.grpc:
-        return language
-    return dataclasses.replace(language, program=sdk.absolute() / language.program.relative_to(SDK))
 
 
 def _report(failure: Exception, trial: Trial) -> str:
@@ -99,10 +90,9 @@ async def _run_all(options: argparse.Namespace, binaries: Binaries, logs: Path) 
 
 def main() -> int:
     parser = _parser()
-    options = parser.parse_args()
+    options = cli.parse(parser)
     if options.upgrade_from and options.faults != Faults.RESTARTS:
         parser.error("--upgrade-from needs --faults=restarts")
-    options.drivers = [_relocate(language, options.sdk) for language in options.drivers]
     binaries = cli.find_binaries(parser, options.batond)
     logs = cli.create_log_directory(parser, options.logs, "workload-")
     try:

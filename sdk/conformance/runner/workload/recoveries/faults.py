@@ -1,16 +1,15 @@
-"""The outages, their endings, and the restore."""
+"""The outages, their endings, and the restores."""
 
 import asyncio
 import contextlib
 import random
 from collections.abc import Mapping
+from pathlib import Path
 
 from ...api import Api, Refused
 from ...waiting import now
 from ..app import App, Client
-from .oracle import REVISION_BUMP
 from .plan import TTLS, Ending, Timeouts, draw_ending
-from .roles import Restore
 
 _FLAPPING_SECONDS = 3
 
@@ -90,23 +89,19 @@ async def _flap(client: Client, rng: random.Random) -> None:
         await asyncio.sleep(rng.uniform(0, 0.3))
 
 
-async def restore_cluster(app: App, restore: Restore, rng: random.Random) -> None:
-    """Moves all clients to a cluster that is restored from a recent backup, and so has their sessions."""
+async def restore_cluster(app: App, backup: Path, rng: random.Random) -> None:
+    """Takes the cluster away from all clients, and moves them to one that is restored from `backup`."""
     trial = app.trial
-    backup = await trial.cluster.back_up(trial.directory)
-    restore.has_backup = True
-    port, api = await trial.cluster.restore(backup, trial.cleanup, f"--bump-revision={REVISION_BUMP}", "--mark-compacted")
-    await api.call("/v3/lease/leases", {})
-    renewals = app.spawn(renew_sessions(api))
     proxies = [proxy for client in app.clients for proxy in client.proxies]
     trial.log("fault: partition all clients for a restore")
     for proxy in proxies:
         proxy.cut_off()
+    port, api = await trial.cluster.restore(backup, trial.cleanup)
+    await api.call("/v3/lease/leases", {})
     # A quick restore meets live sessions, and a slower one also suspended ones.
     await asyncio.sleep(rng.choice((0, 0, min(TTLS) - 1)))
     trial.log("fault: restored")
     for proxy in proxies:
         proxy.target = port
         proxy.reset()
-    trial.api, restore.at = api, now()
-    renewals.cancel()
+    trial.api = api

@@ -6,8 +6,8 @@ from ...driver import Command
 from ...history import Span, violations
 from ..claims import Claim, require
 
-#: A restore raises the revision by this much, so a token tells which incarnation has granted it.
-REVISION_BUMP = 1_000_000_000
+#: Seconds for which a restored cluster grants no hold, if no old holder had a longer TTL.
+RESTORE_WAIT = 10
 OUTAGE_ERRORS = ("Unavailable", "OutcomeUnknown")
 #: The loss signal of the enclosing work ends a call with one of these.
 _LOSS_ERRORS = ("Lost", "Cancelled")
@@ -15,10 +15,6 @@ _LOSS_ERRORS = ("Lost", "Cancelled")
 _RECOVERY_LIMIT = 5
 #: A renewal, a release, a close, an open, an acquire and a watch, with one retry each.
 _ROUND_TRIPS = 12
-
-
-def is_restored(span: Span) -> bool:
-    return span.token > REVISION_BUMP
 
 
 def judge_term(old: Span, new: Span, grace: float, *, has_expired: bool) -> None:
@@ -40,23 +36,22 @@ def judge_call(command: Command) -> None:
     require(error in (None, *OUTAGE_ERRORS, *_LOSS_ERRORS), Claim.PROGRESS, f"{command} ended with {command.result}", evidence)
 
 
-def judge_idle(name: str, idle: float, *, delay: float, tolerance: float) -> None:
-    """Judges a resource that has had no work since the cluster's return. Responses take `delay` seconds."""
-    limit = _RECOVERY_LIMIT + _ROUND_TRIPS * delay
+def judge_idle(name: str, idle: float, *, delay: float, tolerance: float, wait: float = 0) -> None:
+    """Judges a resource without work since the cluster's return. Responses take `delay` seconds, and grants begin after `wait`."""
+    limit = wait + _RECOVERY_LIMIT + _ROUND_TRIPS * delay
     problem = f"{name} has been idle for {idle:.1f} s; the limit is {limit:.1f} s, and the tolerance {tolerance:.1f} s"
     require(idle <= limit + tolerance, Claim.SLOW_RECOVERY if delay else Claim.RECOVERY, problem)
 
 
 def judge_incarnation(span: Span, restored_at: float, ttl: float) -> None:
     """Only a renewal by the restored cluster can keep an older hold valid for a TTL after the restore."""
-    if not is_restored(span) and span.safe_at is not None:
+    if span.started < restored_at and span.safe_at is not None:
         age = span.safe_at - restored_at
         problem = f"{span} still had {span.resource} {age:.1f} s after the restore, with a TTL of {ttl} s"
         require(age < ttl, Claim.INCARNATION, problem, [(span.safe_at, f"{span} passes a check")])
 
 
 def judge_exclusion(spans: Sequence[Span]) -> None:
-    """Judges each incarnation separately, because a holder learns of a restore only at its next renewal."""
-    for restored in (False, True):
-        for problem in violations(span for span in spans if is_restored(span) == restored):
-            require(False, Claim.EXCLUSION, problem)
+    """Judges the holds of all clusters together: a restore excuses neither a lower token nor two holders."""
+    for problem in violations(spans):
+        require(False, Claim.EXCLUSION, problem)

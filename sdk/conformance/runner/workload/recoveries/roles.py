@@ -3,7 +3,7 @@
 import asyncio
 import itertools
 import math
-from dataclasses import dataclass
+from collections.abc import Sequence
 
 from ...cluster import DATA_PREFIX
 from ...driver import Command, Work
@@ -18,27 +18,20 @@ _SINK = "queue.sink"
 _LOCK_TIMEOUT_MS = 300
 
 
-@dataclass
-class Restore:
-    """The progress of the run's restore."""
-
-    has_backup: bool = False
-    #: From this time on, clients reach only the restored cluster.
-    at: float = math.inf
-
-
 class Role:
     """One client's loop on the election, lock or queue `name`."""
 
-    def __init__(self, app: App, restore: Restore, client: Client, timeouts: Timeouts, name: str, routine: Routine) -> None:
+    def __init__(
+        self, app: App, restores: Sequence[float], client: Client, timeouts: Timeouts, name: str, routine: Routine
+    ) -> None:
         self.client = client
         self.name = name
         #: When the last successful check of the work was sent, and the last successful step.
         self.valid_at = self.stepped_at = -math.inf
-        #: The hold of the last successful check.
-        self.span: Span | None = None
+        #: When the hold of the last successful check began.
+        self.acquired_at = -math.inf
         self._app = app
-        self._restore = restore
+        self._restores = restores
         self._timeouts = timeouts
         self._routine = routine
         self._rng = app.settings.random(f"pauses {client.driver.name} {name}")
@@ -49,7 +42,7 @@ class Role:
         previous: Span | None = None
         while True:
             work = await works.get()
-            if previous and previous.token != work.token and work.started < self._restore.at:
+            if previous and previous.token != work.token and all(work.started < at for at in self._restores):
                 judge_term(previous, work.span, self._timeouts.grace, has_expired=await self._has_expired(previous))
             previous = work.span
             await self._perform(work)
@@ -105,8 +98,9 @@ class Role:
         sent = now()
         if work.signal or not await work.is_safe():
             return False
-        self.valid_at, self.span = sent, work.span
-        judge_incarnation(work.span, self._restore.at, self._timeouts.ttl)
+        self.valid_at, self.acquired_at = sent, work.span.started
+        for restored_at in self._restores:
+            judge_incarnation(work.span, restored_at, self._timeouts.ttl)
         return True
 
     async def _step(self, work: Work, step: Step) -> str | None:
@@ -138,8 +132,8 @@ class Role:
         await self.client.driver.wait(f"the start or end of {command}", lambda: command.works or command.result)
 
     def _private(self, purpose: str) -> str:
-        """Returns a lock that only this role takes. The backup may have a hold of the earlier name."""
-        return f"lock.{purpose}.{self.name}.{self.client.driver.name}.{int(self._restore.has_backup)}"
+        """Returns a lock that only this role takes."""
+        return f"lock.{purpose}.{self.name}.{self.client.driver.name}"
 
     async def _pause(self) -> None:
         await asyncio.sleep(self._rng.uniform(TICK, 3 * TICK))

@@ -11,12 +11,14 @@ from ..app import TICK, App, Client
 from ..claims import Claim, require
 from ..settings import Settings
 from . import faults
-from .oracle import is_restored, judge_exclusion, judge_idle
+from .oracle import RESTORE_WAIT, judge_exclusion, judge_idle
 from .plan import Ending, Timeouts, draw_routine, draw_timeouts
-from .roles import Restore, Role
+from .roles import Role
 
-#: The outages before the restore, for each unit of `Settings.scale`.
+#: The outages before the restores, for each unit of `Settings.scale`.
 _OUTAGES = 2
+#: The restores of the same backup. Each one loses the tokens of the cluster before it.
+_RESTORES = 2
 #: The elections in which a client is the only candidate.
 _OWN_ELECTIONS = 3
 _SHARED_ELECTION = "election.shared"
@@ -28,7 +30,8 @@ class RecoveryRun:
         self._languages = languages
         self._timeouts: dict[Client, Timeouts] = {}
         self._roles: list[Role] = []
-        self._restore = Restore()
+        #: The times at which the clients moved to a restored cluster.
+        self._restores: list[float] = []
 
     async def perform(self) -> str:
         """Raises the first violation, or returns a summary."""
@@ -50,10 +53,12 @@ class RecoveryRun:
         await app.until("work on every resource", lambda: not self._idle(lambda role: role.stepped_at > 0))
         for _ in range(_OUTAGES * app.settings.scale):
             await self._await_recovery(await faults.inflict_outage(app, self._timeouts, rng))
-        await faults.restore_cluster(app, self._restore, rng)
+        backup = await app.trial.cluster.back_up(app.trial.directory)
         renewals.cancel()
-        # The old sessions keep their holds until they expire, so this wait has no tight limit.
-        await app.until("work on the restored cluster", lambda: not self._idle(_has_moved), Claim.RECOVERY)
+        for _ in range(_RESTORES):
+            await faults.restore_cluster(app, backup, rng)
+            self._restores.append(now())
+            await self._await_work(lambda role: role.acquired_at, {}, wait=RESTORE_WAIT)
         await self._await_all_candidates()
         judge_exclusion(app.trial.spans)
 
@@ -82,7 +87,7 @@ class RecoveryRun:
         elections = [_SHARED_ELECTION, *(f"election.{own}.{index}" for index in range(_OWN_ELECTIONS))]
         for name, loop in {**dict.fromkeys(elections, Role.lead), f"lock.{own}": Role.hold, f"queue.{own}": Role.handle}.items():
             routine = draw_routine(rng, is_job=loop is Role.handle)
-            self._roles.append(Role(app, self._restore, client, timeouts, name, routine))
+            self._roles.append(Role(app, self._restores, client, timeouts, name, routine))
             app.spawn(loop(self._roles[-1]))
 
     def _idle(self, is_working: Callable[[Role], object]) -> list[Role]:
@@ -99,13 +104,13 @@ class RecoveryRun:
             faults.slow_down(client, Ending.AT_ONCE, 0)
         await self._await_work(lambda role: role.stepped_at, {})
 
-    async def _await_work(self, worked_at: Callable[[Role], float], delays: Mapping[Client, float]) -> None:
+    async def _await_work(self, worked_at: Callable[[Role], float], delays: Mapping[Client, float], wait: float = 0) -> None:
         app, since = self._app, now()
         while idle := self._idle(lambda role: worked_at(role) > since):
             tolerance = min(app.tolerance(since), PATIENCE)
             for name in dict.fromkeys(role.name for role in idle):
                 delay = max(delays.get(role.client, 0) for role in idle if role.name == name)
-                judge_idle(name, now() - since, delay=delay, tolerance=tolerance)
+                judge_idle(name, now() - since, delay=delay, tolerance=tolerance, wait=wait)
             await asyncio.sleep(TICK)
 
     async def _await_all_candidates(self) -> None:
@@ -116,7 +121,3 @@ class RecoveryRun:
         }:
             require(now() < deadline, Claim.CAMPAIGN, f"{_SHARED_ELECTION} lacks the candidates {sorted(missing)}")
             await asyncio.sleep(TICK)
-
-
-def _has_moved(role: Role) -> bool:
-    return role.span is not None and is_restored(role.span)
