@@ -21,10 +21,11 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// Records a recovery of the data at `revision`, in place of any earlier one.
+    /// Records a recovery of the data at `revision`, in place of any earlier one. A planned move
+    /// keeps the earlier one, which may be incomplete.
     pub fn begin(data_dir: &Path, recovery: Recovery, revision: Option<i64>) -> io::Result<()> {
         if recovery.is_planned_move {
-            return Marker::fence(data_dir).clear();
+            return Ok(());
         }
         let fence = Self {
             revision,

@@ -18,6 +18,7 @@ use batond_storage::fence_file::Fence;
 use bytes::Bytes;
 use tokio::time::sleep;
 
+use super::divergence_alarm;
 use crate::core::Core;
 
 const DEFAULT_TTL: Duration = Duration::from_millis(DEFAULT_TTL_MS as u64);
@@ -61,6 +62,8 @@ pub(super) async fn complete(core: &Core, data_dir: &Path) -> Result<(), String>
                 fence.revision = Some(barrier.state().revision());
                 fence.save(data_dir).map_err(|error| error.to_string())?;
             }
+            // The alarm of a sole member refuses leases.
+            divergence_alarm::clear(core).await;
             let amount = fence.bump_counters.unwrap_or(0);
             if delay_holds(core, leadership.term).await
                 && commit(core, leadership.term, amount).await

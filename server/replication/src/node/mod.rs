@@ -3,6 +3,7 @@
 //! Raft, the apply loop, peer traffic and the lessor's timer run on the core runtime, where the node is started. Only the WAL
 //! writer, the state flusher and the application of heavy entries use other threads, and not even those in simulation.
 
+mod divergence_alarm;
 mod fence;
 mod founding;
 mod leadership;
@@ -19,8 +20,6 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use baton_proto::etcdserverpb::alarm_request::AlarmAction;
-use baton_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use baton_proto::log::StoredMembership;
 use baton_state_machine::{Effect, State, Table, ValueCacheLimits};
 use batond_base::auth::{Auth, AuthOptions};
@@ -45,7 +44,6 @@ use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
-use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, Identity};
 use crate::peer::{PeerNet, Peers};
 use crate::raft::{self, Raft, RaftOptions};
@@ -393,27 +391,10 @@ impl Node {
         if !core.clock().is_of_majority() {
             core.probe_voters().await;
         }
-        self.clear_divergence_alarm().await;
+        divergence_alarm::clear(core).await;
         self.activity.start(&options.metric_names);
         core.forget_startup_lag();
         core.set_ready();
-    }
-
-    /// Clears the alarm of a member that had diverged and was resynchronized at this start.
-    async fn clear_divergence_alarm(&self) {
-        let core = &self.core;
-        let member_id = core.member_id();
-        let cleared = AlarmRequest {
-            action: AlarmAction::Deactivate.into(),
-            member_id,
-            alarm: AlarmType::Corrupt.into(),
-        };
-        while core.stale_state().has_diverged(member_id) && !*core.health().divergence().borrow() {
-            match core.propose(INTERNAL_CALLER, cleared).await {
-                Ok(_) => tracing::info!("this member is consistent with the majority again"),
-                Err(error) => tracing::warn!(%error, "cannot clear the CORRUPT alarm; retrying"),
-            }
-        }
     }
 
     /// Transfers leadership if this member is the leader and has a successor.
