@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 
 use baton_proto::AWAITING_OLD_HOLDER;
 use baton_proto::v1::{
-    AcquireRequest, NextJobsRequest, OpenSessionRequest, PushJobRequest, SetShardGroupRequest,
-    ShardGroupConfig, ShardWorker, SyncShardsRequest, acquire_request, hold_status,
+    AcquireRequest, HoldStatus, NextJobsRequest, OpenSessionRequest, PushJobRequest,
+    SetShardGroupRequest, ShardGroupConfig, ShardWorker, SyncShardsRequest, WatchSessionRequest,
+    acquire_request, hold_status,
 };
 use baton_proto::v3electionpb::CampaignRequest;
 use baton_proto::v3lockpb::LockRequest;
@@ -167,15 +168,44 @@ async fn a_transaction_that_creates_a_lock_key_waits() {
 }
 
 #[tokio::test]
-async fn acquire_is_refused_and_can_be_retried_with_the_same_id() {
+async fn a_session_waits_in_the_queue_and_its_stream_reports_the_grant() {
     let cluster = waiting().await;
     let member = &cluster.members[0];
     let request = first_hold(member, acquire_request::What::Lock(LOCK.to_owned())).await;
-    let early = api(member).acquire(request.clone()).await;
-    assert_must_retry(&early.expect_err("no hold during the wait"));
+    let session = request.session;
+    let early = api(member).acquire(request).await.expect("a position");
+    assert_eq!(early.into_inner().state(), hold_status::State::Waiting);
+    let stream = api(member)
+        .watch_session(WatchSessionRequest { session })
+        .await;
+    let mut stream = stream.expect("a stream").into_inner();
+    let mut granted = pin!(async {
+        let is_held = |hold: &HoldStatus| hold.state() == hold_status::State::Held;
+        loop {
+            let response = stream.message().await.expect("a response");
+            if response.expect("an open stream").holds.iter().any(is_held) {
+                return;
+            }
+        }
+    });
+    let early = timeout(PAUSE, &mut granted).await;
+    early.expect_err("no hold during the wait");
     end_wait(member).await;
-    let status = api(member).acquire(request).await.expect("a hold");
-    assert_eq!(status.into_inner().state(), hold_status::State::Held);
+    timeout(LIMIT, granted)
+        .await
+        .expect("a hold after the wait");
+}
+
+#[tokio::test]
+async fn a_try_lock_of_a_session_finds_the_lock_busy() {
+    let cluster = waiting().await;
+    let member = &cluster.members[0];
+    let request = AcquireRequest {
+        no_wait: true,
+        ..first_hold(member, acquire_request::What::Lock(LOCK.to_owned())).await
+    };
+    let refusal = api(member).acquire(request).await.expect_err("no hold");
+    assert_eq!(refusal.code(), Code::Aborted, "{refusal}");
 }
 
 #[tokio::test]

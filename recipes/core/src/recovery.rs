@@ -16,7 +16,7 @@ use bytes::Bytes;
 use crate::job_queue::{self, Dir};
 use crate::priority::is_lock_key;
 use crate::wait_queue::Position;
-use crate::{RESERVED, shards};
+use crate::{RESERVED, session_holds, shards};
 
 /// Prefix of the keys that delay holds, and the key that delays all of them.
 pub const WAITS: &str = "baton.recovery/";
@@ -56,15 +56,31 @@ fn of_queue(name: &[u8]) -> Bytes {
     parts.concat().into()
 }
 
-/// Whether `op` may grant a hold that is delayed. `exists` looks up a key under [`WAITS`].
-pub fn must_wait(op: &Op, exists: &impl Fn(&[u8]) -> bool) -> bool {
+/// Whether the hold with these keys of `lease` is delayed. `exists` looks up a key under [`WAITS`].
+pub fn delays_hold(keys: &[Bytes], lease: i64, exists: &impl Fn(&[u8]) -> bool) -> bool {
+    let mut waits = keys.iter().filter_map(|key| wait_key(key, lease));
+    waits.any(|wait| is_delayed(&wait, exists))
+}
+
+/// Whether `op` may grant a hold that is delayed. `exists` is as in [`delays_hold`].
+pub fn delays_write(op: &Op, exists: &impl Fn(&[u8]) -> bool) -> bool {
+    let delays_put = |put: &PutRequest, tests: &[Compare]| match wait_key(&put.key, put.lease) {
+        _ if put.lease == 0 => false,
+        Some(wait) => is_delayed(&wait, exists),
+        // A lock that is a single key is not revoked, so one in the data waits for its own lease.
+        None => {
+            !put.key.starts_with(RESERVED.as_bytes())
+                && is_lock_key(put, tests)
+                && exists(WAITS.as_bytes())
+        }
+    };
     match op {
-        Op::Put(put) => put_must_wait(put, &[], exists),
-        Op::Txn(txn) => txn_must_wait(txn, exists),
+        Op::Put(put) => delays_put(put, &[]),
+        // A session's hold may join its wait queue, because only the server reports its grant.
+        Op::Txn(txn) => any_put(txn, &delays_put) && !any_put(txn, &|put, _| is_hold_record(put)),
         Op::AcquireHold(hold) => {
-            let keys = hold.record.iter().flat_map(|record| &record.keys);
-            let mut waits = keys.filter_map(|key| wait_key(key, hold.lease));
-            waits.any(|wait| is_delayed(&wait, exists))
+            let mut records = hold.record.iter();
+            records.any(|record| delays_hold(&record.keys, hold.lease, exists))
         }
         Op::QueueStep(step) => {
             step.claims.iter().any(|claim| claim.most > 0)
@@ -74,28 +90,19 @@ pub fn must_wait(op: &Op, exists: &impl Fn(&[u8]) -> bool) -> bool {
     }
 }
 
-fn txn_must_wait(txn: &TxnRequest, exists: &impl Fn(&[u8]) -> bool) -> bool {
+/// Whether a put in any branch matches, given the conditions of its innermost transaction.
+fn any_put(txn: &TxnRequest, matches: &impl Fn(&PutRequest, &[Compare]) -> bool) -> bool {
     let mut ops = txn.success.iter().chain(&txn.failure);
     ops.any(|op| match &op.request {
-        Some(Request::RequestPut(put)) => put_must_wait(put, &txn.compare, exists),
-        Some(Request::RequestTxn(nested)) => txn_must_wait(nested, exists),
+        Some(Request::RequestPut(put)) => matches(put, &txn.compare),
+        Some(Request::RequestTxn(nested)) => any_put(nested, matches),
         _ => false,
     })
 }
 
-fn put_must_wait(put: &PutRequest, tests: &[Compare], exists: &impl Fn(&[u8]) -> bool) -> bool {
-    if put.lease == 0 {
-        return false;
-    }
-    match wait_key(&put.key, put.lease) {
-        Some(wait) => is_delayed(&wait, exists),
-        // A lock that is a single key is not revoked, so one in the data waits for its own lease.
-        None => {
-            !put.key.starts_with(RESERVED.as_bytes())
-                && is_lock_key(put, tests)
-                && exists(WAITS.as_bytes())
-        }
-    }
+fn is_hold_record(put: &PutRequest) -> bool {
+    put.key
+        .starts_with(session_holds::records(put.lease).as_bytes())
 }
 
 fn is_delayed(wait: &[u8], exists: &impl Fn(&[u8]) -> bool) -> bool {
@@ -138,7 +145,7 @@ mod tests {
     }
 
     fn waits_for(op: &Op, existing: &[u8]) -> bool {
-        must_wait(op, &|key| key == existing)
+        delays_write(op, &|key| key == existing)
     }
 
     #[test]

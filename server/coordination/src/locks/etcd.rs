@@ -87,8 +87,9 @@ impl Coordinator {
         value: Option<Bytes>,
     ) -> Result<(Waiter, i64, i64), RpcError> {
         // Any lease will do, and the one of a call without a lease must not expire in the wait.
-        let key = || vec![Position::exclusive(name, 1).key];
-        self.rpc.wait_for_old_holders(key, 1).await;
+        let (core, key) = (self.core(), || [Position::exclusive(name, 1).key]);
+        let is_delayed = || core.delays_holds() && core.delays_hold(&key(), 1);
+        core.wait_while(is_delayed).await;
         let lease = match lease {
             0 => Box::pin(self.orphan_lease(caller, name)).await?,
             lease => lease,

@@ -2,15 +2,12 @@
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::log::Caller;
-use baton_proto::log::command::Op;
 use baton_recipes_core::priority::Priority;
-use baton_recipes_core::txn;
 use batond_base::core_thread;
 use batond_replication::core::Committed;
 use batond_replication::core::admission::{lease_cost, put_cost, txn_cost};
 use batond_replication::core::overload::WriteTicket;
 use batond_replication::core::proposal::{Converted, Proposal};
-use bytes::Bytes;
 use prost::Message;
 
 use super::Context;
@@ -56,7 +53,9 @@ impl Context {
             self.admission.space_for(request.cost(), priority).await?;
             request.validate(&self.limits)?;
             let request = Converted::new(request);
-            self.core.wait_for_old_holder(&request.op).await;
+            // etcd's clients would not retry a refusal.
+            let is_delayed = || self.core.delays_write(&request.op);
+            self.core.wait_while(is_delayed).await;
             let ticket = self.core.admit_op(caller, priority, &request.op).await?;
             let committed = self.core.propose(ticket.by(caller), request).await?;
             let _room = ticket.committed(&self.core);
@@ -91,17 +90,6 @@ impl Context {
     ) -> Result<Committed<P::Response>, RpcError> {
         let ticket = WriteTicket::at_once();
         Ok(self.core.propose(ticket.by(caller), request).await?)
-    }
-
-    /// Returns once no recovery delays the creation of `keys` with this lease.
-    pub(crate) async fn wait_for_old_holders(&self, keys: impl FnOnce() -> Vec<Bytes>, lease: i64) {
-        if self.core.awaits_old_holders() {
-            let create =
-                |key: &Bytes| (txn::if_created(key, 0), txn::put(key, Bytes::new(), lease));
-            let (conditions, puts) = keys().iter().map(create).unzip();
-            let op = Box::new(Op::Txn(txn::when(conditions, puts)));
-            self.core.wait_for_old_holder(&op).await;
-        }
     }
 
     /// Admits an acquisition that a recipe proposes itself, and that may add `cost` bytes to the store. Keep the ticket until the

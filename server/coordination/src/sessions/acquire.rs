@@ -163,8 +163,15 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Commits an attempt as a transaction. Also returns whether the attempt was the last.
-    async fn commit(&self, attempt: Attempt) -> Result<(Entered, bool), RpcError> {
+    async fn commit(&self, mut attempt: Attempt) -> Result<(Entered, bool), RpcError> {
         let (lease, id) = (self.lease, self.id);
+        if self.is_delayed() {
+            // The resource counts as held by a client of the lost cluster.
+            attempt.plan.if_free = None;
+            if self.no_wait {
+                attempt = Attempt::refusal(lease);
+            }
+        }
         let refused = match attempt.is_last {
             true => retire(self.coordinator, lease, id).await?,
             false => Vec::new(),
@@ -175,6 +182,10 @@ impl<'a> Acquisition<'a> {
         let committed = written.await?;
         let entered = attempt.outcome(lease, id, &committed.response, committed.revision);
         Ok((entered, is_last))
+    }
+
+    fn is_delayed(&self) -> bool {
+        self.target.is_delayed(self.coordinator.core(), self.lease)
     }
 
     /// Identifies the resource, the mode and the number of permits.
@@ -227,7 +238,7 @@ impl<'a> Acquisition<'a> {
             limit: positions[0].request().map_or(0, |request| request.limit),
         };
         let bytes = command.encoded_len();
-        if bytes > ACQUIRE_BYTES_MAX {
+        if bytes > ACQUIRE_BYTES_MAX || self.is_delayed() {
             return Box::pin(self.commit(self.join(&positions, self.no_wait))).await;
         }
         let key_cost = |position: &Position| pair_cost(position.key.len() + self.value.len());

@@ -1,5 +1,6 @@
 //! Derives the status of a hold from this member's state, and follows its changes.
 
+use std::future::ready;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -148,10 +149,28 @@ impl<'a> Tracked<'a> {
                 false => Ok(self.in_state(State::Lost)),
             };
         };
+        let is_delayed = self.is_delayed();
         tokio::select! {
             biased;
             status = self.after_wait(waiter, OnForeignKey::Wait) => status,
             () = waiter.blocked() => Ok(self.in_state(State::Waiting)),
+            () = ready(()), if is_delayed => Ok(self.in_state(State::Waiting)),
+        }
+    }
+
+    /// Whether a client of a lost cluster may still rely on the resource.
+    fn is_delayed(&self) -> bool {
+        let (keys, _) = self.stored.held();
+        self.coordinator.core().delays_hold(keys, self.stored.lease)
+    }
+
+    /// Waits until the hold is no longer delayed. Returns false if it is lost first.
+    async fn outlasts_delay(&self) -> bool {
+        let (coordinator, (keys, token)) = (self.coordinator, self.stored.held());
+        tokio::select! {
+            biased;
+            () = coordinator.wait_queues.gone(keys, token) => false,
+            () = coordinator.core().wait_while(|| self.is_delayed()) => true,
         }
     }
 
@@ -161,6 +180,9 @@ impl<'a> Tracked<'a> {
         waiter: &Waiter,
         reaction: OnForeignKey<'_>,
     ) -> Result<pb::HoldStatus, RpcError> {
+        if self.is_delayed() && !Box::pin(self.outlasts_delay()).await {
+            return Ok(self.in_state(State::Lost));
+        }
         let wait_queues = &self.coordinator.wait_queues;
         match wait_queues.wait_with(waiter, reaction).await {
             Ok(_) => {

@@ -8,6 +8,7 @@ use baton_proto::v1::hold_request::What;
 use baton_recipes_core::name::{Interface, Recipe};
 use baton_recipes_core::wait_queue::lock::MULTI_LOCK_MAX;
 use baton_recipes_core::wait_queue::{self, Mode, Position, semaphore};
+use batond_replication::core::Core;
 use bytes::Bytes;
 
 use crate::discovery::presence::Presence;
@@ -199,6 +200,11 @@ impl Target {
             .map(|position| position.key)
             .chain(other)
             .collect()
+    }
+
+    /// Whether a recovery delays holds on this target.
+    pub(super) fn is_delayed(&self, core: &Core, lease: i64) -> bool {
+        core.delays_holds() && core.delays_hold(&self.keys(lease), lease)
     }
 
     /// See [`wait_queue::Target::leader_key`].

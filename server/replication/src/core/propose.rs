@@ -111,7 +111,7 @@ impl Core {
         superseded: impl Future<Output = ()>,
     ) -> impl Future<Output = Result<Committed, ProposeError>> {
         async move {
-            if self.must_wait_for_old_holder(&op) {
+            if self.delays_write(&op) {
                 return Err(ProposeError::AwaitingOldHolder);
             }
             let shared = &*self.shared;

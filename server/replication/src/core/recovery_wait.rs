@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 use baton_proto::log::command::Op;
 use baton_recipes_core::recovery::{self, WAITS};
 use baton_state_machine::KeyRange;
+use bytes::Bytes;
 
 use super::Core;
 
@@ -13,32 +14,39 @@ static ALL_WAITS: LazyLock<KeyRange> =
 
 impl Core {
     /// Whether a recovery still delays some holds.
-    pub fn awaits_old_holders(&self) -> bool {
+    pub fn delays_holds(&self) -> bool {
         self.stale_state().first_key(&ALL_WAITS).is_some()
     }
 
-    /// Whether `op` may grant a hold that a client of the lost cluster may still rely on.
-    pub(super) fn must_wait_for_old_holder(&self, op: &Op) -> bool {
-        let exists = |key: &[u8]| self.stale_state().lease_of(key).is_some();
-        self.awaits_old_holders() && recovery::must_wait(op, &exists)
+    /// Whether a recovery delays the hold with these keys of `lease`.
+    pub fn delays_hold(&self, keys: &[Bytes], lease: i64) -> bool {
+        self.delays_holds() && recovery::delays_hold(keys, lease, &|key| self.exists(key))
     }
 
-    /// Returns once [`propose`](Self::propose) no longer refuses `op` on account of a recovery, or
-    /// the member stops. For callers whose clients would not retry.
-    pub async fn wait_for_old_holder(&self, op: &Op) {
-        if self.must_wait_for_old_holder(op) {
-            Box::pin(self.until_old_holder_is_gone(op)).await;
-        }
+    /// Whether [`propose`](Self::propose) refuses `op`, because it may grant a delayed hold.
+    pub fn delays_write(&self, op: &Op) -> bool {
+        self.delays_holds() && recovery::delays_write(op, &|key| self.exists(key))
     }
 
-    async fn until_old_holder_is_gone(&self, op: &Op) {
-        let (mut applied, mut stopping) = (self.applied(), self.stopping());
-        tokio::select! {
-            biased;
-            _ = stopping.wait_for(|stopping| *stopping) => {}
-            () = async {
-                while self.must_wait_for_old_holder(op) && applied.changed().await.is_ok() {}
-            } => {}
+    /// Returns once `is_delayed` is false. Checks again after each applied entry.
+    pub async fn wait_while(&self, is_delayed: impl Fn() -> bool) {
+        if !is_delayed() {
+            return;
         }
+        // Boxed, so that every write does not reserve space for this rare case.
+        Box::pin(async {
+            let mut applied = self.applied();
+            while is_delayed() {
+                if applied.changed().await.is_err() {
+                    // The member has stopped, which ends its calls.
+                    std::future::pending::<()>().await;
+                }
+            }
+        })
+        .await;
+    }
+
+    fn exists(&self, key: &[u8]) -> bool {
+        self.stale_state().lease_of(key).is_some()
     }
 }

@@ -435,11 +435,12 @@ impl Hold {
 
     async fn acquire(&self, responses: &Responses) -> Result<Acquired, RpcError> {
         let (coordinator, caller, lease) = (&self.coordinator, &self.caller, self.session.lease);
+        let is_delayed = || self.target.is_delayed(coordinator.core(), lease);
         // It starts when it is first polled.
         let mut timeout = pin!(sleep_or_pending(self.wait_timeout));
         tokio::select! {
             biased;
-            () = coordinator.rpc.wait_for_old_holders(|| self.target.keys(lease), lease) => {}
+            () = coordinator.core().wait_while(is_delayed) => {}
             () = &mut timeout => return Err(RpcError::AwaitingOldHolder),
         }
         if let Target::Job { queue, attempts } = &self.target {
