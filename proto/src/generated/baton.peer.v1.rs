@@ -382,6 +382,20 @@ pub struct MembersResponse {
     /// The clusters whose other members `--force-new-cluster` has declared lost on the sender.
     #[prost(uint64, repeated, tag = "8")]
     pub lost_clusters: ::prost::alloc::vec::Vec<u64>,
+    /// Absent up to release 0.1.5, and until the sender knows it.
+    #[prost(message, optional, tag = "9")]
+    pub epoch: ::core::option::Option<Epoch>,
+}
+/// When a cluster began to serve under its ID. It never changes, so it orders two clusters the same
+/// way on every member. Both fields are 0 if a release up to 0.1.5 began the cluster.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Epoch {
+    /// The first revision of a restored, forced or imported cluster. 0 if it was created empty.
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    /// The cluster time, in milliseconds since 1970.
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
 }
 /// Asks autopilot to admit a member without data. As for `MembersRequest`, the `Hello` has no IDs.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -404,6 +418,12 @@ pub struct JoinRequest {
     /// The caller is about to restore or force a cluster, and asks the receiver to back no other member that does.
     #[prost(bool, tag = "11")]
     pub claims: bool,
+    /// The cluster of a running caller that knows its `Epoch`, or 0.
+    #[prost(uint64, tag = "12")]
+    pub cluster_id: u64,
+    /// The peer URLs of that cluster's members. A running receiver of another cluster asks them too.
+    #[prost(string, repeated, tag = "13")]
+    pub member_urls: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinResponse {

@@ -50,11 +50,11 @@ impl Incarnation {
         )
     }
 
-    /// Removes the incarnation from a published version, for display.
+    /// Removes the incarnation and the epoch from a published version, for display.
     pub fn strip(version: &str) -> String {
-        let parts = version
-            .split('+')
-            .filter(|part| !part.starts_with(&MARK[1..]));
+        let marks = [MARK, super::epoch::MARK];
+        let is_mark = |part: &str| marks.iter().any(|mark| part.starts_with(&mark[1..]));
+        let parts = version.split('+').filter(|part| !is_mark(part));
         parts.collect::<Vec<_>>().join("+")
     }
 }

@@ -13,6 +13,7 @@ pub mod cluster_version;
 pub mod config;
 pub mod congestion;
 pub mod core_thread;
+pub mod epoch;
 pub mod fair_semaphore;
 pub mod feature_level;
 mod idle;

@@ -147,19 +147,15 @@ fn inspect(args: &[String]) -> ExitCode {
 
 /// Runs `batond init`.
 fn init(action: &Action) -> ExitCode {
-    let given = match action {
-        Action::Serve(config) => config.autopilot.as_ref().map(|it| (config, it)),
-        _ => None,
-    };
-    let Some((config, settings)) = given else {
-        return usage_error("init takes the flags or the config file of a member with --autopilot");
+    let Action::Serve(config) = action else {
+        return usage_error("init takes the flags or the config file of a member");
     };
     let logging = match logging::start(&config::Log::default()) {
         Ok(logging) => logging,
         Err(error) => return usage_error(&error.to_string()),
     };
     let runtime = core_thread::runtime().map_err(BootError::Start);
-    match runtime.and_then(|it| it.block_on(boot::init(config, settings))) {
+    match runtime.and_then(|it| it.block_on(boot::init(config))) {
         Ok(()) => {
             logging.flush();
             ExitCode::SUCCESS

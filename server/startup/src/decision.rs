@@ -41,7 +41,8 @@ pub enum Disk {
     Removed,
     /// A peer has shown that the data lacks entries or votes of this member.
     Stale,
-    /// Emptied members created this cluster, and have since met a survivor of the original one.
+    /// This cluster has met another one that takes precedence: a later recovery, or the original
+    /// of a cluster that emptied members created.
     Twin,
 }
 
@@ -74,7 +75,7 @@ pub(crate) struct Peers {
     pub rival: Rival,
     pub consent: Consent,
     /// The longest log of this member's cluster is known: the other members have a leader, or all
-    /// of them have reported theirs.
+    /// of the voters among them have reported theirs.
     pub knows_longest_log: bool,
     /// A peer has a longer log of this member's cluster, or one that cannot be compared.
     pub has_newer_data: bool,
@@ -138,6 +139,7 @@ pub(crate) enum Rival {
 pub(crate) enum Consent {
     #[default]
     Minority,
+    /// Also a majority of the voters in a restored backup.
     Majority,
     /// All of them, and they are enough to found a cluster.
     All,
@@ -170,6 +172,7 @@ pub enum Action {
 pub enum Reason {
     NoCluster,
     NoFounders,
+    NotAllEmpty,
     NoResponse,
     NoQuorum,
     NotNamed,
@@ -216,7 +219,7 @@ pub(crate) fn decide(evidence: &Evidence) -> Action {
     let has_autopilot = evidence.mode == Mode::Autopilot;
     match evidence.disk {
         _ if evidence.needs_id() && has_autopilot => join_or_create(evidence.disk, peers),
-        _ if evidence.needs_id() => bootstrap(evidence.mode, peers),
+        _ if evidence.needs_id() => bootstrap(evidence, peers),
         _ if evidence.recovers() => recover(evidence, peers),
         Disk::Restored if peers.has_newer_data => Action::Wait(Reason::Survivor),
         Disk::Restored if !peers.is_complete => Action::Ask,
@@ -271,7 +274,8 @@ fn join(peers: Peers) -> Action {
 }
 
 /// A member without data, with etcd's flags.
-fn bootstrap(mode: Mode, peers: Peers) -> Action {
+fn bootstrap(evidence: &Evidence, peers: Peers) -> Action {
+    let may_create = peers.consent == Consent::All || evidence.disk == Disk::Authorized;
     match (peers.cluster, peers.listing) {
         // If this member joined, the migrating members would take its response as proof of an identical import.
         (Cluster::Migrating, _) => Action::Wait(Reason::Migrating),
@@ -280,9 +284,11 @@ fn bootstrap(mode: Mode, peers: Peers) -> Action {
         (Cluster::Rejected, _) => Action::Wait(Reason::Rejected),
         (Cluster::Live, Listing::Reserved) => Action::Join,
         (Cluster::Live, Listing::Absent) => Action::Refuse(Reason::NotAdded),
-        (Cluster::None, _) if mode == Mode::Existing => Action::Wait(Reason::NoResponse),
+        (Cluster::None, _) if evidence.mode == Mode::Existing => Action::Wait(Reason::NoResponse),
         (Cluster::None, _) if !peers.is_complete => Action::Ask,
         (_, Listing::Served | Listing::NonVoter) => Action::Refuse(Reason::DataLost),
+        // A silent member may remember a cluster, with its users and its fencing tokens.
+        (Cluster::None, _) if !may_create => Action::Wait(Reason::NotAllEmpty),
         (Cluster::None, _) => Action::Create,
     }
 }

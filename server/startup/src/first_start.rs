@@ -4,7 +4,7 @@ use baton_proto::etcdserverpb::Member;
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinResponse, MembersResponse};
 
-use crate::decision::{Action, Cluster, Disk, Evidence, Listing, Mode, Peers, decide};
+use crate::decision::{Action, Cluster, Consent, Disk, Evidence, Listing, Mode, Peers, decide};
 
 /// Returns the most reliable of the peers' member lists. A peer that was emptied too has an empty
 /// one.
@@ -24,6 +24,10 @@ pub struct Round<'a> {
     pub me: Option<&'a Member>,
     /// The responses to a request that a peer also answers while it is starting.
     pub starting: &'a [JoinResponse],
+    /// Every other member has responded [as empty](is_empty).
+    pub is_all_empty: bool,
+    /// The `create-cluster` file exists.
+    pub is_authorized: bool,
     /// A peer knows that this member has served.
     pub has_served: bool,
     /// The peers have had time to respond, so their silence is evidence too.
@@ -31,8 +35,12 @@ pub struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Returns the member's next action.
-    pub fn decide(&self) -> Action {
+    /// Whether the round has found a cluster, so that `create-cluster` must not take effect later.
+    pub fn forfeits_creation(&self) -> bool {
+        self.cluster() != Cluster::None
+    }
+
+    fn cluster(&self) -> Cluster {
         let is_meant = self.is_own || self.mode == Mode::Existing;
         let cluster = match self.running {
             Some(it) if it.migration.is_some() && self.is_own => Cluster::Migrating,
@@ -42,17 +50,25 @@ impl Round<'_> {
             None => Cluster::None,
         };
         // A member that waits with its data is no less a survivor than one that runs.
-        let cluster = match self.starting.iter().any(has_data) && cluster == Cluster::None {
+        match self.starting.iter().any(has_data) && cluster == Cluster::None {
             true => Cluster::NoQuorum,
             false => cluster,
-        };
+        }
+    }
+
+    /// Returns the member's next action.
+    pub fn decide(&self) -> Action {
+        let cluster = self.cluster();
         let listing = match self.me.filter(|_| cluster == Cluster::Live) {
             Some(me) if me.name.is_empty() => Listing::Reserved,
             None if !self.has_served => Listing::Absent,
             _ => Listing::Served,
         };
         decide(&Evidence {
-            disk: Disk::Empty,
+            disk: match self.is_authorized {
+                true => Disk::Authorized,
+                false => Disk::Empty,
+            },
             is_alone: false,
             names_members: false,
             mode: self.mode,
@@ -62,6 +78,10 @@ impl Round<'_> {
             peers: Some(Peers {
                 cluster,
                 listing,
+                consent: match self.is_all_empty {
+                    true => Consent::All,
+                    false => Consent::Minority,
+                },
                 is_complete: self.is_complete,
                 ..Peers::default()
             }),
@@ -69,8 +89,17 @@ impl Round<'_> {
     }
 }
 
+/// Whether the sender cannot remember a cluster: it has no data, or is a founder that has never
+/// had a leader.
+pub fn is_empty(response: &JoinResponse) -> bool {
+    let is_forming = |it: &MembersResponse| {
+        it.members.is_empty() && it.last_log.is_none_or(|it| it.term == 0 || it.index == 0)
+    };
+    matches!(response.phase(), Phase::Waiting | Phase::Creating)
+        || response.cluster.as_ref().is_some_and(is_forming)
+}
+
 /// Whether the sender is still starting, with data and with this cluster's token.
 fn has_data(response: &JoinResponse) -> bool {
-    let is_empty = matches!(response.phase(), Phase::Waiting | Phase::Creating);
-    !is_empty && response.cluster.is_none() && response.refusal.is_empty()
+    !is_empty(response) && response.cluster.is_none() && response.refusal.is_empty()
 }

@@ -43,14 +43,25 @@ pub struct Data {
     pub member_id: u64,
     /// The peer URLs of each member, including this one.
     pub members: BTreeMap<u64, Vec<String>>,
+    /// The observers, standbys and learners among the members.
+    pub non_voters: BTreeSet<u64>,
     /// The clusters that `--force-new-cluster` has declared lost on this data.
     pub lost_clusters: Vec<u64>,
     /// The data was last used with other peer URLs, so it may be a copy of a running cluster's.
     pub has_moved: bool,
     /// The peer URLs that the member knew when a recovery was refused.
     pub refused_by: Option<Vec<String>>,
-    /// The peer URLs of the voters in a restored backup.
-    pub lost_voters: Vec<String>,
+    /// The members in a restored backup.
+    pub lost: LostMembers,
+}
+
+/// The peer URLs of the cluster that a backup was taken from, as far as they are known.
+#[derive(Default)]
+pub struct LostMembers {
+    /// The peer URLs of the voters.
+    pub voters: Vec<String>,
+    /// The peer URLs of the observers.
+    pub observers: Vec<String>,
 }
 
 /// The files that an operator can create, also while the member waits.
@@ -106,8 +117,10 @@ pub struct Inquiry {
     longest_log: Option<Position>,
     evidence: Evidence,
     action: Action,
-    /// The peer URLs of each other member, according to the data or any peer.
-    others: BTreeMap<u64, Vec<String>>,
+    /// The peer URLs of each other voter, according to the data or any peer.
+    voters: BTreeMap<u64, Vec<String>>,
+    /// The member is no voter according to its data.
+    is_non_voter: bool,
     /// The peer URLs to ask. None is ever dropped, because a peer that falls silent still has its data.
     urls: BTreeSet<String>,
     naming: Naming,
@@ -115,6 +128,7 @@ pub struct Inquiry {
     named: BTreeSet<String>,
     has_moved: bool,
     lost_clusters: Vec<u64>,
+    lost: LostMembers,
     /// The peer URLs of the ID in the data, according to the data or any peer.
     registered: BTreeSet<String>,
     /// In this round, this member backs another member's recovery.
@@ -145,7 +159,8 @@ impl Inquiry {
             longest_log: None,
             evidence,
             action: decide(&evidence),
-            others: others.clone(),
+            voters: others.clone(),
+            is_non_voter: false,
             urls: listed.clone(),
             naming: Naming {
                 listed,
@@ -155,6 +170,7 @@ impl Inquiry {
             named: BTreeSet::new(),
             has_moved: data.as_ref().is_some_and(|it| it.has_moved),
             lost_clusters: Vec::new(),
+            lost: LostMembers::default(),
             registered: BTreeSet::new(),
             backs_another: false,
             process,
@@ -162,7 +178,10 @@ impl Inquiry {
         this.learn(others.into_values().flatten());
         if let Some(data) = data {
             this.learn(data.refused_by.unwrap_or_default());
-            this.learn(data.lost_voters);
+            this.learn(data.lost.voters.clone());
+            this.voters.retain(|id, _| !data.non_voters.contains(id));
+            this.is_non_voter = data.non_voters.contains(&data.member_id);
+            this.lost = data.lost;
             this.lost_clusters = data.lost_clusters;
         }
         this.learn_registered(registered.unwrap_or_default());
@@ -273,6 +292,7 @@ impl Inquiry {
             create: false,
             from_urls: is_visible.then(urls).unwrap_or_default(),
             claims: is_visible && self.claims(),
+            ..JoinRequest::default()
         }
     }
 
@@ -301,6 +321,8 @@ impl Inquiry {
         if self.urls.len() > asked && survey.admission().is_none() {
             return None;
         }
+        // A sole voter needs no vote, so a cluster that has grown since must have time to dial it.
+        peers.knows_longest_log &= has_listened || !self.voters.is_empty();
         peers.is_complete = has_listened && self.claims() == self.evidence.recovers();
         self.evidence.peers = Some(peers);
         self.action = decide(&self.evidence);
@@ -330,12 +352,12 @@ impl Inquiry {
         self.learn(cluster.members.iter().flat_map(|it| it.peer_ur_ls.clone()));
         if let Some(listed) = self.listed_in(cluster) {
             self.learn_registered(listed.peer_ur_ls.clone());
-            let others = cluster
+            let voters = cluster
                 .members
                 .iter()
-                .filter(|it| it.id != listed.id && !it.is_observer);
-            self.others
-                .extend(others.map(|it| (it.id, it.peer_ur_ls.clone())));
+                .filter(|it| it.id != listed.id && !it.is_learner);
+            self.voters
+                .extend(voters.map(|it| (it.id, it.peer_ur_ls.clone())));
             // The data directory of an earlier release does not record the name.
             let is_renamed = !listed.name.is_empty() && listed.name != self.process.name;
             if self.evidence.disk == Disk::Readdressed && is_renamed {
@@ -403,7 +425,7 @@ impl Inquiry {
             },
             // An admission cuts the survey short, and only a named cluster was asked for one.
             is_named: !self.named.is_empty() || survey.admission().is_some(),
-            knows_longest_log: survey.knows_longest_log(cluster_id, &self.others),
+            knows_longest_log: survey.knows_longest_log(cluster_id, &self.voters),
             has_newer_data: survey.responses.values().any(|it| self.is_newer(it)),
             listing: match survey.admission() {
                 Some(_) => Listing::Reserved,
@@ -412,7 +434,7 @@ impl Inquiry {
             },
             address,
             rival: self.rival(survey),
-            consent: survey.consent(self.process.founders),
+            consent: survey.consent(self.process.founders, &self.process.peer_urls, &self.lost),
             is_complete: false,
         }
     }
@@ -423,8 +445,12 @@ impl Inquiry {
         let is_own = self.identity.is_some_and(|(id, _)| id == cluster_id);
         let is_member = peer.phase() == Phase::Member;
         let has_served = last.is_none_or(|it| it.term > 0);
+        let is_starting = peer.cluster.is_none();
+        let is_voter = is_own && is_member && self.voters.contains_key(&peer.responder_id);
         match self.evidence.disk {
             _ if self.lost_clusters.contains(&cluster_id) => false,
+            // Voters with copies of their data would start without waiting for this member.
+            _ if self.evidence.forces && self.is_non_voter && is_voter && is_starting => true,
             _ if self.evidence.forces && is_own && last.is_some() => last > self.last_log,
             _ if self.evidence.forces => is_member && has_served,
             // Its own cluster consists of the members that were restored with it.

@@ -9,10 +9,12 @@ mod inquiry;
 mod lineage;
 mod naming;
 mod position;
+mod rivalry;
 mod survey;
 
 pub use decision::{Action, Cluster, Disk, Mode, Reason};
-pub use inquiry::{Calls, Data, Inquiry, Permissions, Process};
+pub use inquiry::{Calls, Data, Inquiry, LostMembers, Permissions, Process};
 pub use lineage::{Lineage, LineageConflict};
 pub use position::Position;
+pub use rivalry::{Standing, Verdict};
 pub use survey::Survey;

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use baton_proto::peer::Hello;
+use baton_proto::peer::{Epoch, Hello};
 
 /// The history of the cluster, according to this member's data.
 #[derive(Clone, Debug, Default)]
@@ -18,6 +18,10 @@ pub struct Lineage {
     pub is_new: bool,
     /// The clusters whose other members `--force-new-cluster` has declared lost.
     pub lost_clusters: BTreeSet<u64>,
+    /// The epoch that the members have published.
+    pub epoch: Option<Epoch>,
+    /// The peer URLs of the other clusters with this cluster's token that have called this member.
+    pub rival_urls: BTreeSet<String>,
     /// The member names in the entries that were not applied at startup. Applying them needs a quorum.
     pub unapplied_names: BTreeMap<u64, String>,
 }

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinResponse, MembersResponse};
 
-use crate::Position;
 use crate::decision::{Cluster, Consent};
+use crate::{LostMembers, Position, first_start};
 
 /// The results of one round, by peer URL.
 #[derive(Default)]
@@ -68,6 +68,11 @@ impl Survey {
         self.failures.is_empty() && self.cluster() == Cluster::None
     }
 
+    /// Whether a peer that has responded may remember a cluster.
+    pub fn has_data(&self) -> bool {
+        !self.responses.values().all(first_start::is_empty)
+    }
+
     /// Returns the strongest sign of a cluster at any peer.
     pub fn cluster(&self) -> Cluster {
         let signs = self
@@ -98,7 +103,12 @@ impl Survey {
     /// forced member has declared it lost, or outdated copies have rolled its admission back. A
     /// sole member that does not know it is more likely to be wrong, and stops when this one dials
     /// it.
-    pub fn has_dropped(&self, cluster_id: u64, member_id: u64, last_log: Option<Position>) -> bool {
+    pub(crate) fn has_dropped(
+        &self,
+        cluster_id: u64,
+        member_id: u64,
+        last_log: Option<Position>,
+    ) -> bool {
         let is_unlisted = |it: &MembersResponse| {
             has_quorum(it) && it.members.len() > 1 && it.members.iter().all(|it| it.id != member_id)
         };
@@ -120,7 +130,7 @@ impl Survey {
     }
 
     /// See [`Peers::knows_longest_log`](crate::decision::Peers::knows_longest_log). `others` are
-    /// the peer URLs of each other member.
+    /// the peer URLs of each other voter.
     pub(crate) fn knows_longest_log(
         &self,
         cluster_id: u64,
@@ -143,21 +153,42 @@ impl Survey {
             || others.values().all(|urls| urls.iter().any(has_reported))
     }
 
-    /// Counts the caller and the peers that are in no cluster. A retired host says nothing about the current voters, so it
-    /// counts for neither side.
-    pub(crate) fn consent(&self, founders: usize) -> Consent {
-        let consenting = self.responses.values().filter(|it| {
-            it.refusal.is_empty() && !matches!(it.phase(), Phase::Member | Phase::Retired)
-        });
-        let count = BTreeSet::from_iter(consenting.map(|it| &it.peer_urls)).len() + 1;
+    /// Counts the caller, which has `own_urls`, and the peers that are in no cluster.
+    ///
+    /// Only a voter can confirm that a quorum of `lost` is gone. Any other host but an observer may
+    /// have become a voter since, so a majority of those hosts must confirm it too.
+    pub(crate) fn consent(
+        &self,
+        founders: usize,
+        own_urls: &[String],
+        lost: &LostMembers,
+    ) -> Consent {
+        let is_majority = |counts: &dyn Fn(&String) -> bool| {
+            let silent = self.failed_urls().filter(|it| counts(it));
+            self.consenting(own_urls, counts) > silent.count()
+        };
         // With too few join addresses, an emptied member would not see the rest of its cluster.
-        if self.is_all_empty() && count >= founders {
+        if self.is_all_empty() && self.consenting(own_urls, &|_| true) >= founders {
             Consent::All
-        } else if count > self.failures.len() {
+        } else if is_majority(&|url| !lost.observers.contains(url))
+            && (lost.voters.is_empty() || is_majority(&|url| lost.voters.contains(url)))
+        {
             Consent::Majority
         } else {
             Consent::Minority
         }
+    }
+
+    /// Returns the number of hosts in no cluster, among those whose URL `counts`. A retired host
+    /// says nothing about the current voters, so it counts for neither side.
+    fn consenting(&self, own_urls: &[String], counts: &dyn Fn(&String) -> bool) -> usize {
+        let peers = self.responses.iter().filter(|(url, it)| {
+            counts(url)
+                && it.refusal.is_empty()
+                && !matches!(it.phase(), Phase::Member | Phase::Retired)
+        });
+        let peers = BTreeSet::from_iter(peers.map(|(_, it)| &it.peer_urls));
+        peers.len() + usize::from(own_urls.iter().any(counts))
     }
 }
 
@@ -170,6 +201,6 @@ pub(crate) fn log_of(response: &JoinResponse) -> (u64, Option<Position>) {
     (cluster_id, last.map(Position::from))
 }
 
-fn has_quorum(cluster: &MembersResponse) -> bool {
+pub(crate) fn has_quorum(cluster: &MembersResponse) -> bool {
     !cluster.may_be_old && !cluster.members.is_empty()
 }

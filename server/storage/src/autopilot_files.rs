@@ -52,7 +52,7 @@ impl Marker {
         Self::of_member(data_dir, "stale")
     }
 
-    /// Holds the finding that the member belongs to a second cluster, which emptied members created.
+    /// Holds the finding that the member belongs to the one of two clusters that had to stop.
     pub fn twin(data_dir: &Path) -> Self {
         Self::of_member(data_dir, "twin")
     }
@@ -80,6 +80,11 @@ impl Marker {
     /// Holds the expected size and the observers of the cluster that this member's data was recovered from.
     pub fn inheritance(data_dir: &Path) -> Self {
         Self::of_member(data_dir, "inheritance")
+    }
+
+    /// Holds the IDs of the members that do not vote, in hexadecimal, one per line.
+    pub fn non_voters(data_dir: &Path) -> Self {
+        Self::of_member(data_dir, "non-voters")
     }
 
     /// Holds the `--expected-size` that the member last ran with.

@@ -83,17 +83,24 @@ pub fn save_from_log(data_dir: &Path, store: &dyn StateStore, log: &Log) -> io::
     }
 }
 
-/// Returns the saved inheritance. An observer at `own_urls` is omitted, because the recovery has
-/// made this member a voter. All addresses are omitted on a host that was not in their cluster,
-/// such as one that tests a backup.
-pub fn load(data_dir: &Path, own_urls: &[String]) -> Option<Inheritance> {
+/// Returns the saved inheritance. All addresses are omitted unless one of them is in `known_urls`,
+/// because a host that tests a backup must not dial them.
+pub fn load_if_known(data_dir: &Path, known_urls: &[String]) -> Option<Inheritance> {
     let json = Marker::inheritance(data_dir).read()?;
     let mut saved: Inheritance = serde_json::from_str(&json).ok()?;
-    let has_own = |urls: &Vec<String>| urls.iter().any(|url| own_urls.contains(url));
-    if !has_own(&saved.voters) && !saved.observers.iter().any(has_own) {
+    let is_known = |urls: &Vec<String>| urls.iter().any(|url| known_urls.contains(url));
+    if !is_known(&saved.voters) && !saved.observers.iter().any(is_known) {
         saved.voters.clear();
         saved.observers.clear();
     }
-    saved.observers.retain(|urls| !has_own(urls));
+    Some(saved)
+}
+
+/// Returns the inheritance of the member at `own_urls`. An observer there is omitted, because the
+/// recovery has made this member a voter.
+pub fn load(data_dir: &Path, own_urls: &[String]) -> Option<Inheritance> {
+    let mut saved = load_if_known(data_dir, own_urls)?;
+    let is_own = |urls: &Vec<String>| urls.iter().any(|url| own_urls.contains(url));
+    saved.observers.retain(|urls| !is_own(urls));
     Some(saved)
 }

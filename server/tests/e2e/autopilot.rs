@@ -1,7 +1,9 @@
 //! Autopilot: the creation of a cluster, joins, resizing and leader priority.
 
+mod non_voters;
 mod recovery;
 mod root_password;
+mod two_clusters;
 
 use baton_proto::etcdserverpb as pb;
 use baton_proto::v1::ResizeClusterRequest;

@@ -275,6 +275,7 @@ Usage:
 
   batond init [flags]
     Create a cluster from the empty --autopilot members at --join, unless one exists, and exit.
+    Without --autopilot, let the empty members of --initial-cluster create it without the silent ones.
 
   batond inspect <data-dir> [--entries]
     Print the Raft vote, log and applied state of a data directory as JSON.

@@ -1,13 +1,15 @@
 //! Derives this member's [`Lineage`] from its data, and acts on a conflict with a peer's.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
 use baton_proto::log::Command;
 use baton_proto::log::command::Op;
-use baton_proto::peer::Hello;
+use baton_proto::peer::{Epoch, Hello, JoinRequest};
 use baton_state_machine::State;
+use batond_base::epoch;
 use batond_base::incarnation::Incarnation;
 use batond_startup::{Lineage, LineageConflict};
 use batond_storage::REPLACE_MEMBER_HELP;
@@ -19,8 +21,12 @@ use super::NodeOptions;
 use super::recovery::Recovered;
 use crate::core::{Core, Identity};
 
-/// Advice for the operator of a member that has bootstrapped a second cluster.
-pub const TWIN_HELP: &str = "See docs/recovery.md#a-member-has-lost-its-data";
+/// Advice for the operator of a member whose cluster had to stop for another one.
+pub const TWIN_HELP: &str = "Only one of the two clusters may serve, so this member does not start again. Keep its data \
+     until you have chosen one: see docs/recovery.md#two-clusters";
+
+/// Maximum number of peer URLs that are kept of other clusters.
+const RIVAL_URLS_MAX: usize = 256;
 
 /// Size of one read from the WAL.
 const READ_BYTES: usize = 1 << 20;
@@ -115,6 +121,21 @@ pub(super) fn update(lineage: &mut Lineage, identity: &Identity, state: &State) 
     let unmarked =
         has_served(&identity.member_id).then(|| Incarnation::unmarked(identity.cluster_id));
     lineage.incarnation = Incarnation::of(state).or(unmarked).map_or(0, |it| it.id);
+    lineage.epoch = epoch::of(state, identity.cluster_id).or(lineage.epoch);
+}
+
+/// Records the members of a caller that has this cluster's token, but belongs to another cluster.
+/// The request itself proves nothing, so this member asks them before it acts.
+pub(super) fn record_rival(core: &Core, request: &JoinRequest) {
+    if request.cluster_id != core.identity().cluster_id {
+        let lineage = core.peers().lineage();
+        let mut lineage = lineage.lock();
+        for url in &request.member_urls {
+            if lineage.rival_urls.len() < RIVAL_URLS_MAX {
+                lineage.rival_urls.insert(url.clone());
+            }
+        }
+    }
 }
 
 /// Refuses a stream whose lineage conflicts with this member's. Stops this member if it is the one that has lost its data.
@@ -136,11 +157,9 @@ pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::
         Some(LineageConflict::Twin) => {
             let finding = format!(
                 "this member has lost its data and bootstrapped a new cluster, but member {from:x} still has the data of the \
-                 original cluster. Keep both data directories until you have chosen one cluster"
+                 original cluster"
             );
-            // Otherwise each restart would accept writes until the survivor dials this member.
-            record(data_dir.map(Marker::twin).as_ref(), &finding);
-            core.raft().fail(format!("{finding}. {TWIN_HELP}"));
+            core.give_way(data_dir, &finding);
         }
     }
     Err(io::Error::other("this member has lost its data"))
@@ -152,4 +171,48 @@ pub(super) fn check(core: &Core, hello: &Hello, data_dir: Option<&Path>) -> io::
 /// A member that joined has no such gap, because a quorum confirmed that it had not served. Its log is empty, without entry 0.
 pub(super) fn may_have_lost_data(core: &Core) -> bool {
     core.raft().has_only_initial_entries() && core.peers().lineage().lock().is_new
+}
+
+impl Core {
+    /// Returns the cluster's epoch, once this member knows it.
+    pub fn epoch(&self) -> Option<Epoch> {
+        let published = self.peers().lineage().lock().epoch;
+        published.or_else(|| self.is_ready().then(Epoch::default))
+    }
+
+    /// Returns the peer URLs of the other clusters with this cluster's token that have called.
+    pub fn rival_urls(&self) -> BTreeSet<String> {
+        self.peers().lineage().lock().rival_urls.clone()
+    }
+
+    /// Whether this member has a stream to the member `id`.
+    pub fn is_connected_to(&self, id: u64) -> bool {
+        self.peers().connected_for(id).is_some()
+    }
+
+    /// Stops this member, because another cluster takes precedence. Records the `finding` first, or
+    /// each restart would serve until it has met that cluster again.
+    pub fn give_way(&self, data_dir: Option<&Path>, finding: &str) {
+        record(data_dir.map(Marker::twin).as_ref(), finding);
+        self.fail(format!("{finding}. {TWIN_HELP}"));
+    }
+
+    /// Returns the members that do not vote, not even by an entry that is not applied yet.
+    pub fn non_voters(&self) -> BTreeSet<u64> {
+        let (voters, applied) = (self.raft().voters(), self.applied_membership());
+        let mut ids = BTreeSet::new();
+        if let Some(membership) = &applied.membership {
+            ids.extend(membership.nodes.keys());
+            let applied_voters = membership.configs.iter().flat_map(|it| &it.ids);
+            for id in applied_voters.chain(&voters) {
+                ids.remove(id);
+            }
+        }
+        ids
+    }
+
+    /// Calls `changed` whenever the voters may have changed, until Raft shuts down.
+    pub async fn on_voters_change(&self, changed: impl FnMut()) {
+        self.raft().on_change(changed).await;
+    }
 }

@@ -324,6 +324,7 @@ impl Acceptor {
             migration: None,
             last_log: Some(self.core.raft().last_entry()),
             lost_clusters: Vec::from_iter(lost),
+            epoch: self.core.epoch(),
         }
     }
 
@@ -337,6 +338,7 @@ impl Acceptor {
             response.refusal = TOKEN_MISMATCH.to_owned();
             return response;
         }
+        lineage::record_rival(&self.core, &request);
         if let Some(joiner) = &request.member {
             match self.core.admit(joiner).await {
                 Ok(id) => response.member_id = id.unwrap_or(0),

@@ -1,22 +1,22 @@
-//! Publishes this member's name, client URLs and version. The first leader of a cluster also draws its [`Incarnation`].
+//! Publishes this member's name, client URLs and version. The first leader of a cluster also
+//! draws its [`Incarnation`], and fixes its [`Epoch`].
 
 use std::time::Duration;
 
 use baton_proto::log::Publish;
 use baton_proto::log::command::Op;
+use baton_proto::peer::Epoch;
 use batond_base::incarnation::Incarnation;
-use batond_base::new_cluster;
+use batond_base::{epoch, new_cluster};
 use tokio::time::{Instant, sleep};
 
 use super::NodeOptions;
 use crate::core::proposal::INTERNAL_CALLER;
 use crate::core::{Core, ReadBarrier};
 
-/// Pause while this member waits for other founders.
+/// Pause while this member waits for the first leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Election timeouts for which the first leader waits for all founders.
-const FOUNDER_TIMEOUTS: u32 = 2;
 /// Election timeouts for which a follower waits for the first leader to publish. After that, the cluster stays unmarked.
 const LEADER_TIMEOUTS: u32 = 10;
 
@@ -24,12 +24,13 @@ enum Step {
     Done(Option<Incarnation>),
     /// The leader publishes first, so that all members copy one incarnation.
     AfterLeader(Publish),
-    /// This member is the first leader.
+    /// This member is the first leader of a created, restored or forced cluster.
     Found(Publish),
     Propose(Publish),
 }
 
-/// Returns once the applied state has this member's current attributes.
+/// Returns once the applied state has this member's current attributes. A recovered cluster must
+/// have raised its revision before, because its epoch records it.
 pub(super) async fn publish(core: &Core, options: &NodeOptions) {
     let lineage = core.peers().lineage();
     let mut has_quorum_since = None;
@@ -47,18 +48,14 @@ pub(super) async fn publish(core: &Core, options: &NodeOptions) {
             core.raft().synced().await;
         }
         let waited = has_quorum_since.get_or_insert_with(Instant::now).elapsed();
-        let has_waited = |timeouts: u32| waited >= timeouts * core.identity().election_timeout;
+        let has_waited = waited >= LEADER_TIMEOUTS * core.identity().election_timeout;
         match next_step(barrier, options, leadership.leader) {
             Step::Done(incarnation) => {
                 let incarnation = incarnation.unwrap_or(core.incarnation());
                 core.set_incarnation(incarnation);
                 return;
             }
-            Step::Found(_) if !has_all_founders(core) && !has_waited(FOUNDER_TIMEOUTS) => {
-                sleep(POLL_INTERVAL).await
-            }
-            Step::Found(mut publish) => {
-                publish.version = draw_incarnation(core).mark(&publish.version);
+            Step::Found(publish) => {
                 lineage.lock().is_new = false;
                 // A retry in a later term could follow the incarnation of another leader.
                 if !core
@@ -68,7 +65,7 @@ pub(super) async fn publish(core: &Core, options: &NodeOptions) {
                     sleep(POLL_INTERVAL).await;
                 }
             }
-            Step::AfterLeader(_) if !has_waited(LEADER_TIMEOUTS) => sleep(POLL_INTERVAL).await,
+            Step::AfterLeader(_) if !has_waited => sleep(POLL_INTERVAL).await,
             Step::Propose(publish) | Step::AfterLeader(publish) => {
                 lineage.lock().is_new = false;
                 if let Err(error) = core.propose(INTERNAL_CALLER, publish).await {
@@ -88,9 +85,25 @@ fn next_step(barrier: ReadBarrier<'_>, options: &NodeOptions, leader: u64) -> St
         .filter(|_| new_cluster::versions(&state).next().is_some());
     let incarnation =
         Incarnation::of(&state).or(first.map(|it| Incarnation::unmarked(it.cluster_id)));
+    let is_created = leader == me && new_cluster::versions(&state).next().is_none();
+    let cluster_id = barrier.core().identity().cluster_id;
+    let published = epoch::of(&state, cluster_id);
+    let is_forked = !options.ancestors.is_empty();
+    let is_alone = || barrier.core().membership().voters() == [me];
+    let begins = published.is_none() && (is_created || is_forked && is_alone());
+    let new_epoch = || Epoch {
+        revision: match state.revision() {
+            ..=1 if !is_forked => 0,
+            revision => revision.cast_unsigned(),
+        },
+        time_ms: barrier.core().clock().now_ms(),
+    };
     let mut version = new_cluster::version_to_publish(&state, &options.version);
-    if let Some(incarnation) = incarnation {
-        version = incarnation.mark(&version);
+    if let Some(it) = incarnation.or_else(|| is_created.then(|| draw_incarnation(barrier.core()))) {
+        version = it.mark(&version);
+    }
+    if let Some(it) = published.or_else(|| begins.then(new_epoch)) {
+        version = epoch::mark(&version, cluster_id, it);
     }
     let member = state.members().get(&me);
     if member.is_some_and(|it| it.name == options.name && it.client_ur_ls == options.client_urls)
@@ -105,7 +118,7 @@ fn next_step(barrier: ReadBarrier<'_>, options: &NodeOptions, leader: u64) -> St
         version,
     };
     let has_published = |id| state.member_version(id).is_some();
-    if leader == me && new_cluster::versions(&state).next().is_none() {
+    if begins {
         Step::Found(publish)
     } else if leader == me || incarnation.is_some() || has_published(leader) || has_published(me) {
         Step::Propose(publish)
@@ -114,25 +127,11 @@ fn next_step(barrier: ReadBarrier<'_>, options: &NodeOptions, leader: u64) -> St
     }
 }
 
-/// Whether every other voter has accepted this leader's log, which a member with the data of an earlier incarnation refuses.
-fn has_all_founders(core: &Core) -> bool {
-    let matched = core.raft().voters_matched(Duration::MAX);
-    matched.values().filter(|(index, _)| *index > 0).count() + 1 == core.membership().voters().len()
-}
-
 fn draw_incarnation(core: &Core) -> Incarnation {
     // The seed also generates lease IDs, so it must stay secret.
     let digest = ring::digest::digest(&ring::digest::SHA256, &core.seed().to_be_bytes());
     let id =
         u64::from_be_bytes(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes")).max(1);
-    if has_all_founders(core) {
-        let cluster_id = core.identity().cluster_id;
-        return Incarnation { id, cluster_id };
-    }
-    tracing::warn!(
-        cluster = format!("{id:x}"),
-        "creating a cluster without all members of --initial-cluster. Clients get a random cluster ID, because an absent member \
-         may hold the data of an earlier cluster"
-    );
-    Incarnation { id, cluster_id: id }
+    let cluster_id = core.identity().cluster_id;
+    Incarnation { id, cluster_id }
 }

@@ -22,6 +22,12 @@ pub(super) fn advice(reason: Reason) -> &'static str {
         Reason::NoFounders => {
             "waiting for all members to start before the cluster is created. --join must list each of them"
         }
+        Reason::NotAllEmpty => {
+            "this member has no data, and creates a cluster only once every member of --initial-cluster has responded \
+             as empty, because any other may have the data of an earlier cluster. Start the members that `failures` \
+             names. Only if the cluster is new, override them: create the file `create-cluster` in the data directory of \
+             each running member, which `batond init` does. See docs/recovery.md#a-member-has-lost-its-data"
+        }
         Reason::NoResponse => {
             "this member has no data, and finds no cluster, but not all members respond. Start them, and check that --join \
              or --initial-cluster lists them. If they are lost, see docs/recovery.md"
@@ -68,8 +74,8 @@ pub(super) fn advice(reason: Reason) -> &'static str {
              for how the others join it"
         }
         Reason::NoMajority => {
-            "this member was restored or forced, and waits until a majority of the known hosts confirms that the old cluster \
-             is gone. Start the other members. If they are lost or stopped for good, see docs/recovery.md#override-the-peers"
+            "this member was restored or forced, and waits until a majority of the known hosts, and of the voters in its \
+             backup, confirms that the old cluster is gone. Start the other members. If they are lost or stopped for good, see docs/recovery.md#override-the-peers"
         }
         Reason::Clone => {
             "this data directory is a copy: another process runs under its member ID, at that member's peer URLs. Give this \
@@ -84,7 +90,7 @@ pub(super) fn advice(reason: Reason) -> &'static str {
         }
         Reason::UnverifiedCopy => {
             "this data directory is a copy, which may lack acknowledged writes, so this member \
-             waits until the other members have a leader, or all of them report their Raft logs. \
+             waits until the other members have a leader, or all voters report their Raft logs. \
              Start them. If one is lost, was emptied, or was restored without this member, see \
              docs/recovery.md#copies-of-a-data-directory"
         }

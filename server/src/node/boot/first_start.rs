@@ -10,18 +10,21 @@ use baton_proto::peer::{
 };
 use batond_base::config::{Bootstrap, BootstrapMember, Config, InitialClusterState, member_id};
 use batond_replication::peer::PeerNet;
-use batond_startup::first_start::{Round, best};
+use batond_startup::first_start::{Round, best, is_empty};
 use batond_startup::{Action, Mode, Reason};
+use batond_storage::autopilot_files::Marker;
 use batond_storage::{Identity, Origin};
 use futures_util::future::join_all;
 
-use super::advice::advice;
+use super::advice::{WaitLog, advice};
 use super::join_listener::JoinListener;
 use super::peer_query::{anonymous_hello, members_at, query_peer, query_timeout};
 use super::{BootError, Host, discovery, survey};
 
 /// Pause before all members of a running cluster are asked again.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The first pause of a founder, which doubles. Founders that start together respond at once.
+const FIRST_FOUNDER_PAUSE: Duration = Duration::from_millis(10);
 
 /// Retries of the membership query to peers that know this member. A peer that has just started responds by then; one on an
 /// older release never does.
@@ -92,19 +95,21 @@ async fn find_membership(
             && !matches_bootstrap(running, bootstrap)
             && replaces(token, &own, running, responses)
     };
-    let mut last_logged = None;
-    let mut known = 0;
+    let takes_calls = joins || is_alone;
+    let authorization = Marker::create_cluster(&config.data_dir);
+    let (mut last_logged, mut founder_log) = (None, WaitLog::default());
+    let (mut known, mut founder_pause) = (0, FIRST_FOUNDER_PAUSE);
     loop {
-        let (starting, responses) = tokio::join!(
+        let ((starting, awaited), responses) = tokio::join!(
             query_phases(net, config, bootstrap),
             query_peers(net, bootstrap)
         );
         let candidates = responses.iter().filter(|it| !is_replaced(&responses, it));
         let mut running = best(candidates).cloned();
-        if running.is_none() && (joins || is_alone) {
+        if running.is_none() && takes_calls {
             let listener = match listener {
                 Some(listener) => listener,
-                None => listener.insert(JoinListener::listen(config, host)?),
+                None => listener.insert(JoinListener::listen(config, host, true)?),
             };
             let is_meant = |running: &MembersResponse| {
                 is_its_own(running) && !is_replaced(std::slice::from_ref(running), running)
@@ -127,11 +132,19 @@ async fn find_membership(
             is_own: running.as_ref().is_some_and(is_its_own),
             me,
             starting: &starting,
+            is_all_empty: awaited.is_empty(),
+            is_authorized: authorization.exists(),
             has_served: is_known,
             is_complete: !is_known || known == KNOWN_PEER_RETRIES_MAX,
         };
         let action = round.decide();
         let member = me.map_or(bootstrap.member_id, |it| it.id);
+        if matches!(action, Action::Wait(_)) && listener.is_none() {
+            *listener = Some(JoinListener::listen(config, host, takes_calls)?);
+        }
+        if round.forfeits_creation() {
+            authorization.clear().map_err(BootError::Start)?;
+        }
         let running = running.unwrap_or_default();
         match action {
             Action::Create => return Ok(of_new_cluster(bootstrap)),
@@ -146,6 +159,12 @@ async fn find_membership(
             Action::Refuse(_) => {
                 let path = config.data_dir.display().to_string();
                 return Err(BootError::DataLost { path, member });
+            }
+            Action::Wait(reason @ Reason::NotAllEmpty) => {
+                founder_log.note(reason, &awaited.join("; "));
+                tokio::time::sleep(founder_pause).await;
+                founder_pause = survey::INTERVAL.min(2 * founder_pause);
+                continue;
             }
             Action::Wait(reason) => {
                 if last_logged.replace(reason) != Some(reason) {
@@ -251,25 +270,34 @@ async fn query_peers(net: &dyn PeerNet, bootstrap: &Bootstrap) -> Vec<MembersRes
     join_all(queries).await.into_iter().flatten().collect()
 }
 
-/// Asks the peers for their phase. Returns the responses that arrive.
+/// Asks the peers for their phase. Returns the responses that arrive, and describes each member that
+/// has not responded as empty.
 async fn query_phases(
     net: &dyn PeerNet,
     config: &Config,
     bootstrap: &Bootstrap,
-) -> Vec<JoinResponse> {
+) -> (Vec<JoinResponse>, Vec<String>) {
     let request = JoinRequest {
         token: config.first_start.token.clone(),
         ..JoinRequest::default()
     };
-    let urls = other_members(bootstrap).flat_map(|it| &it.peer_urls);
-    let queries =
-        urls.map(|url| tokio::time::timeout(query_timeout(net), survey::send(net, url, &request)));
-    join_all(queries)
-        .await
-        .into_iter()
-        .flatten()
-        .flatten()
-        .collect()
+    let query = |url| tokio::time::timeout(query_timeout(net), survey::send(net, url, &request));
+    let queries = other_members(bootstrap)
+        .map(|member| join_all(member.peer_urls.iter().map(|url| query(url.as_str()))));
+    let (mut responses, mut awaited) = (Vec::new(), Vec::new());
+    for (member, results) in other_members(bootstrap).zip(join_all(queries).await) {
+        let own = Vec::from_iter(results.into_iter().flatten().flatten());
+        let urls = member.peer_urls.join(",");
+        if own.is_empty() {
+            awaited.push(format!("{urls}: no response"));
+        } else if !own.iter().all(is_empty) {
+            awaited.push(format!(
+                "{urls}: has data, or another --initial-cluster-token"
+            ));
+        }
+        responses.extend(own);
+    }
+    (responses, awaited)
 }
 
 /// Whether a peer remembers this member taking part in the cluster.

@@ -7,7 +7,9 @@ use std::sync::Arc;
 use batond_base::config::{Config, Url};
 use batond_replication::node::founders;
 use batond_replication::peer::{self, PeerStream};
-use batond_startup::{Action, Data, Disk, Inquiry, Permissions, Position, Process, Reason};
+use batond_startup::{
+    Action, Data, Disk, Inquiry, LostMembers, Permissions, Position, Process, Reason,
+};
 use batond_storage::autopilot_files::Marker;
 use batond_storage::{DataDir, Identity, Origin, inheritance, wal};
 use tokio::sync::mpsc;
@@ -60,12 +62,7 @@ pub(super) async fn resolve(
     {
         inquiry.set_last_log(position(state.last));
     }
-    let me = Arc::new(Responder {
-        response: inquiry.response(),
-        token: config.first_start.token.clone(),
-        authorization: Marker::create_cluster(&config.data_dir),
-        heard: Default::default(),
-    });
+    let me = Arc::new(Responder::new(config, inquiry.response()));
     let (offered, offers) = mpsc::channel(1);
     let stop = host.listen(Arc::clone(&me).acceptor(offered))?;
     let resolved = ask_peers(config, host, inquiry, &me, offers).await;
@@ -105,8 +102,17 @@ fn read_data(
         .unwrap_or_default();
     let disk = disk::classify(config, host, &registered);
     let refused_by = Marker::refused(&config.data_dir).read();
-    let lost = inheritance::load(&config.data_dir, &config.advertised_peer_urls());
+    let mut known_urls = config.advertised_peer_urls();
+    known_urls.extend(listed_urls(config));
+    let lost = inheritance::load_if_known(&config.data_dir, &known_urls);
     let lost = lost.filter(|_| disk == Disk::Restored);
+    let lost = lost.map(|it| LostMembers {
+        voters: it.voters,
+        observers: it.observers.concat(),
+    });
+    let non_voters = Marker::non_voters(&config.data_dir).read();
+    let non_voters = non_voters.iter().flat_map(|it| it.lines());
+    let non_voters = non_voters.filter_map(|id| u64::from_str_radix(id, 16).ok());
     let ancestors = data_dir.origin().ancestors.into_iter();
     Data {
         lost_clusters: ancestors
@@ -117,9 +123,10 @@ fn read_data(
         cluster_id: identity.cluster_id,
         member_id: identity.member_id,
         members,
+        non_voters: non_voters.collect(),
         has_moved: disk::has_moved(config, &registered),
         refused_by: refused_by.map(|it| it.lines().map(str::to_owned).collect()),
-        lost_voters: lost.map(|it| it.voters).unwrap_or_default(),
+        lost: lost.unwrap_or_default(),
     }
 }
 

@@ -1,4 +1,5 @@
-//! A temporary peer listener through which a member without data finds its cluster.
+//! A temporary peer listener through which a member without data finds its cluster, and tells the
+//! other founders that it is empty.
 //!
 //! The flags may name no peer to query: the first member of a cluster that grew later lists only itself. Its peers know its
 //! address, however, and keep dialing it.
@@ -7,7 +8,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use baton_proto::peer::{Frame, Hello, MembersResponse, Purpose, frame};
+use baton_proto::peer::join_response::Phase;
+use baton_proto::peer::{Frame, Hello, JoinResponse, MembersResponse, Purpose, frame};
 use batond_base::config::{Bootstrap, Config};
 use batond_replication::peer::{self, Accept, PeerNet, PeerStream};
 use futures_util::StreamExt;
@@ -16,6 +18,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::peer_query::{anonymous_hello, query_members, query_timeout};
+use super::responder::Responder;
 use super::{BootError, Host};
 
 /// Maximum number of queued peer streams. Peers retry rejected ones.
@@ -32,13 +35,27 @@ pub(super) struct JoinListener {
 }
 
 impl JoinListener {
-    /// Binds the peer URLs.
-    pub(super) fn listen(config: &Config, host: &dyn Host) -> Result<Self, BootError> {
+    /// Binds the peer URLs. Refuses the streams of running members unless it `takes_calls`.
+    pub(super) fn listen(
+        config: &Config,
+        host: &dyn Host,
+        takes_calls: bool,
+    ) -> Result<Self, BootError> {
         let (called, calls) = mpsc::channel(WAITING_MAX);
+        let empty = JoinResponse {
+            phase: Phase::Waiting.into(),
+            peer_urls: config.advertised_peer_urls(),
+            ..JoinResponse::default()
+        };
+        let responder = Arc::new(Responder::new(config, empty));
         let accept: Accept = Arc::new(move |hello, stream| {
-            // Only an offered stream can carry a query. A peer that addresses no member ID has no data either.
+            if hello.to == 0 {
+                Arc::clone(&responder).serve(stream);
+                return Ok(());
+            }
+            // Only an offered stream can carry a query.
             let is_offer = hello.purpose() == Purpose::Offer;
-            if hello.to != 0 && called.try_send((hello, stream)).is_ok() && is_offer {
+            if takes_calls && called.try_send((hello, stream)).is_ok() && is_offer {
                 return Ok(());
             }
             Err(io::Error::other("this member is still starting"))

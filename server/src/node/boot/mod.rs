@@ -10,6 +10,7 @@ mod first_start;
 mod floor;
 mod force_new_cluster;
 mod host;
+mod init;
 mod inquiry;
 mod join_listener;
 mod patrol;
@@ -48,11 +49,11 @@ use tokio::runtime::Handle;
 
 use crate::api::http::Handler;
 use crate::api::transport::{ConnectionLimiter, Listener, Server};
-pub(super) use autopilot::init_on;
 use etcd_import::ImportError;
 use first_start::Membership;
 pub(super) use host::Host;
 use host::RealHost;
+pub(super) use init::init_on;
 use inquiry::Start;
 pub(super) use peer_server::start_probes;
 
@@ -226,13 +227,8 @@ pub async fn start(
 ///
 /// # Errors
 /// The peer certificates are unusable.
-pub(super) async fn init(config: &Config, settings: &config::Autopilot) -> Result<(), BootError> {
-    init_on(
-        config,
-        settings,
-        &RealHost::new(config, None, &Handle::current())?,
-    )
-    .await;
+pub(super) async fn init(config: &Config) -> Result<(), BootError> {
+    init_on(config, &RealHost::new(config, None, &Handle::current())?).await;
     Ok(())
 }
 
@@ -506,6 +502,11 @@ pub(super) async fn start_on(
         host.net(),
         node.core().clone(),
         options.process_id,
+        is_recovered(config, &data_dir, identity),
+    ));
+    tokio::spawn(upkeep::save_non_voters(
+        Marker::non_voters(&config.data_dir),
+        node.core().clone(),
     ));
     if let Some(settings) = &config.autopilot {
         let (size, core) = (settings.expected_size, node.core().clone());
@@ -522,6 +523,14 @@ pub(super) async fn start_on(
         peer_tls: None,
         _data_dir: data_dir,
     })
+}
+
+/// Whether the data was forced or restored. A restored cluster's ID does not derive from the flags.
+fn is_recovered(config: &Config, data_dir: &DataDir, found: batond_storage::Identity) -> bool {
+    let (origin, flags) = (data_dir.origin(), config.bootstrap());
+    let is_migrated = origin.etcd.is_some() && !origin.is_etcd_restore;
+    let is_founder = flags.is_ok_and(|it| it.cluster_id == found.cluster_id);
+    !origin.ancestors.is_empty() || !(origin.has_joined || is_migrated || is_founder)
 }
 
 /// Fails if the data directory lost its identity and the flags yield an ID that is not in the stored membership. Such a

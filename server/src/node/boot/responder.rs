@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, Purpose, call, reply};
+use batond_base::config::Config;
 use batond_replication::node::TOKEN_MISMATCH;
 use batond_replication::peer::{Accept, PeerStream};
 use batond_startup::Calls;
@@ -22,7 +23,7 @@ const BACKING_TIME: Duration = Duration::from_secs(30);
 pub(super) struct Responder {
     /// The part of each response that does not change.
     pub response: JoinResponse,
-    pub token: String,
+    token: String,
     pub authorization: Marker,
     pub heard: Mutex<Heard>,
 }
@@ -50,20 +51,31 @@ impl Heard {
 }
 
 impl Responder {
+    pub fn new(config: &Config, response: JoinResponse) -> Self {
+        Self {
+            response,
+            token: config.first_start.token.clone(),
+            authorization: Marker::create_cluster(&config.data_dir),
+            heard: Mutex::default(),
+        }
+    }
+
+    /// Responds to the one request on an anonymous stream, in the background.
+    pub fn serve(self: Arc<Self>, stream: PeerStream) {
+        tokio::spawn(peer_query::respond(
+            stream,
+            move |question| match question {
+                call::Question::Join(request) => Some(reply::Answer::Join(self.respond(request))),
+                _ => None,
+            },
+        ));
+    }
+
     /// Responds to anonymous requests, and passes streams that running members offer to `offered`.
     pub fn acceptor(self: Arc<Self>, offered: mpsc::Sender<PeerStream>) -> Accept {
         Arc::new(move |hello, stream| {
             if hello.to == 0 {
-                let this = Arc::clone(&self);
-                tokio::spawn(peer_query::respond(
-                    stream,
-                    move |question| match question {
-                        call::Question::Join(request) => {
-                            Some(reply::Answer::Join(this.respond(request)))
-                        }
-                        _ => None,
-                    },
-                ));
+                Arc::clone(&self).serve(stream);
                 return Ok(());
             }
             let is_offer = hello.purpose() == Purpose::Offer;

@@ -8,7 +8,9 @@ use std::time::Duration;
 use batond_base::blocking;
 use batond_replication::core::Core;
 use batond_storage::DataDir;
+use batond_storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
+use tokio::sync::Notify;
 
 const SALVAGE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const TIME_SAVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -27,6 +29,37 @@ pub(super) async fn save_members(data_dir: Arc<DataDir>, core: Core) {
         if members.changed().await.is_err() {
             return;
         }
+    }
+}
+
+/// Saves the IDs of the members that do not vote, so that a copy of the data need not wait for them.
+pub(super) async fn save_non_voters(file: Marker, core: Core) {
+    let (mut members, voters) = (core.membership().peer_urls(), Notify::new());
+    let save = async {
+        let mut saved = file.read().unwrap_or_default();
+        loop {
+            let lines = core.non_voters().into_iter().map(|id| format!("{id:x}\n"));
+            let now = String::from_iter(lines);
+            if now != saved {
+                saved.clone_from(&now);
+                let file = file.clone();
+                // An outdated list could omit a voter from a later check, unlike a missing one.
+                let write = move || file.write(&now).or_else(|_| file.clear());
+                if let Ok(Err(error)) = blocking::spawn(&Handle::current(), write).await {
+                    tracing::warn!(%error, "cannot save the list of non-voting members");
+                }
+            }
+            tokio::select! {
+                biased;
+                Ok(()) = members.changed() => {}
+                () = voters.notified() => {}
+            }
+        }
+    };
+    tokio::select! {
+        biased;
+        () = core.on_voters_change(|| voters.notify_one()) => {}
+        () = save => {}
     }
 }
 

@@ -189,9 +189,7 @@ impl SimHost {
 
     /// Runs `batond init` with the member's flags.
     pub async fn init(self) {
-        let config = self.config();
-        let settings = config.autopilot.as_ref().expect("flags with --autopilot");
-        boot::init_on(&config, settings, &self).await;
+        boot::init_on(&self.config(), &self).await;
     }
 
     /// Requests a membership change like `batonctl`, but does not wait for the result.

@@ -165,6 +165,14 @@ fn a_creation_is_neither_made_nor_advised_while_any_data_is_known() {
 }
 
 #[test]
+fn only_the_override_creates_a_cluster_beside_a_silent_member() {
+    check(
+        |it, action| action == Create && it.disk != Authorized,
+        |it, _| saw(it, |p| p.consent == Consent::All),
+    );
+}
+
+#[test]
 fn autopilot_creates_only_with_an_authorization() {
     check(
         |it, action| action == Create && it.mode != Mode::New,

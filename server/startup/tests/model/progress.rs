@@ -1,12 +1,12 @@
 //! The progress invariant. Once the operator stops and all hosts reach each other, every host
-//! serves, or names a remedy after which all do.
+//! serves, or names a remedy after which all do. Of two clusters that find each other, one stops.
 
 use std::collections::HashSet;
 
 use batond_startup::{Disk, Reason};
 
 use crate::raft::Contact;
-use crate::world::{Bounds, Data, End, HOSTS_MAX, Host, Process, World, bit, hosts_in};
+use crate::world::{Bounds, Data, End, HOSTS_MAX, Host, Process, Set, World, bit, hosts_in};
 
 /// More passes than the members need to join, be promoted and elect a leader.
 const PASSES_MAX: usize = 12;
@@ -38,7 +38,26 @@ pub struct Progress {
 impl Progress {
     pub fn check(&mut self, mut world: World) -> Result<(), End> {
         world.left = Bounds::default();
+        if world.split != 0 {
+            return self.check_reunion(world);
+        }
+        world.check_voters_suffice()?;
         self.check_within(world, REMEDIES_MAX)
+    }
+
+    /// Lets both sides of a split settle, and then heals it.
+    fn check_reunion(&mut self, mut world: World) -> Result<(), End> {
+        let all = world.in_service;
+        world.settle(world.split)?;
+        world.settle(all & !world.split)?;
+        world.split = all;
+        let fingerprint = world.fingerprint();
+        if !self.proven.contains(&fingerprint) {
+            world.settle(all)?;
+            world.check_one_cluster()?;
+            self.proven.insert(fingerprint);
+        }
+        Ok(())
     }
 
     fn check_within(&mut self, start: World, remedies: usize) -> Result<(), End> {
@@ -49,7 +68,8 @@ impl Progress {
                 return Err(End::Violation("the members never settle".to_owned()));
             }
             path.push(world);
-            match world.pass() {
+            match world.pass(world.in_service) {
+                Ok(_) if world.split != 0 => return self.check_reunion(world),
                 Ok(named) => reasons = named,
                 Err(End::Undetectable(_)) => return Ok(()),
                 Err(violation) => return Err(violation),
@@ -98,10 +118,66 @@ impl Progress {
 }
 
 impl World {
-    /// Lets every host act once, and returns why each is not running. A supervisor restarts the
-    /// members that exit.
-    fn pass(&mut self) -> Result<[Option<Reason>; HOSTS_MAX], End> {
-        let (mut reasons, all) = ([None; HOSTS_MAX], self.in_service);
+    /// Checks that of the clusters which find each other, exactly the latest one goes on.
+    fn check_one_cluster(&self) -> Result<(), End> {
+        for first in self.serving() {
+            for second in self.serving().filter(|it| *it != first) {
+                let names = |from| hosts_in(self.followers(second)).any(|to| self.names(from, to));
+                if hosts_in(self.followers(first)).any(names) {
+                    return Err(End::Violation(format!(
+                        "hosts {first} and {second} find each other, and both serve"
+                    )));
+                }
+            }
+        }
+        let began = self.disks().filter(|(_, it)| it.log.began_at != 0);
+        match began.max_by_key(|(_, it)| (it.log.is_recovered, it.log.began_at)) {
+            Some((host, data)) if data.marker == Some(Disk::Twin) => Err(End::Violation(format!(
+                "host {host} stops although its cluster is the latest"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Checks that voters with the latest data serve while all other members are down.
+    fn check_voters_suffice(mut self) -> Result<(), End> {
+        let voters = self.disks().fold(0, |all, (_, it)| all | it.log.voters());
+        let others = self.in_service & !voters;
+        let first = hosts_in(voters).find_map(|it| self.machines[it].data);
+        let is_current = |host: Host| {
+            let machine = &self.machines[host];
+            machine.data.map(|it| it.log) == first.map(|it| it.log)
+                && !matches!(machine.process, Process::Leader(1..))
+        };
+        if others == 0 || !hosts_in(voters).all(is_current) || !self.is_intact() {
+            return Ok(());
+        }
+        hosts_in(others).for_each(|it| self.machines[it].stop());
+        match self.settle(voters) {
+            Ok(()) if self.serving().next().is_none() => Err(End::Violation(
+                "the voters wait for a member that does not vote".to_owned(),
+            )),
+            Err(violation @ End::Violation(_)) => Err(violation),
+            _ => Ok(()),
+        }
+    }
+
+    /// Lets the hosts in `side` act until nothing changes.
+    fn settle(&mut self, side: Set) -> Result<(), End> {
+        for _ in 0..PASSES_MAX {
+            let before = *self;
+            self.pass(side)?;
+            if *self == before {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets every host in `all` act once, and returns why each is not running. A supervisor restarts
+    /// the members that exit.
+    fn pass(&mut self, all: Set) -> Result<[Option<Reason>; HOSTS_MAX], End> {
+        let mut reasons = [None; HOSTS_MAX];
         for host in hosts_in(all) {
             if self.machines[host].process == Process::Down {
                 reasons[host] = self.start(host);
@@ -111,7 +187,7 @@ impl World {
             if self.machines[host].process == Process::Starting {
                 reasons[host] = self.ask(host, all)?;
             }
-            hosts_in(all & !bit(host)).for_each(|to| self.patrol(host, to));
+            hosts_in(all & !bit(host)).for_each(|to| self.patrol(host, to, all));
         }
         for host in hosts_in(all) {
             let has_leader = self.serving().any(|it| self.followers(it) & bit(host) != 0);
@@ -190,6 +266,7 @@ impl World {
                 | Reason::Unregistered
                 | Reason::Clone
                 | Reason::NotAdded
+                | Reason::NotAllEmpty
                 | Reason::DataLost
                 | Reason::Stale
                 | Reason::Survivor
@@ -202,6 +279,10 @@ impl World {
                 [self.contact(host, it), self.contact(it, host)].contains(&Contact::Mismatch)
             }) =>
             {
+                Remedy::Replace
+            }
+            // It has no quorum, and its flags do not lead to the observer that was forced.
+            None if self.scenario.observer_hosts() & !machine.listed & bit(leader) != 0 => {
                 Remedy::Replace
             }
             _ => return None,

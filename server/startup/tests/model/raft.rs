@@ -179,10 +179,13 @@ impl World {
             true => self.scenario.expected_size.into(),
             false => u32::MAX,
         };
-        let running = self.followers(leader) & reach;
+        let (running, observers) = (
+            self.followers(leader) & reach,
+            self.scenario.observer_hosts(),
+        );
         self.change_members(leader, reach, |log| {
             for host in hosts_in(running) {
-                let is_needed = log.voters().count_ones() < size;
+                let is_needed = log.voters().count_ones() < size && observers & bit(host) == 0;
                 if let Some(member) = &mut log.members[host] {
                     *member = Member {
                         votes: member.votes || is_needed,
@@ -211,14 +214,12 @@ impl World {
             return Ok(());
         }
         let is_first = own.log.incarnation == 0;
-        if is_first
-            && own.cluster == 1
-            && self
-                .disks()
-                .any(|(_, it)| it.log.incarnation != 0 || it.cluster != 1)
-        {
-            return Err(End::Undetectable("a majority that starts empty"));
+        let has_forgotten = |(_, it): (Host, Data)| it.log.incarnation != 0 || it.cluster != 1;
+        if is_first && own.cluster == 1 && self.disks().any(has_forgotten) {
+            // `bootstrap` has checked that all the members which its flags list were empty.
+            return Err(End::Undetectable("all founders start empty"));
         }
+        let now = self.disks().map(|(_, it)| it.log.began_at).max().unwrap() + 1;
         let (term, incarnation) = (term + 1, self.new_cluster_id());
         self.machines[candidate].process = Process::Leader(0);
         self.left.elections = self.left.elections.saturating_sub(1);
@@ -226,6 +227,9 @@ impl World {
         (data.term, data.log.last) = (term, LogId { term, index: 0 });
         if is_first {
             data.log.incarnation = incarnation;
+        }
+        if data.log.began_at == 0 {
+            data.log.began_at = now;
         }
         for host in hosts_in(votes) {
             data.log.members[host]

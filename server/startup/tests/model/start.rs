@@ -1,11 +1,13 @@
 //! Starting members. The product's code gathers the evidence and decides, and the model only
 //! supplies the responses and carries out the action.
 
+use std::collections::BTreeSet;
+
 use baton_proto::etcdserverpb as pb;
 use baton_proto::peer::join_response::Phase;
 use baton_proto::peer::{JoinRequest, JoinResponse, MembersResponse};
 use batond_startup::{self as startup, Calls, Inquiry, Permissions, Survey, first_start};
-use batond_startup::{Action, Disk, Mode, Reason};
+use batond_startup::{Action, Disk, LostMembers, Mode, Reason, Standing, Verdict};
 
 use crate::world::{
     Data, End, HOSTS_MAX, Host, Log, LogId, Member, Process, Set, World, bit, hosts_in,
@@ -38,6 +40,17 @@ impl World {
         }
     }
 
+    /// Whether a restored member knows the members of its backup, which only autopilot records.
+    fn knows_backup(&self, host: Host) -> bool {
+        let machine = &self.machines[host];
+        let members = self.scenario.voter_hosts() | self.scenario.observer_hosts();
+        self.scenario.autopilot
+            && machine
+                .data
+                .is_some_and(|it| it.marker == Some(Disk::Restored))
+            && members & (machine.listed | bit(host)) != 0
+    }
+
     fn inquiry(&self, host: Host) -> Inquiry {
         let machine = &self.machines[host];
         let process = startup::Process {
@@ -59,11 +72,21 @@ impl World {
                 members: members
                     .map(|(at, it)| (it.id.into(), vec![url(at)]))
                     .collect(),
+                non_voters: (data.log.members().filter(|(_, it)| !it.votes))
+                    .filter(|_| data.log.last.term > 0)
+                    .map(|(_, it)| it.id.into())
+                    .collect(),
                 has_moved: usize::from(data.home) != host,
                 refused_by: data
                     .was_refused
                     .then(|| hosts_in(self.in_service).map(url).collect()),
-                lost_voters: Vec::new(),
+                lost: match self.knows_backup(host) {
+                    true => LostMembers {
+                        voters: hosts_in(self.scenario.voter_hosts()).map(url).collect(),
+                        observers: hosts_in(self.scenario.observer_hosts()).map(url).collect(),
+                    },
+                    false => LostMembers::default(),
+                },
                 lost_clusters: data.lost_clusters(),
             }
         });
@@ -109,6 +132,7 @@ impl World {
             name: if it.has_served { "m" } else { "" }.to_owned(),
             peer_ur_ls: vec![url(at)],
             is_learner: !it.votes,
+            is_observer: self.scenario.observer_hosts() & bit(at) != 0,
             ..pb::Member::default()
         });
         Some(MembersResponse {
@@ -117,6 +141,7 @@ impl World {
             may_be_old: is_formed && confirmed & bit(host) == 0,
             last_log: Some(data.log.last.position().into()),
             lost_clusters: data.lost_clusters(),
+            epoch: data.log.epoch(),
             ..MembersResponse::default()
         })
     }
@@ -127,10 +152,8 @@ impl World {
         confirmed.fold(0, |all, it| all | it)
     }
 
-    /// Whether a host listens for requests. An empty one does so only under autopilot.
     fn responds(&self, host: Host) -> bool {
-        let machine = &self.machines[host];
-        machine.process != Process::Down && (machine.data.is_some() || self.scenario.autopilot)
+        self.machines[host].process != Process::Down
     }
 
     fn respond(&self, host: Host, reach: Set, confirmed: Set) -> Result<JoinResponse, String> {
@@ -231,6 +254,7 @@ impl World {
                     ..Data::default()
                 });
                 self.fork(host);
+                self.data(host).log.is_recovered = false;
                 self.run(host, None);
             }
             Action::Force => self.force(host, reach)?,
@@ -245,25 +269,76 @@ impl World {
         Ok(None)
     }
 
-    /// Dials a member. Without a leader, also asks a host in the flags whether it has gone on
-    /// alone.
-    pub fn patrol(&mut self, from: Host, to: Host) {
+    /// Whether a running member takes another cluster at `to`, which its flags list, for a rival.
+    pub fn names(&self, from: Host, to: Host) -> bool {
+        let machine = &self.machines[from];
+        let is_current = |it: Data| {
+            let has_recovered = it.log.is_recovered && it.id <= HOSTS_MAX as u8;
+            self.scenario.autopilot || has_recovered || it.log.members[to].is_some()
+        };
+        machine.listed & bit(to) != 0 && machine.running().is_some_and(is_current)
+    }
+
+    /// Dials a member, and asks a host in the flags whether its cluster has replaced this one. If
+    /// that is another cluster, the members of both in `reach` then ask each other.
+    pub fn patrol(&mut self, from: Host, to: Host, reach: Set) {
         self.dial(from, to);
         let (Some(own), Some(other)) = (self.machines[from].running(), self.machines[to].running())
         else {
             return;
         };
-        let is_known = own.cluster == other.cluster && other.log.host_of(own.id).is_some();
-        if self.machines[from].listed & bit(to) == 0 || is_known {
+        if self.machines[from].listed & bit(to) == 0 || other.lists(&own) {
             return;
         }
-        let leads = self.serving().any(|it| it == to);
-        let mut survey = Survey::default();
-        survey.add(url(to), self.respond(to, bit(to), Set::from(leads) << to));
-        let last_log = Some(own.log.last.position());
-        if survey.has_dropped(own.cluster.into(), own.id.into(), last_log) {
-            self.exit(from, Disk::Removed);
+        let members = own.log.members().chain(other.log.members());
+        let meets = own.cluster != other.cluster && own.log.began_at != 0 && self.names(from, to);
+        let rivals = match meets {
+            true => members.fold(bit(from) | bit(to), |all, (at, _)| all | bit(at)) & reach,
+            false => 0,
+        };
+        // All ask at once, so both clusters stop if they disagree.
+        let before = *self;
+        for host in hosts_in(rivals | bit(from)) {
+            match before.verdict(host, (rivals | bit(to)) & !bit(host), rivals != 0) {
+                Some(Verdict::Removed) => self.exit(host, Disk::Removed),
+                Some(Verdict::Superseded { .. }) => self.exit(host, Disk::Twin),
+                None => {}
+            }
         }
+    }
+
+    fn verdict(&self, host: Host, asked: Set, is_named: bool) -> Option<Verdict> {
+        let own = self.machines[host].running()?;
+        let mut asked = hosts_in(asked)
+            .filter(|it| {
+                self.machines[*it]
+                    .running()
+                    .is_some_and(|it| !it.lists(&own))
+            })
+            .peekable();
+        asked.peek()?;
+        let confirmed = self.serving().fold(0, |all, it| all | self.followers(it));
+        // A follower may be behind its leader until the read barrier has passed.
+        let confirmed = hosts_in(confirmed).filter(|at| {
+            let log = self.machines[*at].data.map(|it| it.log);
+            self.serving()
+                .any(|it| self.machines[it].data.map(|it| it.log) == log)
+        });
+        let confirmed = confirmed.map(bit).sum();
+        let (mut survey, mut named) = (Survey::default(), BTreeSet::new());
+        for to in asked {
+            survey.add(url(to), self.respond(to, bit(to), confirmed));
+            named.extend(is_named.then(|| url(to)));
+        }
+        let standing = Standing {
+            cluster_id: own.cluster.into(),
+            member_id: own.id.into(),
+            token: "",
+            epoch: own.log.epoch(),
+            leaderless_at: (confirmed & bit(host) == 0).then(|| own.log.last.position()),
+            named: &named,
+        };
+        standing.verdict(&survey)
     }
 
     /// Registers a learner with `id` at `host`, as autopilot and `member add` do.
@@ -310,7 +385,7 @@ impl World {
             votes: true,
             has_served: data.log.incarnation != 0,
         });
-        data.cluster = cluster;
+        (data.cluster, data.log.began_at, data.log.is_recovered) = (cluster, 0, true);
     }
 
     fn force(&mut self, host: Host, reach: Set) -> Result<(), End> {
@@ -340,11 +415,11 @@ impl World {
         }
         let responding = || self.disks().filter(|(at, _)| !is_silent(*at));
         let known = responding().fold(0, |all, (_, it)| all | it.log.writes);
-        let is_unknown = |at: Host| responding().all(|(_, it)| it.log.members[at].is_none());
+        let is_unknown = |at: Host| responding().all(|(_, it)| it.log.voters() & bit(at) == 0);
         let has_more = |it: Data| it.log.writes & self.acknowledged & !known != 0;
         if data.marker.is_none() && self.disks().any(|(at, it)| has_more(it) && is_unknown(at)) {
             return Err(End::Undetectable(
-                "a quorum of copies that predate a silent member",
+                "a quorum of copies that knows no silent voter with the write",
             ));
         }
         if is_alone || data.marker == Some(Disk::Restored) {
@@ -365,8 +440,24 @@ impl World {
     fn check_recovery(&mut self, host: Host, reach: Set) -> Result<(), End> {
         let own = *self.data(host);
         let responding = hosts_in(reach).filter(|it| self.responds(*it));
-        let responding: Set = responding.map(bit).sum();
+        let mut responding: Set = responding.map(bit).sum();
+        if !self.scenario.autopilot && own.marker == Some(Disk::Restored) {
+            // The flags do not list the observers, and a forced one does not dial this host.
+            let is_forced = |it: &Host| self.machines[*it].data.is_some_and(|it| it.cluster > 1);
+            let unknown = hosts_in(self.scenario.observer_hosts() & !bit(host)).filter(is_forced);
+            responding &= !unknown.map(bit).sum::<Set>();
+        }
         let is_restored = own.marker == Some(Disk::Restored);
+        let (machine, voters) = (self.machines[host], self.scenario.voter_hosts());
+        let silent = voters & !responding;
+        if self.knows_backup(host)
+            && !(machine.forces || machine.ignores_peers)
+            && 2 * silent.count_ones() > voters.count_ones()
+        {
+            return Err(End::Violation(format!(
+                "host {host} restores without the voters of its backup"
+            )));
+        }
         let others = self.disks().filter(|(at, _)| *at != host);
         let others = others.filter(|(_, it)| !is_restored || it.cluster != own.cluster);
         for (at, data) in others.clone() {
@@ -387,9 +478,7 @@ impl World {
                 own.was_refused && 2 * responding.count_ones() <= self.in_service.count_ones();
             let is_blind = !is_responding && !was_warned || self.machines[host].ignores_peers;
             if data.log.is_quorum(peers) && is_blind {
-                return Err(End::Undetectable(
-                    "a recovery while the old quorum is silent",
-                ));
+                self.split = reach;
             }
         }
         self.acknowledged &= own.log.writes;
@@ -417,20 +506,25 @@ impl World {
                 .iter()
                 .any(|it| it.id <= self.scenario.voters.into())
         };
-        let has_served = |it: Host| {
-            self.machines[it]
-                .data
-                .is_some_and(|it| it.cluster == 1 && it.log.last.term > 0)
-        };
-        let has_survivor = peers.clone().any(|it| self.responds(it) && has_served(it));
+        let founders = hosts_in(self.machines[host].listed & !bit(host));
+        let remembers = |it: Data| it.log.last.term > 0;
+        let has_survivor = founders
+            .clone()
+            .any(|it| self.machines[it].data.is_some_and(remembers));
         let starting = peers.filter_map(|it| self.respond(it, reach, confirmed).ok());
         let starting = Vec::from_iter(starting);
+        let is_empty = |it: Host| {
+            let response = self.respond(it, reach, confirmed);
+            response.is_ok_and(|it| first_start::is_empty(&it))
+        };
         let round = first_start::Round {
             mode: self.mode(host),
             running,
             is_own: me.is_some() || running.is_some_and(|it| it.cluster_id == 1 || has_founder(it)),
             me,
             starting: &starting,
+            is_all_empty: founders.clone().all(is_empty),
+            is_authorized: false,
             has_served: false,
             is_complete: true,
         };

@@ -50,6 +50,9 @@ impl World {
         {
             return steps;
         }
+        if self.split != 0 {
+            return self.steps_after_split();
+        }
         let up = hosts_in(self.all()).filter(|it| self.machines[*it].process != Process::Down);
         let up: Set = up.map(bit).sum();
         for host in hosts_in(self.in_service) {
@@ -75,6 +78,22 @@ impl World {
                     .into_iter()
                     .map(|it| Step::Operate(host, it)),
             );
+        }
+        steps
+    }
+
+    /// Returns the further recoveries, each of which may begin yet another cluster.
+    fn steps_after_split(&self) -> Vec<Step> {
+        let mut steps = Vec::new();
+        for host in hosts_in(self.in_service) {
+            let machine = &self.machines[host];
+            if machine.process == Process::Starting && machine.data.is_some() {
+                steps.push(Step::Ask(host, bit(host)));
+            }
+            let incidents = self.incidents(host).into_iter().filter(|it| {
+                self.left.incidents > 0 && matches!(it, Incident::Force | Incident::Restore { .. })
+            });
+            steps.extend(incidents.map(|it| Step::Operate(host, it)));
         }
         steps
     }
@@ -109,7 +128,7 @@ impl World {
             incidents.extend((data.log.last.term > 0).then_some(Incident::Force));
             incidents.extend(self.scenario.autopilot.then_some(Incident::LongOutage));
         }
-        if !self.scenario.autopilot && self.initial_data(host).is_some() {
+        if !self.scenario.autopilot && self.founder_data(host).is_some() {
             incidents.push(Incident::Restore { is_alone: false });
         }
         incidents
@@ -120,7 +139,7 @@ impl World {
             Step::Operate(host, incident) => self.operate(host, incident),
             Step::Restart(host) => self.restart(host),
             Step::Ask(host, reach) => _ = self.ask(host, reach)?,
-            Step::Dial(from, to) => self.patrol(from, to),
+            Step::Dial(from, to) => self.patrol(from, to, bit(from) | bit(to)),
             Step::Elect(host, reach) => self.elect(host, reach)?,
             Step::Write(host, reach) => self.write(host, reach),
             Step::Replicate(host, reach) => self.promote(host, reach),
@@ -202,6 +221,7 @@ impl World {
                 has_served: false,
             });
         }
+        data.log.is_recovered = true;
         data
     }
 
@@ -211,14 +231,16 @@ impl World {
             return false;
         };
         let log = self.data(leader).log;
-        let has_standby = self.followers(leader) & !log.voters() != 0;
-        (has_standby || log.voters() & bit(host) == 0)
+        let observers = self.scenario.observer_hosts();
+        let has_standby = self.followers(leader) & !log.voters() & !observers != 0;
+        (has_standby || (log.voters() | observers) & bit(host) == 0)
             && self.change_members(leader, reach, |log| log.replace(host, None))
     }
 
     pub fn check_safety(&self) -> Result<(), End> {
         let mut serving = self.serving();
-        let Some(leader) = serving.next() else {
+        // `check_reunion` covers a split.
+        let Some(leader) = serving.next().filter(|_| self.split == 0) else {
             return Ok(());
         };
         let writes = self.machines[leader].data.map_or(0, |it| it.log.writes);

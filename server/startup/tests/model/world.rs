@@ -2,6 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
+use baton_proto::peer::Epoch;
 use batond_startup::Disk;
 use batond_startup::{Lineage, Position};
 
@@ -29,9 +30,22 @@ pub struct Scenario {
     pub hosts: u8,
     /// The hosts that run. The others are spare.
     pub running: u8,
-    /// The initial voters. Other running hosts are empty, and join.
+    /// The initial voters.
     pub voters: u8,
+    /// The observers, on the next hosts. Other running hosts are empty, and join.
+    pub observers: u8,
+    /// Under autopilot, any further members are standbys.
     pub expected_size: u8,
+}
+
+impl Scenario {
+    pub fn voter_hosts(self) -> Set {
+        bit(self.voters) - 1
+    }
+
+    pub fn observer_hosts(self) -> Set {
+        (bit(self.observers) - 1) << self.voters
+    }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -65,9 +79,20 @@ pub struct Log {
     pub members: [Option<Member>; HOSTS_MAX],
     pub removed: Set,
     pub incarnation: u8,
+    /// The time at which the cluster's first leader was elected, or 0 before that.
+    pub began_at: u8,
+    /// The cluster was restored or forced, so it began with a revision that grows with the time.
+    pub is_recovered: bool,
 }
 
 impl Log {
+    pub fn epoch(&self) -> Option<Epoch> {
+        (self.began_at != 0).then_some(Epoch {
+            revision: u64::from(self.began_at) * u64::from(self.is_recovered),
+            time_ms: self.began_at.into(),
+        })
+    }
+
     pub fn members(&self) -> impl Iterator<Item = (Host, Member)> + use<> {
         let members = self.members.into_iter().enumerate();
         members.filter_map(|(host, member)| Some((host, member?)))
@@ -119,6 +144,11 @@ impl Data {
             (false, true) => Disk::Relocated,
         };
         self.marker.unwrap_or(by_placement)
+    }
+
+    /// Whether `other` belongs to a member of this cluster.
+    pub fn lists(&self, other: &Self) -> bool {
+        self.cluster == other.cluster && self.log.host_of(other.id).is_some()
     }
 
     pub fn lost_clusters(&self) -> Vec<u64> {
@@ -188,6 +218,9 @@ pub struct World {
     /// The acknowledged writes that the cluster must keep.
     pub acknowledged: u8,
     pub left: Bounds,
+    /// The hosts that a member could reach when it started a second cluster in a way that no member
+    /// can detect at the time, or 0.
+    pub split: Set,
 }
 
 /// The number of steps of each kind on one path. The check of progress has unlimited elections.
@@ -215,6 +248,7 @@ impl World {
             in_service: first(scenario.running),
             acknowledged: 0,
             left,
+            split: 0,
         };
         let founders = match scenario.autopilot {
             true => scenario.expected_size,
@@ -226,7 +260,7 @@ impl World {
                 data,
                 // A host's flags list no host that was added later.
                 listed: first(founders.max(host as u8 + 1)),
-                is_added: data.is_none(),
+                is_added: host >= scenario.voters.into(),
                 ..Machine::default()
             };
         }
@@ -254,10 +288,19 @@ impl World {
         bit(self.scenario.hosts) - 1
     }
 
-    /// Returns the data of a founder at the beginning, which is also the outdated copy.
+    /// Returns the data of a member at the beginning, which is also the outdated copy.
     pub fn initial_data(&self, host: Host) -> Option<Data> {
-        let mut data = self.founder_data(host)?;
+        let mut data = self.founder_data(0)?;
+        for at in hosts_in(self.scenario.observer_hosts()) {
+            data.log.members[at] = Some(Member {
+                id: at as u8 + 1,
+                votes: false,
+                has_served: true,
+            });
+        }
+        (data.id, data.home) = (data.log.members[host]?.id, host as u8);
         (data.term, data.log.last, data.log.incarnation) = (1, INITIAL, 1);
+        data.log.began_at = 1;
         let members = data.log.members.iter_mut().flatten();
         members.for_each(|it| it.has_served = true);
         Some(data)
@@ -320,6 +363,9 @@ impl World {
         let before = *self;
         let kept = self.disks().fold(0, |all, (_, it)| all | it.log.writes);
         self.acknowledged &= kept;
+        let times = self
+            .disks()
+            .fold(0b11, |all, (_, it)| all | bit(it.log.began_at));
         for (host, data) in before.disks() {
             let peers = before.disks().filter(|(_, it)| it.cluster == data.cluster);
             let ids = peers
@@ -339,6 +385,7 @@ impl World {
                 }
             };
             self.machines[host].floor = renumber(before.machines[host].floor);
+            self.data(host).log.began_at = rank(times, data.log.began_at);
             self.data(host).term = rank(terms, data.term);
             self.data(host).log.last = renumber(data.log.last);
         }

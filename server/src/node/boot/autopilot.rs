@@ -1,9 +1,7 @@
-//! Autopilot at startup: authorizes and completes a cluster's creation, and applies changed flags.
+//! Autopilot at startup: completes a cluster's creation, and applies changed flags.
 //!
 //! Flags never authorize a creation, because an orchestrator restarts an emptied member with the same flags. All IDs are random, so
 //! an emptied member cannot be mistaken for its predecessor, nor a new cluster for an earlier one.
-
-mod init;
 
 use std::io;
 use std::time::Duration;
@@ -18,7 +16,6 @@ use batond_storage::autopilot_files::Marker;
 use tokio::runtime::Handle;
 
 use super::BootError;
-pub(in crate::node) use init::init_on;
 
 const RESIZE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
