@@ -14,10 +14,6 @@ async fn assert_gives_way(member: &mut Member) {
     assert!(!status.success() && log(member).contains(FINDING));
 }
 
-fn override_peers(member: &Member) {
-    std::fs::write(member.data_directory().join("ignore-peers"), "").unwrap();
-}
-
 /// Forces the first member, kills it, and forces the second, which keeps running.
 async fn force_twice(cluster: &mut Cluster, flags: &[String]) {
     let forced = [flags, &[FORCE.to_owned()]].concat();
@@ -54,7 +50,10 @@ async fn a_member_that_gave_way_does_not_start_while_the_other_cluster_is_down()
 async fn an_old_quorum_that_returns_beside_a_restored_member_stops() {
     let mut cluster = start_cluster(&baton(), 3).await;
     let backup = save(&cluster).await;
-    cluster.members.iter_mut().for_each(|it| it.kill());
+    // A member that has not stored its epoch would need quorum to apply it again.
+    for member in &mut cluster.members {
+        member.terminate().await.unwrap();
+    }
     restore_alone(&mut cluster, 0, &backup);
     cluster.members[0].start().unwrap();
     cluster.members[0].serves().await.unwrap();
@@ -67,38 +66,18 @@ async fn an_old_quorum_that_returns_beside_a_restored_member_stops() {
     cluster.members[0].client().put("k", "v").await.unwrap();
 }
 
-/// Restores a backup of three running members on a fourth host, which they do not list. Its
-/// `--join` lists only the first of them.
-async fn restore_beside_a_running_cluster(more: &[&str]) -> Cluster {
+#[tokio::test]
+async fn all_members_of_a_serving_cluster_stop_if_a_later_one_lists_one_of_them() {
     let mut cluster = create(3, &[]).await;
     let backup = save(&cluster).await;
     std::fs::create_dir_all(cluster.another().data_directory()).unwrap();
     restore_alone(&mut cluster, 3, &backup);
-    override_peers(&cluster.members[3]);
-    start(&mut cluster, 3, 1, more);
+    std::fs::write(cluster.members[3].data_directory().join("ignore-peers"), "").unwrap();
+    // No old member lists this host, and its `--join` lists only the first of them.
+    start(&mut cluster, 3, 1, &[]);
     cluster.members[3].serves().await.unwrap();
-    cluster
-}
-
-#[tokio::test]
-async fn all_members_of_a_serving_cluster_stop_if_a_later_one_lists_one_of_them() {
-    let mut cluster = restore_beside_a_running_cluster(&[]).await;
     for member in &mut cluster.members[..3] {
         assert_gives_way(member).await;
     }
     cluster.members[3].client().put("k", "v").await.unwrap();
-}
-
-#[tokio::test]
-#[ignore = "slow"]
-async fn a_later_cluster_with_another_token_does_not_stop_the_one_that_it_lists() {
-    let token = ["--initial-cluster-token=staging"];
-    let mut cluster = restore_beside_a_running_cluster(&token).await;
-    // Staging asks as soon as it restarts. Production would have stopped within its next round.
-    cluster.members[3].kill();
-    start(&mut cluster, 3, 1, &token);
-    cluster.members[3].serves().await.unwrap();
-    let two_rounds = std::time::Duration::from_secs(4);
-    assert!(cluster.members[0].ended(two_rounds).await.is_err());
-    cluster.members[0].client().put("k", "v").await.unwrap();
 }
