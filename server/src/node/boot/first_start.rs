@@ -286,10 +286,16 @@ async fn query_phases(
         .map(|member| join_all(member.peer_urls.iter().map(|url| query(url.as_str()))));
     let (mut responses, mut awaited) = (Vec::new(), Vec::new());
     for (member, results) in other_members(bootstrap).zip(join_all(queries).await) {
-        let own = Vec::from_iter(results.into_iter().flatten().flatten());
+        let (mut own, mut failure) = (Vec::new(), "no response".to_owned());
+        for result in results.into_iter().flatten() {
+            match result {
+                Ok(response) => own.push(response),
+                Err(error) => failure = error.to_string(),
+            }
+        }
         let urls = member.peer_urls.join(",");
         if own.is_empty() {
-            awaited.push(format!("{urls}: no response"));
+            awaited.push(format!("{urls}: {failure}"));
         } else if !own.iter().all(is_empty) {
             awaited.push(format!(
                 "{urls}: has data, or another --initial-cluster-token"

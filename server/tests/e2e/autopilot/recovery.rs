@@ -299,7 +299,8 @@ async fn a_forced_static_copy_registers_its_own_address_and_survives_a_restart()
     start_member(&mut cluster, 2).await;
     std::fs::write(staging.join("ignore-peers"), "").unwrap();
     let forced = &mut cluster.members[3];
-    for flags in [vec![FORCE.to_owned()], Vec::new()] {
+    let token = "--initial-cluster-token=staging".to_owned();
+    for flags in [vec![token.clone(), FORCE.to_owned()], vec![token]] {
         forced.start_with(&flags).unwrap();
         forced.serves().await.unwrap();
         let listed = post(forced, "/v3/cluster/member/list", "", "{}").await;
@@ -311,13 +312,15 @@ async fn a_forced_static_copy_registers_its_own_address_and_survives_a_restart()
 
 #[tokio::test]
 #[ignore = "slow"]
-async fn a_member_that_is_forced_in_place_stops_a_returning_peer_unless_it_overrode_the_peers() {
+async fn a_member_that_is_forced_in_place_stops_a_returning_peer() {
     for (overrides, message) in [
         (false, "permanently removed"),
-        (true, "cluster ID mismatch"),
+        (true, "found a second cluster"),
     ] {
         let mut cluster = start_cluster(&baton(), 3).await;
-        cluster.members.iter_mut().for_each(|it| it.kill());
+        for member in &mut cluster.members {
+            member.terminate().await.unwrap();
+        }
         if overrides {
             std::fs::write(cluster.members[0].data_directory().join("ignore-peers"), "").unwrap();
         }
