@@ -53,8 +53,9 @@ impl Progress {
         world.split = all;
         let fingerprint = world.fingerprint();
         if !self.proven.contains(&fingerprint) {
+            let before = world;
             world.settle(all)?;
-            world.check_one_cluster()?;
+            world.check_one_cluster(&before)?;
             self.proven.insert(fingerprint);
         }
         Ok(())
@@ -96,6 +97,11 @@ impl Progress {
             if leader.is_none() && world.is_intact() {
                 return Err(stuck("waits although every member has its latest data"));
             }
+            // The message refers to the member that is ahead, whose own remedy is checked.
+            let is_ahead = |it: &Option<Reason>| *it == Some(Reason::NoMajority);
+            if reason == Some(Reason::Rival) && reasons.iter().any(is_ahead) {
+                continue;
+            }
             let remedy = world.remedy(host, reason, leader);
             let remedy = remedy.ok_or_else(|| stuck("names no remedy that applies"))?;
             let left = remedies
@@ -119,7 +125,7 @@ impl Progress {
 
 impl World {
     /// Checks that of the clusters which find each other, exactly the latest one goes on.
-    fn check_one_cluster(&self) -> Result<(), End> {
+    fn check_one_cluster(&self, before: &World) -> Result<(), End> {
         for first in self.serving() {
             for second in self.serving().filter(|it| *it != first) {
                 let names = |from| hosts_in(self.followers(second)).any(|to| self.names(from, to));
@@ -130,7 +136,15 @@ impl World {
                 }
             }
         }
-        let began = self.disks().filter(|(_, it)| it.log.began_at != 0);
+        // A member may have given way earlier, to a cluster that the operator has since destroyed.
+        let has_stopped = |at: Host| {
+            before.machines[at]
+                .data
+                .is_some_and(|it| it.marker == Some(Disk::Twin))
+        };
+        let began = self
+            .disks()
+            .filter(|(at, it)| it.log.began_at != 0 && !has_stopped(*at));
         match began.max_by_key(|(_, it)| (it.log.is_recovered, it.log.began_at)) {
             Some((host, data)) if data.marker == Some(Disk::Twin) => Err(End::Violation(format!(
                 "host {host} stops although its cluster is the latest"
@@ -336,7 +350,11 @@ impl World {
             }
         }
         match survivor {
-            Some(_) => self.machines[chosen].forces = true,
+            Some(_) => {
+                // As "Two clusters" says for keeping the cluster that has stopped.
+                self.data(chosen).marker.take_if(|it| *it == Disk::Twin);
+                self.machines[chosen].forces = true;
+            }
             None => self.set_data(chosen, Some(self.restored(chosen, true))),
         }
         self.start(chosen);
