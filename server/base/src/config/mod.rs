@@ -457,6 +457,10 @@ fn recovery(settings: &Settings) -> Result<Recovery, String> {
             .transpose()?,
         is_planned_move: settings.is_on(planned),
     };
+    // A leftover setting would disable the fencing of the next forced start.
+    if recovery.is_planned_move && !settings.is_on("force-new-cluster") {
+        return Err(format!("--{planned} needs --force-new-cluster: remove it"));
+    }
     if recovery.is_planned_move && recovery.bump_counters.is_some() {
         return Err(format!(
             "--{planned} keeps the counters: remove it or --{amount}"

@@ -789,6 +789,12 @@ fn an_amount_of_zero_for_counters_differs_from_none() {
 }
 
 #[test]
+fn a_planned_move_without_a_forced_start_is_rejected() {
+    let message = refusal(&["--force-new-cluster-planned-move"]).message;
+    assert!(message.contains("needs --force-new-cluster"), "{message}");
+}
+
+#[test]
 fn a_planned_move_rejects_an_amount_for_counters() {
     let message = refusal(&[
         "--force-new-cluster",
