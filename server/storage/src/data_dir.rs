@@ -539,6 +539,14 @@ pub fn open_state(data_dir: &Path) -> Result<FjallStore, StateError> {
     FjallStore::open(data_dir.join("member"))
 }
 
+/// Whether a member has a WAL or a state store, even if it has lost its identity.
+pub fn has_remains(data_dir: &Path, wal_dir: Option<&Path>) -> bool {
+    let log = wal_dir.map_or_else(|| data_dir.join("member/log"), Path::to_owned);
+    let is_own = |file: fs::DirEntry| file.file_name() != "lost+found";
+    data_dir.join("member/CURRENT").exists()
+        || fs::read_dir(log).is_ok_and(|files| files.flatten().any(is_own))
+}
+
 /// Reads the owner of a data directory. Returns `None` if the directory does not exist or was never [claimed](DataDir::claim).
 ///
 /// # Errors

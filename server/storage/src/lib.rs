@@ -41,7 +41,9 @@ pub mod watch;
 use std::io;
 
 pub use checkpoint::Checkpoint;
-pub use data_dir::{Ancestor, DataDir, DataDirError, Origin, open_state, read_identity};
+pub use data_dir::{
+    Ancestor, DataDir, DataDirError, Origin, has_remains, open_state, read_identity,
+};
 pub use disk::{Disk, DiskFile};
 pub use fjall_store::{FjallStore, StateError};
 pub use identity::Identity;

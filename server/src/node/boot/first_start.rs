@@ -97,6 +97,9 @@ async fn find_membership(
     };
     let takes_calls = joins || is_alone;
     let authorization = Marker::create_cluster(&config.data_dir);
+    // A survivor that has lost its identity is not empty, and does not wait for the lost members.
+    let forces_remains = config.force_new_cluster
+        && batond_storage::has_remains(&config.data_dir, config.wal_dir.as_deref());
     let (mut last_logged, mut founder_log) = (None, WaitLog::default());
     let (mut known, mut founder_pause) = (0, FIRST_FOUNDER_PAUSE);
     loop {
@@ -133,7 +136,7 @@ async fn find_membership(
             me,
             starting: &starting,
             is_all_empty: awaited.is_empty(),
-            is_authorized: authorization.exists(),
+            is_authorized: authorization.exists() || forces_remains,
             has_served: is_known,
             is_complete: !is_known || known == KNOWN_PEER_RETRIES_MAX,
         };
