@@ -54,7 +54,11 @@ fn try_lock(lock: &str) -> HoldRequest {
 
 async fn request_hold(member: &Member, request: HoldRequest) -> Result<Held, Status> {
     let mut stream = api(member).hold(request).await?.into_inner();
-    let held = stream.message().await?.expect("a response");
+    let mut held = HoldResponse::default();
+    // Keepalives have no event.
+    while held.event.is_none() {
+        held = stream.message().await?.expect("a response");
+    }
     assert!(matches!(held.event, Some(Event::Held(_))), "{held:?}");
     Ok((held, stream))
 }
