@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 use super::types::{
     LogId, StoredMembership, Term, Vote, VoteRequest, VoteResponse, vote_request_to_proto,
-    vote_response,
+    vote_response, vote_to_proto,
 };
 use super::{Raft, View};
 use crate::peer::Peers;
@@ -139,8 +139,31 @@ impl Raft {
         self.timers.set_out_of_service(is_out);
     }
 
+    /// Asks `to` to campaign with the entries that it has. Unlike a
+    /// [transfer](Self::transfer_leadership), this needs no replication, and discards this leader's
+    /// undelivered entries. Its heartbeats continue until the term ends, so a refusal costs nothing.
+    pub(crate) async fn give_way(&self, peers: &Peers, to: u64) {
+        let vote = self.inner.metrics().borrow_watched().vote;
+        if vote.leader_id.voted_for != self.member_id {
+            return;
+        }
+        tracing::warn!(
+            to = format!("{to:x}"),
+            "heartbeats reach the followers, but entries do not: asking another member to lead"
+        );
+        self.timers.record_giving_way();
+        let question = call::Question::Transfer(peer::TransferRequest {
+            from_leader: Some(vote_to_proto(&vote)),
+            to,
+            last_log_id: None,
+        });
+        let asked = peers.call(to, Purpose::Heartbeats, question);
+        // If this member keeps leading, its health monitor tries again.
+        let _ = tokio::time::timeout(self.timers.election_timeout(), asked).await;
+    }
+
     async fn campaign(&self, peers: &Peers) {
-        if self.defers_campaign() {
+        if self.defers_campaign() || self.timers.is_giving_way() {
             return tokio::time::sleep(self.heartbeat_interval / 4).await;
         }
         if !self.voters().contains(&self.member_id) || self.is_below_floor(self.last_log_id()) {

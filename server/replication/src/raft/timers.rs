@@ -22,6 +22,8 @@ pub const RESPONSE_TIMEOUTS: u32 = 10;
 const JITTER_MAX: u32 = 2;
 /// Heartbeat intervals after a leader's exit in which a member that is out of service lets the others campaign.
 const OUT_OF_SERVICE_HEARTBEATS: u32 = 5;
+/// Election timeouts for which a leader that has given way lets the others campaign.
+const GIVE_WAY_TIMEOUTS: u32 = 3;
 
 /// The recent events that determine this member's heartbeat and election timing.
 pub struct Timers {
@@ -67,6 +69,8 @@ struct Inner {
     /// Number of leadership transfers in progress.
     transfers: u32,
     is_out_of_service: bool,
+    /// When this member last gave way as the leader.
+    gave_way: Option<Instant>,
 }
 
 impl Timers {
@@ -95,6 +99,7 @@ impl Timers {
                 has_lost_quorum: false,
                 transfers: 0,
                 is_out_of_service: false,
+                gave_way: None,
             }),
         }
     }
@@ -210,6 +215,18 @@ impl Timers {
             && inner.leader_has_exited(view)
             && inner.leader_contact.1.elapsed()
                 < OUT_OF_SERVICE_HEARTBEATS * self.heartbeat_interval
+    }
+
+    /// Records that this leader gives way, because its entries do not reach its followers.
+    pub fn record_giving_way(&self) {
+        self.inner.lock().gave_way = Some(Instant::now());
+    }
+
+    /// Whether this member has given way, and the others still have time to elect one of
+    /// themselves. Its log is the longest, so it would win against any of them.
+    pub fn is_giving_way(&self) -> bool {
+        let gave_way = self.inner.lock().gave_way;
+        gave_way.is_some_and(|at| at.elapsed() < GIVE_WAY_TIMEOUTS * self.election_timeout)
     }
 
     /// Records the start of a campaign for `term`. Returns false if this member has heard from a leader, voted or deferred to
@@ -431,6 +448,17 @@ mod tests {
         assert!(timers.campaigns_last(&view));
         tokio::time::advance(OUT_OF_SERVICE_HEARTBEATS * interval).await;
         assert!(!timers.campaigns_last(&view));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_gives_way_for_a_limited_time() {
+        let timeout = Duration::from_secs(1);
+        let timers = Timers::new(timeout / 10, timeout);
+        assert!(!timers.is_giving_way());
+        timers.record_giving_way();
+        assert!(timers.is_giving_way());
+        tokio::time::advance(GIVE_WAY_TIMEOUTS * timeout).await;
+        assert!(!timers.is_giving_way());
     }
 
     #[tokio::test(start_paused = true)]

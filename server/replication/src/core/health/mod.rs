@@ -3,10 +3,11 @@
 //! Each member measures how long it takes to sync, store and apply entries, and compares that with its peers. A stalled member
 //! goes *out of service* if the others form a much faster quorum: it transfers leadership, ends its client streams and
 //! connections, and refuses new calls. It still votes and replicates. If all members are slow, none leaves, so leadership does not
-//! flap.
+//! flap. A leader also watches its [`commits`].
 //!
 //! Nothing here waits for the disk, for Raft or for the state's lock.
 
+mod commits;
 mod delay;
 mod details;
 mod probes;
@@ -27,6 +28,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::overload::BULK_FLUSH_BYTES;
 use super::{Core, Leases};
 use crate::peer::HeartbeatStats;
+use commits::Commits;
 use delay::Delay;
 use details::SelfCheck;
 use probes::Probe;
@@ -37,8 +39,6 @@ const THRESHOLD_MIN: Duration = Duration::from_secs(2);
 const SAMPLES_PER_THRESHOLD: u32 = 20;
 /// Number of times per election timeout that a member which cannot serve checks whether it leads.
 const LEADER_CHECKS_PER_TIMEOUT: u32 = 50;
-/// A peer can replace a stalled member if the peer is this many times faster.
-const SPEEDUP_MIN: u32 = 4;
 /// Thresholds for which a member that is out of service still renews leases, so that a holder with no other endpoint survives a
 /// brief stall. Such a client can neither release a lock nor learn of a grant, so renewing forever would block other clients.
 const RENEWAL_THRESHOLDS: u32 = 10;
@@ -46,6 +46,8 @@ const RENEWAL_THRESHOLDS: u32 = 10;
 #[derive(Default)]
 pub(super) struct HealthState {
     verdict: Mutex<Verdict>,
+    /// Locked before `probes` and `verdict`.
+    commits: Mutex<Commits>,
     /// Recent reports by member ID.
     probes: Mutex<BTreeMap<u64, Probe>>,
     /// When each voter last replied to a probe.
@@ -95,6 +97,7 @@ impl Health<'_> {
     /// Returns this member's health.
     pub fn report(self) -> HealthReport {
         let (health, view) = (&self.core.shared.health, self.core.membership().raft_view());
+        let commits = health.commits.lock();
         let verdict = health.verdict.lock();
         HealthReport {
             clock_ms: millis(unix_time()).cast_signed(),
@@ -107,7 +110,7 @@ impl Health<'_> {
                 .map(Delay::expected)
                 .max()
                 .map_or(0, millis),
-            problem: verdict.cause.map_or("", Stage::problem).to_owned(),
+            problem: commits.problem(verdict.cause).to_owned(),
             is_out_of_service: verdict.is_out_of_service,
             leader_term: if view.leads { view.term } else { 0 },
             saved_states: health.saved_states.load(Ordering::Relaxed),
@@ -203,10 +206,14 @@ impl Core {
             sleep(interval).await;
             // The nominal interval counts, so that a pause of the whole process does not look like a stall.
             self.sample(interval);
+            let successor = self.sample_commits(interval);
             let now = self.health().report();
             self.publish_verdict(sample == 0);
             log_changes(&before, &now);
             before = now;
+            if let Some(to) = successor {
+                self.shared.raft.give_way(&self.shared.peers, to).await;
+            }
         }
     }
 
@@ -226,13 +233,7 @@ impl Core {
             delay.sample(progress, elapsed);
         }
         verdict.update(threshold, elapsed, |delay| {
-            let can_replace = |probe: &Probe| {
-                // The peer may have stalled since its report.
-                let theirs = Duration::from_millis(probe.report.delay_ms) * SPEEDUP_MIN
-                    + probe.received.elapsed();
-                theirs < delay && probe.report.problem.is_empty()
-            };
-            let faster = probes.iter().filter(|(_, probe)| can_replace(probe));
+            let faster = probes.iter().filter(|(_, probe)| probe.can_replace(delay));
             let faster: BTreeSet<u64> = faster.map(|(id, _)| *id).collect();
             shared.raft.is_quorum(&faster)
         });

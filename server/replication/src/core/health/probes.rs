@@ -11,6 +11,9 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use crate::core::{Core, Health};
 use crate::peer::CallError;
 
+/// A peer can replace a stalled member if the peer is this many times faster.
+const SPEEDUP_MIN: u32 = 4;
+
 /// A peer's most recent report.
 #[derive(Clone, Debug)]
 pub(super) struct Probe {
@@ -18,6 +21,16 @@ pub(super) struct Probe {
     pub received: Instant,
     /// The local uptime at which the peer read its clock, or `None` if the round trip was too long to tell.
     read_at: Option<Duration>,
+}
+
+impl Probe {
+    /// Whether the peer is healthy, and much faster than a member with this delay.
+    pub(super) fn can_replace(&self, delay: Duration) -> bool {
+        // The peer may have stalled since its report.
+        let theirs =
+            Duration::from_millis(self.report.delay_ms) * SPEEDUP_MIN + self.received.elapsed();
+        theirs < delay && self.report.problem.is_empty()
+    }
 }
 
 impl Health<'_> {
