@@ -21,6 +21,8 @@ pub trait Disk: Send + Sync + 'static {
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes creations, renames and removals durable.
     fn sync_dir(&self) -> io::Result<()>;
+    /// Whether `name` is known to no longer lead to the open `file`.
+    fn is_unlinked(&self, name: &str, file: &Self::File) -> bool;
 }
 
 /// An open file of a [`Disk`].

@@ -75,6 +75,10 @@ pub const LOST_STATE_HELP: &str = "If there are other members, start this one wi
 pub const FAILED_DISK_HELP: &str = "No acknowledged write is lost. Repair the disk or free up space on it, and \
     restart this member";
 
+/// Recovery advice for a member whose WAL has vanished while it was running.
+pub const LOST_WAL_HELP: &str = "If the data directory or the WAL was moved, move it back and restart this member. \
+    Otherwise this member has lost writes that it acknowledged: see docs/recovery.md";
+
 /// Returns whether `error` means that the disk is full or its quota is exceeded.
 pub fn out_of_space(error: &io::Error) -> bool {
     matches!(

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -66,6 +66,14 @@ impl Disk for RealDisk {
 
     fn sync_dir(&self) -> io::Result<()> {
         File::open(&self.dir)?.sync_all()
+    }
+
+    fn is_unlinked(&self, name: &str, file: &RealFile) -> bool {
+        let id = |it: fs::Metadata| (it.dev(), it.ino());
+        match fs::metadata(self.dir.join(name)).map(id) {
+            Ok(named) => file.file.metadata().is_ok_and(|open| id(open) != named),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
     }
 }
 

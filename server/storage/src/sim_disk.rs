@@ -419,6 +419,11 @@ impl Disk for SimDisk {
         state.drop_orphans();
         Ok(())
     }
+
+    fn is_unlinked(&self, name: &str, file: &SimFile) -> bool {
+        self.lock_attached()
+            .is_ok_and(|state| state.names.get(name) != Some(&file.inode))
+    }
 }
 
 /// A file of a [`SimDisk`].

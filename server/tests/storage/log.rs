@@ -1,6 +1,8 @@
 //! Tests of the WAL on a real and a simulated disk.
 
+use std::fs;
 use std::io;
+use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
@@ -37,6 +39,35 @@ fn entries_votes_and_positions_survive_a_restart() {
         all(&log) == written[100..],
         "all unpurged entries are present"
     );
+}
+
+/// Opens a WAL, lets `lose` take its directory away, and returns the error of the next append.
+fn append_error_after(lose: impl FnOnce(&Path)) -> io::Error {
+    let dir = tempfile::tempdir().expect("tempdir");
+    let path = dir.path().join("log");
+    fs::create_dir(&path).expect("a directory");
+    let log = open(RealDisk::new(&path));
+    lose(&path);
+    wait(|done| log.append(vec![entry(1, 0, 10)], done)).expect_err("no acknowledgement")
+}
+
+#[test]
+fn a_deleted_wal_acknowledges_nothing() {
+    let error = append_error_after(|path| fs::remove_dir_all(path).expect("removed"));
+    assert_eq!(error.kind(), io::ErrorKind::NotFound, "{error}");
+}
+
+#[test]
+fn a_wal_that_was_replaced_with_a_copy_acknowledges_nothing() {
+    let error = append_error_after(|path| {
+        let moved = path.with_extension("moved");
+        fs::rename(path, &moved).expect("moved");
+        fs::create_dir(path).expect("a directory");
+        for name in RealDisk::new(&moved).list().expect("names") {
+            fs::copy(moved.join(&name), path.join(&name)).expect("copied");
+        }
+    });
+    assert_eq!(error.kind(), io::ErrorKind::NotFound, "{error}");
 }
 
 #[test]

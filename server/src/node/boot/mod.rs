@@ -41,8 +41,8 @@ use batond_storage::autopilot_files::{Marker, has_retired_data, retire};
 use batond_storage::restore::{self, RestoreError};
 use batond_storage::wal::{LogOptions, OpenError};
 use batond_storage::{
-    DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, REPLACE_MEMBER_HELP, StateError,
-    StateStore, inheritance,
+    DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, LOST_WAL_HELP, REPLACE_MEMBER_HELP,
+    StateError, StateStore, inheritance,
 };
 use tokio::runtime::Handle;
 
@@ -344,7 +344,11 @@ pub(super) async fn start_on(
     let options = LogOptions {
         create: found.is_none(),
         on_fatal: Box::new(move |error| {
-            on_fatal(format!("the Raft log failed: {error}. {FAILED_DISK_HELP}"))
+            let help = match error.kind() {
+                io::ErrorKind::NotFound => LOST_WAL_HELP,
+                _ => FAILED_DISK_HELP,
+            };
+            on_fatal(format!("the Raft log failed: {error}. {help}"))
         }),
         ..LogOptions::default()
     };

@@ -16,7 +16,8 @@
 //! # Failure
 //! After a failed write or fsync the file's content is unknown: the kernel may drop the data and report success next time. The WAL
 //! therefore never retries. The callbacks of that batch and of all later calls fail, and [`LogOptions::on_fatal`] is called, which
-//! must end the process.
+//! must end the process. The writer thread fails in the same way, with `NotFound`, once it notices
+//! that its segment is no longer in the directory.
 //!
 //! A full disk is fatal too, but with advance warning. Segments are zero-filled before use, the next one while the current one still
 //! has room. If that fails, [`Log::space_low`] turns true and the WAL continues until the current segment is full. No acknowledged

@@ -3,10 +3,12 @@
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use batond_base::chaos::{Point, point};
 use futures_util::future::BoxFuture;
 use metrics::{Counter, counter};
+use tokio::time::Instant;
 
 use super::entry::{LogState, next_after};
 use super::frame::{PAGE, SECTOR, framed_len, put_batch};
@@ -21,6 +23,9 @@ const FIRST_SEGMENT_BYTES: u64 = 4 << 20;
 const GROWTH: u64 = 4;
 /// Maximum number of purged segments kept for recycling. Any others are deleted.
 const SPARES_MAX: usize = 2;
+/// Minimum interval between checks that the segment is still in its directory. A check per batch
+/// would add two system calls to every write.
+const LINK_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The only writer of the WAL's files.
 pub(super) struct Writer<D: Disk> {
@@ -159,13 +164,31 @@ impl<D: Disk> Writer<D> {
 
     /// Writes until the last handle is dropped or the log fails.
     pub(super) fn run(mut self, shared: &Shared) {
+        let mut next_check = Instant::now();
         while let Some(ops) = shared.wait(self.options.batch_bytes) {
             let written = self.write(&ops, shared);
             let synced = written.and_then(|written| self.sync().map(|()| written));
+            let synced = synced.and_then(|it| self.check_link(&mut next_check).map(|()| it));
             if !self.finish(synced, ops, shared) {
                 return;
             }
         }
+    }
+
+    /// Fails if the segment has left its directory, unless the check is not `due` yet. Writes to an
+    /// open file still succeed then, but a restart would not find them.
+    fn check_link(&self, due: &mut Instant) -> io::Result<()> {
+        let now = Instant::now();
+        if now < *due {
+            return Ok(());
+        }
+        *due = now + LINK_CHECK_INTERVAL;
+        let name = &self.segment.name;
+        if self.disk.is_unlinked(name, &self.file) {
+            let text = format!("WAL segment {name} was deleted, moved or replaced while in use");
+            return Err(io::Error::new(io::ErrorKind::NotFound, text));
+        }
+        Ok(())
     }
 
     /// Like [`run`](Self::run), but as an async task.
