@@ -185,7 +185,6 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
         // Must exceed the distance between snapshots, or a member that could still be served from
         // the log is sent a snapshot.
         replication_lag_threshold: 2 * (options.snapshot_count + options.catchup_entries),
-        install_snapshot_timeout: 60_000,
         // Each commit takes a slot until it is applied, and Raft stops while the channel is full. Slots are allocated on demand.
         state_machine_channel_size: Some(1 << 24),
         // Unsafe shortcuts.
@@ -776,6 +775,10 @@ impl Raft {
                      state is intact, and the leader will retry"
                 );
                 tokio::time::sleep(FULL_DISK_DELAY).await;
+                Err(error)
+            }
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                tracing::warn!(%error, "cannot receive the leader's snapshot; it will retry");
                 Err(error)
             }
             Err(e) => Err(e),

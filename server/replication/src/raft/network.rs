@@ -424,9 +424,25 @@ impl NetTransferLeader<TypeConfig> for Connection {
     }
 }
 
+/// Returns the next frame after a snapshot. There is no timeout: the installation grows with the
+/// state, the leader holds no view meanwhile, and a retry would only repeat the work.
+async fn await_installation(stream: &mut PeerStream, member: &str) -> Option<Frame> {
+    loop {
+        match tokio::time::timeout(snapshot::STALL_TIMEOUT, stream.rx.next()).await {
+            Ok(frame) => return frame,
+            Err(_) => tracing::warn!(
+                member,
+                "the peer has not installed the database snapshot yet; check its disk"
+            ),
+        }
+    }
+}
+
 impl NetSnapshot<TypeConfig> for Connection {
     type SnapshotData = SnapshotData;
 
+    /// Enforces [`snapshot::STALL_TIMEOUT`] in place of the option's `soft_ttl`: any limit on the
+    /// whole call would keep some large state from ever arriving.
     async fn full_snapshot(
         &mut self,
         leader: Vote,
@@ -434,6 +450,7 @@ impl NetSnapshot<TypeConfig> for Connection {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        let member = format!("{:x}", self.target);
         let send = async {
             let mut stream = self
                 .peers
@@ -450,15 +467,18 @@ impl NetSnapshot<TypeConfig> for Connection {
             match snapshot::send(&stream.tx, leader, &snapshot).await {
                 // A member that stops reading reports why.
                 Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
+                Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                    tracing::warn!(member, %error, "cannot send database snapshot; retrying");
+                    return Err(error);
+                }
                 sent => sent?,
             }
             // Release the view before waiting for the member: the store cannot reclaim space while a view is open.
             drop(snapshot);
-            while let Some(frame) = stream.rx.next().await {
+            while let Some(frame) = await_installation(&mut stream, &member).await {
                 if let Some(frame::Kind::SnapshotResult(result)) = frame.kind {
                     if let Some(v) = result.vote {
                         transfer.end();
-                        let member = format!("{:x}", self.target);
                         tracing::info!(member, "sent database snapshot");
                         return Ok(SnapshotResponse::new(vote(&v)));
                     }

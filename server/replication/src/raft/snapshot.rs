@@ -3,6 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use baton_proto::log;
 use baton_proto::peer::{Frame, SnapshotChunk, SnapshotEnd, SnapshotRow, SnapshotStart, frame};
@@ -17,7 +18,8 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+use tokio::time::timeout;
 
 use super::types::{
     LogId, SnapshotMeta, TypeConfig, Vote, log_id, log_id_to_proto, stored_membership,
@@ -27,6 +29,12 @@ use crate::peer::send_paced;
 
 /// Maximum number of rows per chunk. The store returns fewer if the rows are large.
 const CHUNK_ROWS: usize = 1024;
+
+/// Time without progress after which either end gives up. The whole transfer has no timeout.
+///
+/// Progress shows only in whole chunks of about a megabyte, which take minutes on a link of a few
+/// KB/s. This limit is for hung disks: keepalives detect a dead connection within seconds.
+pub(super) const STALL_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// The snapshot payload that openraft passes around.
 #[derive(Clone)]
@@ -58,15 +66,22 @@ fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the snapshot stream closed")
 }
 
+fn stalled(cause: &str) -> io::Error {
+    let text = format!("the snapshot transfer made no progress for {STALL_TIMEOUT:?}: {cause}");
+    io::Error::new(io::ErrorKind::TimedOut, text)
+}
+
 async fn send_frame(tx: &mpsc::Sender<Frame>, kind: frame::Kind) -> io::Result<()> {
     let frame = Frame { kind: Some(kind) };
-    send_paced(tx, frame).await.map_err(|_| closed())
+    let sent = timeout(STALL_TIMEOUT, send_paced(tx, frame)).await;
+    let sent = sent.map_err(|_| stalled("check the receiver's disk and the link"))?;
+    sent.map_err(|_| closed())
 }
 
 /// Sends `snapshot` as a start frame, chunks of rows in key order, and an end frame with a checksum over all rows.
 ///
 /// # Errors
-/// If the stream breaks or the store cannot be read.
+/// If the stream breaks, the transfer [stalls](STALL_TIMEOUT), or the store cannot be read.
 pub async fn send(tx: &mpsc::Sender<Frame>, leader: Vote, snapshot: &Snapshot) -> io::Result<()> {
     let SnapshotData::View(view) = &snapshot.snapshot else {
         return Err(io::Error::other("a received snapshot cannot be forwarded"));
@@ -81,7 +96,12 @@ pub async fn send(tx: &mpsc::Sender<Frame>, leader: Vote, snapshot: &Snapshot) -
     for table in [Table::Rev, Table::Meta] {
         let mut last: Option<Bytes> = None;
         loop {
-            let rows = Arc::clone(view).read(table, last, CHUNK_ROWS).await?;
+            let read = timeout(
+                STALL_TIMEOUT,
+                Arc::clone(view).read(table, last, CHUNK_ROWS),
+            )
+            .await;
+            let rows = read.map_err(|_| stalled("check this member's disk"))??;
             let Some((key, _)) = rows.last() else { break };
             last = Some(key.clone());
             let mut chunk = SnapshotChunk::default();
@@ -109,9 +129,34 @@ fn invalid(what: &str) -> io::Error {
 /// Receives a snapshot from [`send`] into a staged replacement of `store`, and verifies it.
 ///
 /// # Errors
-/// If the stream breaks, a required field is missing, the checksum differs, the rows do not match the metadata, or the disk is
-/// full. The staged rows are then deleted.
+/// If the stream breaks or [stalls](STALL_TIMEOUT), a required field is missing, the checksum
+/// differs, the rows do not match the metadata, or the disk is full. The staged rows are then
+/// deleted.
 pub async fn receive(
+    rx: BoxStream<'static, Frame>,
+    store: Arc<dyn StateStore>,
+) -> io::Result<Received> {
+    // Watched from outside, because a store whose disk hangs no longer polls the stream.
+    let (progress, frames) = watch::channel(());
+    let rx = rx.inspect(move |_| progress.send_replace(())).boxed();
+    tokio::select! {
+        biased;
+        received = stage(rx, store) => received,
+        () = until_stalled(frames) => Err(stalled("check both members' disks and the link")),
+    }
+}
+
+/// Resolves once no frame has been consumed for [`STALL_TIMEOUT`]. Never resolves after the stream
+/// is dropped: the transfer is then over, and syncing the rows may take any time.
+async fn until_stalled(mut frames: watch::Receiver<()>) {
+    while let Ok(changed) = timeout(STALL_TIMEOUT, frames.changed()).await {
+        if changed.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+async fn stage(
     mut rx: BoxStream<'static, Frame>,
     store: Arc<dyn StateStore>,
 ) -> io::Result<Received> {
@@ -283,6 +328,44 @@ mod tests {
         let sent = send(&tx, vote(&log::Vote::default()), &snapshot);
         assert!(sent.now_or_never().is_none());
         assert!((2..=5).contains(&rx.len()), "{} frames", rx.len());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_sender_gives_up_on_a_receiver_that_stops_reading() {
+        let (tx, _rx) = mpsc::channel(FRAMES_BUFFERED);
+        let sent = send(&tx, vote(&log::Vote::default()), &snapshot(20, 7, 7, 7)).await;
+        assert_eq!(sent.unwrap_err().kind(), io::ErrorKind::TimedOut);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_receiver_gives_up_on_a_sender_that_stops_at_any_frame() {
+        let frames = frames(&snapshot(1, 7, 7, 7)).await;
+        for sent in 0..frames.len() {
+            let rx = iter(frames[..sent].to_vec()).chain(futures_util::stream::pending());
+            let received = receive(rx.boxed(), Arc::new(MemStore::new())).await;
+            let error = received.err().expect("an error");
+            assert_eq!(error.kind(), io::ErrorKind::TimedOut, "{sent} frames");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_transfer_may_take_many_times_the_timeout() {
+        let (tx, rx) = mpsc::channel(FRAMES_BUFFERED);
+        let slow = ReceiverStream::new(rx).then(|frame| async {
+            tokio::time::sleep(STALL_TIMEOUT / 2).await;
+            frame
+        });
+        let snapshot = snapshot(20, 7, 7, 7);
+        let sent = send(&tx, vote(&log::Vote::default()), &snapshot);
+        let received = receive(slow.boxed(), Arc::new(MemStore::new()));
+        tokio::try_join!(sent, received).unwrap();
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_work_after_the_last_frame_has_no_timeout() {
+        let (_, frames) = watch::channel(());
+        let stalled = timeout(10 * STALL_TIMEOUT, until_stalled(frames)).await;
+        assert!(stalled.is_err());
     }
 
     #[tokio::test]
