@@ -182,9 +182,6 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
             false => options.catchup_entries,
         },
         purge_batch_size: (options.snapshot_count / 10).clamp(1, 4096),
-        // Must exceed the distance between snapshots, or a member that could still be served from
-        // the log is sent a snapshot.
-        replication_lag_threshold: 2 * (options.snapshot_count + options.catchup_entries),
         // Each commit takes a slot until it is applied, and Raft stops while the channel is full. Slots are allocated on demand.
         state_machine_channel_size: Some(1 << 24),
         // Unsafe shortcuts.

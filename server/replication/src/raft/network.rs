@@ -246,7 +246,11 @@ impl<S: Stream<Item = AppendRequest> + Send + Unpin> Session<'_, S> {
                     };
                     let kind = Some(frame::Kind::Append(request));
                     match self.stream.as_ref()?.tx.send(Frame { kind }).await {
-                        // openraft treats a session without any response as failed.
+                        // openraft treats a session without any response as failed, and a real
+                        // one would cost a message per commit. Repeating the member's last
+                        // acknowledgement commits nothing. openraft counts it as contact, but only
+                        // timers use that, never a read or a vote. It cannot keep a silent member
+                        // alive: the next entry needs a real response.
                         Ok(()) if unanswered && is_idle && !self.made_progress => {
                             return Some(Ok(Ok(*self.acknowledged)));
                         }
