@@ -106,17 +106,23 @@ fn indexes(range: &impl RangeBounds<u64>) -> Range<u64> {
     from..to
 }
 
+/// Only `limited_get_log_entries` returns commands. openraft collects the results of the other
+/// reads in memory without a limit in bytes, so they return blank entries in place of commands.
+///
+/// That departs from the trait's contract. It is safe because openraft replicates only through
+/// `limited_get_log_entries`, and otherwise needs only IDs and memberships, while the state machine
+/// reads the commands itself. Check that at each update of openraft.
 impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
     ) -> io::Result<Vec<Entry>> {
         let Range { start, end } = indexes(&range);
-        self.read(start, end, usize::MAX)
+        let first = self.log.state().purged.map_or(0, |id| id.index + 1);
+        let entries = self.entries_stream(start.max(first)..end).await;
+        entries.try_collect().await
     }
 
-    /// Streams the entries to apply, without their commands. openraft collects the whole range in
-    /// memory, and that can be the whole log, so the state machine reads the commands itself.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
@@ -279,9 +285,8 @@ mod tests {
         store.purge(next).await.unwrap();
     }
 
-    #[tokio::test]
-    async fn the_entries_to_apply_are_complete_but_hold_no_commands() {
-        let mut store = empty_store();
+    async fn store_of_large_entries() -> LogStore {
+        let store = empty_store();
         let entries = (0..5).map(|index| Entry {
             log_id: log_id(log::LogId { term: 1, index }),
             payload: EntryPayload::Normal(EncodedCommand(vec![0; CHUNK_BYTES].into())),
@@ -290,6 +295,20 @@ mod tests {
         LogStore::durable(|done| store.log.append(entries, done))
             .await
             .unwrap();
+        store
+    }
+
+    #[tokio::test]
+    async fn the_entries_that_a_start_reads_are_complete_but_hold_no_commands() {
+        let mut store = store_of_large_entries().await;
+        let read = store.try_get_log_entries(1..4).await.unwrap();
+        let read = Vec::from_iter(read.into_iter().map(|it| (it.log_id.index, it.payload)));
+        assert_eq!(read, [1, 2, 3].map(|index| (index, EntryPayload::Blank)));
+    }
+
+    #[tokio::test]
+    async fn the_entries_to_apply_are_complete_but_hold_no_commands() {
+        let mut store = store_of_large_entries().await;
         let read = store.entries_stream(1..4).await;
         let read = read.map_ok(|entry| (entry.log_id.index, entry.payload));
         let read: Vec<_> = read.try_collect().await.unwrap();

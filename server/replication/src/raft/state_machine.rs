@@ -1,11 +1,12 @@
 //! openraft's `RaftStateMachine`, implemented on the apply loop.
 
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 use baton_state_machine::Table;
 use batond_base::chaos::{Point, reach};
-use batond_base::feature_level;
+use batond_base::{feature_level, memory};
 use batond_storage::apply::apply_loop::{ApplyLoop, Entry, Payload};
 use batond_storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use batond_storage::read_position;
@@ -24,6 +25,8 @@ use super::types::{
 
 /// Maximum number of entries that are decoded ahead of applying them.
 const BATCH_ENTRIES_MAX: usize = 256;
+/// Maximum size of those entries, or less under a small memory limit. One entry may exceed it.
+const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// Number of spans for which a snapshot may always be postponed, however small the state is. The log is purged one span after
 /// the snapshot is taken, so it grows by one more.
@@ -93,42 +96,54 @@ impl StateMachine {
     {
         let mut batches = entries.ready_chunks(BATCH_ENTRIES_MAX);
         while let Some(batch) = batches.next().await {
-            let count = batch.len();
+            let count = batch.len() as u64;
             let mut responders = Vec::new();
-            let (mut command_bytes, mut last_index) = (0, 0);
+            let mut end = 0;
             for item in batch {
                 let (entry, responder) = item?;
                 responders.extend(responder);
-                last_index = entry.log_id.index;
+                end = entry.log_id.index + 1;
             }
-            let end = last_index + 1;
-            let entries = self.log.read(end - count as u64, end, usize::MAX)?;
-            assert_eq!(entries.len(), count, "the WAL has every committed entry");
-            let mut applying = Vec::with_capacity(count);
-            for entry in entries {
-                let id = log_id_to_proto(entry.log_id);
-                let payload = match entry.payload {
-                    EntryPayload::Blank => Payload::Blank,
-                    EntryPayload::Normal(EncodedCommand(bytes)) => {
-                        command_bytes += bytes.len() as u64;
-                        Payload::Command(feature_level::decode(id.index, bytes)?)
-                    }
-                    EntryPayload::Membership(m) => Payload::Membership(membership_to_proto(&m)),
-                };
-                applying.push(Entry { id, payload });
+            let mut next = self.apply_batch(end - count..end).await?;
+            while next < end {
+                tokio::task::yield_now().await;
+                next = self.apply_batch(next..end).await?;
             }
-            self.apply_loop.flusher.room(BACKLOG_BYTES_MAX).await;
-            self.apply_loop.apply(applying).await?;
             for responder in responders {
                 responder.send(());
             }
-            if let Some(grown) = &mut self.postponed_since {
-                *grown += command_bytes;
-            }
-            let state_bytes = || self.apply_loop.state.read_in_apply_loop().size_bytes();
-            self.spans.record(command_bytes, last_index, state_bytes);
         }
         Ok(())
+    }
+
+    /// Applies as many of these entries as fit into one batch, and returns the next index.
+    async fn apply_batch(&mut self, indexes: Range<u64>) -> io::Result<u64> {
+        let bytes_max = memory::scaled(BATCH_BYTES_MAX) as usize;
+        let entries = self.log.read(indexes.start, indexes.end, bytes_max)?;
+        assert!(!entries.is_empty(), "the WAL has every committed entry");
+        let next = indexes.start + entries.len() as u64;
+        let mut command_bytes = 0;
+        let mut applying = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let id = log_id_to_proto(entry.log_id);
+            let payload = match entry.payload {
+                EntryPayload::Blank => Payload::Blank,
+                EntryPayload::Normal(EncodedCommand(bytes)) => {
+                    command_bytes += bytes.len() as u64;
+                    Payload::Command(feature_level::decode(id.index, bytes)?)
+                }
+                EntryPayload::Membership(m) => Payload::Membership(membership_to_proto(&m)),
+            };
+            applying.push(Entry { id, payload });
+        }
+        self.apply_loop.flusher.room(BACKLOG_BYTES_MAX).await;
+        self.apply_loop.apply(applying).await?;
+        if let Some(grown) = &mut self.postponed_since {
+            *grown += command_bytes;
+        }
+        let state_bytes = || self.apply_loop.state.read_in_apply_loop().size_bytes();
+        self.spans.record(command_bytes, next - 1, state_bytes);
+        Ok(next)
     }
 }
 
