@@ -649,9 +649,9 @@ pub struct Load {
     /// The window for other work that this delay calls for, in units of cost.
     #[prost(uint64, tag = "2")]
     pub window: u64,
-    /// The bytes of bulk writes for which its volume has room. Absent from an earlier release.
-    #[prost(uint64, optional, tag = "3")]
-    pub disk_budget: ::core::option::Option<u64>,
+    /// The largest storage quota that fits its volumes. Absent from an earlier release.
+    #[prost(uint64, optional, tag = "4")]
+    pub volume_quota: ::core::option::Option<u64>,
 }
 /// A member's contribution to the overview.
 #[derive(Clone, PartialEq, ::prost::Message)]

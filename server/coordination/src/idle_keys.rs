@@ -125,12 +125,11 @@ async fn delete_all(core: &Core, pairs: &[&KeyValue]) -> Result<(), RpcError> {
     let Some(longest) = pairs.iter().map(|pair| pair.key.len()).max() else {
         return Ok(());
     };
-    let identity = core.identity();
-    let bytes_max = BATCH_BYTES_MAX.min(identity.request_bytes_max / 2);
+    let bytes_max = BATCH_BYTES_MAX.min(core.identity().request_bytes_max / 2);
     let batch_len = bytes_max / (2 * longest + DELETION_OVERHEAD_BYTES);
     for batch in pairs.chunks(batch_len.max(1)) {
         core.propose(INTERNAL_CALLER, delete_each(batch)).await?;
-        if let Some(quota) = identity.quota_bytes {
+        if let Some(quota) = core.quota_bytes() {
             let written: usize = batch.iter().map(|pair| pair.key.len()).sum();
             sleep(QUOTA_TIME.mul_f64(written as f64 / quota.max(1) as f64)).await;
         }

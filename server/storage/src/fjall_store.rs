@@ -794,11 +794,6 @@ impl StateStore for FjallStore {
         self.current().rev.disk_space()
     }
 
-    fn disk_capacity_bytes(&self) -> io::Result<u64> {
-        let system = rustix::fs::statvfs(&self.dir)?;
-        Ok(system.f_blocks.saturating_mul(system.f_frsize))
-    }
-
     fn free_disk_bytes(&self) -> io::Result<u64> {
         free_disk_bytes(&self.dir)
     }

@@ -35,6 +35,7 @@ mod sim_disk;
 pub mod state_digest;
 pub mod state_hash;
 mod state_store;
+pub mod volumes;
 pub mod wal;
 pub mod watch;
 

@@ -80,10 +80,6 @@ pub trait StateStore: Send + Sync + 'static {
     fn revision_disk_bytes(&self) -> u64;
     /// Returns the free disk space in bytes.
     fn free_disk_bytes(&self) -> io::Result<u64>;
-    /// Returns the size of the volume in bytes.
-    fn disk_capacity_bytes(&self) -> io::Result<u64> {
-        Ok(u64::MAX)
-    }
     /// Takes one bounded step towards freeing the space of all deleted rows, which needs room for a
     /// copy of the others. One caller at a time repeats the call until it returns true or fails.
     fn reclaim_step(self: Arc<Self>) -> BoxFuture<'static, io::Result<bool>>;

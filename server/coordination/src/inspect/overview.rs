@@ -51,7 +51,7 @@ pub async fn get(
         expected_size: core.membership().expected_size().unwrap_or(0) as u32,
         backup_age_ms: backup.filter(|it| it.is_complete).map(|it| millis(it.age)),
         store_bytes,
-        quota_bytes: core.identity().quota_bytes.unwrap_or(0),
+        quota_bytes: core.quota_bytes().unwrap_or(0),
         totals: Some(totals(&viewer, &survey).await),
         ..pb::Overview::default()
     };

@@ -1,5 +1,5 @@
 //! Admission control: rejects writes before they are proposed if they would exceed the storage
-//! quota, the memory limit or the free disk space.
+//! quota or the memory limit.
 
 use std::fmt;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ impl Admission {
     /// Whether more than three quarters of the quota are in use.
     pub fn is_nearly_full(&self) -> bool {
         let used = self.core.stale_state().size_bytes();
-        let quota = self.core.identity().quota_bytes;
+        let quota = self.core.quota_bytes();
         quota.is_some_and(|quota| used > quota / 4 * 3)
     }
 
@@ -64,10 +64,7 @@ impl Admission {
         if cost == 0 {
             return Ok(());
         }
-        if priority == Priority::Bulk {
-            self.take_disk_space(cost)?;
-        }
-        let quota = self.core.identity().quota_bytes.unwrap_or(u64::MAX);
+        let quota = self.core.quota_bytes().unwrap_or(u64::MAX);
         let member_id = self.core.member_id();
         let raised = {
             let state = self.core.stale_state();
@@ -99,19 +96,6 @@ impl Admission {
             Priority::Bulk => Err(NoSpace),
             _ => Ok(()),
         }
-    }
-
-    fn take_disk_space(&self, cost: u64) -> Result<(), NoSpace> {
-        if self.core.shared.disk_budget.take(cost) {
-            return Ok(());
-        }
-        if self.logged.should_log(()) {
-            tracing::warn!(
-                "refusing puts and pushes because the data nearly fills the volume of this member, \
-                 or those of a quorum: enlarge the volumes, or delete keys, drain queues and compact"
-            );
-        }
-        Err(NoSpace)
     }
 
     /// Checks that the index leaves half of the memory limit free, because a member that installs a snapshot briefly holds two

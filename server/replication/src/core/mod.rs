@@ -12,7 +12,6 @@
 
 pub mod admission;
 mod autopilot;
-mod disk_budget;
 mod health;
 mod leadership;
 mod leases;
@@ -23,6 +22,7 @@ pub mod proposal;
 mod propose;
 mod propose_batch;
 mod propose_error;
+mod quota;
 mod read;
 mod read_index;
 mod recovery_wait;
@@ -50,6 +50,7 @@ use batond_storage::compactor::{ReadPins, Removal};
 use batond_storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use batond_storage::state_digest::StateDigests;
 use batond_storage::state_hash::StateHashes;
+use batond_storage::volumes::Volumes;
 use batond_storage::watch::{History, WatchHub};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
@@ -84,8 +85,10 @@ pub struct Identity {
     pub election_timeout: Duration,
     /// Maximum size of an encoded command.
     pub request_bytes_max: usize,
-    /// Storage quota, or `None` for no limit.
-    pub quota_bytes: Option<u64>,
+    /// `--quota-backend-bytes`, or `None` for no limit. [`Core::quota_bytes`] may be lower.
+    pub quota_flag_bytes: Option<u64>,
+    /// The volumes that hold this member's data.
+    pub volumes: Volumes,
     /// The checks that this member runs before a membership change.
     pub member_rules: MemberRules,
     /// Set with `--autopilot`.
@@ -142,7 +145,8 @@ struct Shared {
     committed: AtomicU64,
     /// Set when this member raises the `NOSPACE` alarm because of its quota.
     has_raised_nospace: AtomicBool,
-    disk_budget: disk_budget::DiskBudget,
+    /// The effective storage quota.
+    quota: quota::Quota,
     /// See [`Membership::announce_stop`].
     is_stop_requested: AtomicBool,
     /// See [`Core::is_leaving`].
@@ -203,6 +207,7 @@ impl Core {
         });
         let shared = Shared {
             overload: overload::Overload::new(identity.request_timeout),
+            quota: quota::Quota::new(&identity),
             identity,
             // What the apply loop writes, the services read.
             state: apply_loop.state.clone(),
@@ -233,7 +238,6 @@ impl Core {
             compaction_hashes,
             request_times: RequestTimes::default(),
             has_raised_nospace: false.into(),
-            disk_budget: disk_budget::DiskBudget::new(),
             is_stop_requested: false.into(),
             is_leaving: false.into(),
             health: Default::default(),

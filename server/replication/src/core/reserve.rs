@@ -62,7 +62,7 @@ impl Core {
         }
         let state = self.stale_state();
         let (_, is_raised_by_operator) = self.nospace_alarms(&state);
-        let quota = self.identity().quota_bytes;
+        let quota = self.quota_bytes();
         let is_limiter =
             matches!(&command.op, Some(Op::Txn(txn)) if rate_limiter::is_written_by(txn));
         let limit = quota.map(|quota| limit(quota, priority, is_limiter));

@@ -1,11 +1,11 @@
-//! Background jobs: compaction, checkpoints, watching the free disk space, clearing the `NOSPACE`
+//! Background jobs: compaction, checkpoints, measuring the volumes, clearing the `NOSPACE`
 //! alarm, and divergence detection.
 
 mod checkpoint;
 pub(crate) mod compaction;
 pub mod corruption_check;
-mod disk_space;
 mod nospace;
+mod volumes;
 
 use batond_base::background::join_loops;
 use batond_base::config::{Compaction, DataChecks};
@@ -32,7 +32,7 @@ pub async fn run(
     join_loops!(
         on_history,
         checkpoint::run(core),
-        disk_space::run(core),
+        volumes::run(core),
         corruption_check::run(data_checks, core.clone())
     );
 }

@@ -35,7 +35,7 @@ pub(super) async fn run(core: &Core) {
             continue;
         }
         is_from_quota |= core.take_raised_nospace();
-        let quota = core.identity().quota_bytes;
+        let quota = core.quota_bytes();
         if quota.is_some_and(|quota| used >= quota / 100 * ROOM_PERCENT) {
             (is_from_quota, room_since) = (true, None);
         } else if is_from_quota

@@ -396,6 +396,7 @@ impl Node {
         self.clear_divergence_alarm().await;
         self.activity.start(&options.metric_names);
         core.forget_startup_lag();
+        core.update_quota();
         core.set_ready();
     }
 

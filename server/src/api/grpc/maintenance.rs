@@ -97,7 +97,7 @@ handlers!({
                 is_learner: raft.is_learner,
                 storage_version: version
                     .map_or_else(String::new, ClusterVersion::to_storage_version),
-                db_size_quota: bytes(core.identity().quota_bytes.unwrap_or(0)),
+                db_size_quota: bytes(core.quota_bytes().unwrap_or(0)),
                 downgrade_info: Some(pb::DowngradeInfo::default()),
                 level,
             }))

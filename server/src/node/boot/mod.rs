@@ -39,6 +39,7 @@ use batond_startup::{Disk, Position, Reason};
 use batond_storage::apply::apply_thread::ApplyThread;
 use batond_storage::autopilot_files::{Marker, has_retired_data, retire};
 use batond_storage::restore::{self, RestoreError};
+use batond_storage::volumes::Volumes;
 use batond_storage::wal::{LogOptions, OpenError};
 use batond_storage::{
     DataDir, DataDirError, FAILED_DISK_HELP, LOST_STATE_HELP, LOST_WAL_HELP, REPLACE_MEMBER_HELP,
@@ -213,6 +214,7 @@ pub async fn start(
     on_first_start: impl FnOnce(),
 ) -> Result<Member, BootError> {
     autopilot::check_peers(config)?;
+    Volumes::of(&config.data_dir).drop_ballast();
     let host = Arc::new(RealHost::new(config, peer_listeners, background)?);
     if !matches!(batond_storage::read_identity(&config.data_dir), Ok(Some(_))) {
         on_first_start();
@@ -340,6 +342,12 @@ pub(super) async fn start_on(
     // Bind only now, so that members that bootstrap together do not wait for each other's responses above.
     let peer_listeners = host.bind_peers()?;
 
+    // A simulation must not depend on the machine's disks.
+    let volumes = match host.has_threads() {
+        true => Volumes::of(&config.data_dir),
+        false => Volumes::default(),
+    };
+    let volume_quota = volumes.quota_bytes();
     let on_fatal = Arc::clone(&fatal);
     let options = LogOptions {
         create: found.is_none(),
@@ -350,7 +358,7 @@ pub(super) async fn start_on(
             };
             on_fatal(format!("the Raft log failed: {error}. {help}"))
         }),
-        ..LogOptions::default()
+        ..LogOptions::within(volume_quota)
     };
     // Load the state concurrently with the WAL, because both are slow when large.
     let load_failed = Marker::load_failed(&config.data_dir);
@@ -463,6 +471,9 @@ pub(super) async fn start_on(
         ..self::options(config, identity, members, host.random())
     };
     options.raft.floor = floor.unwrap_or_default();
+    let quotas = [config.quota_backend_bytes, volume_quota];
+    options.raft.quota_bytes = quotas.into_iter().flatten().min();
+    options.identity.volumes = volumes;
     let apply_thread = host
         .has_threads()
         .then(|| ApplyThread::spawn(config.rpc_threads));
@@ -563,7 +574,8 @@ pub fn options(
             request_timeout: BASE_REQUEST_TIMEOUT + 2 * config.election_timeout,
             election_timeout: config.election_timeout,
             request_bytes_max: config.max_request_bytes,
-            quota_bytes: config.quota_backend_bytes,
+            quota_flag_bytes: config.quota_backend_bytes,
+            volumes: Volumes::default(),
             member_rules: config.member_rules,
             autopilot: config.autopilot.clone(),
             leader_priority: config.autopilot.as_ref().map_or(0, |it| it.leader_priority),

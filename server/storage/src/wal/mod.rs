@@ -84,6 +84,19 @@ impl Default for LogOptions {
     }
 }
 
+impl LogOptions {
+    /// Returns the defaults for a volume that holds `quota_bytes`. A small one gets small segments,
+    /// because up to four are spare or partly used.
+    pub fn within(quota_bytes: Option<u64>) -> Self {
+        let defaults = Self::default();
+        let share = quota_bytes.unwrap_or(u64::MAX) / 8;
+        Self {
+            segment_bytes: share.clamp(1 << 20, defaults.segment_bytes),
+            ..defaults
+        }
+    }
+}
+
 /// How the writer is run.
 pub enum Driver {
     /// On a dedicated thread.

@@ -32,7 +32,7 @@ pub fn scrape_values(core: &Core) -> ScrapeValues {
         // The disk size can lag, because recent writes are only in the journal.
         disk_bytes: disk_bytes.max(used_bytes),
         used_bytes,
-        quota_bytes: core.identity().quota_bytes,
+        quota_bytes: core.quota_bytes(),
         refusing: refusing.map(|(_, kind)| name(*kind)).collect(),
         alarms: alarms
             .map(|(member, kind)| (*member, name(*kind)))

@@ -127,7 +127,7 @@ fn of_state(core: &Core, member: &pb::Resource, uptime: Duration) -> Vec<pb::Pro
             &rest,
         ));
     }
-    let quota = core.identity().quota_bytes.unwrap_or(0);
+    let quota = core.quota_bytes().unwrap_or(0);
     let percent = state.size_bytes().saturating_mul(100).checked_div(quota);
     if let Some(percent) = percent.filter(|percent| *percent >= NEARLY_FULL_PERCENT) {
         let message = format!(

@@ -105,14 +105,14 @@ impl Core {
         (!self.health().is_out_of_service()).then_some(peer::Load {
             delay_us: delay.as_micros() as u64,
             window,
-            disk_budget: Some(self.disk_budget()),
+            volume_quota: self.volume_quota(),
         })
     }
 
     /// Records the load in a peer's health probe or report.
     pub(crate) fn record_peer_load(&self, member: u64, load: Option<peer::Load>) {
-        if let Some(bytes) = load.and_then(|it| it.disk_budget) {
-            self.shared.disk_budget.record(member, bytes);
+        if let Some(bytes) = load.and_then(|it| it.volume_quota) {
+            self.record_volume_quota(member, bytes);
         }
         let load = load.map_or_else(Load::default, |it| Load {
             delay: Duration::from_micros(it.delay_us),

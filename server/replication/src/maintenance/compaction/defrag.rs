@@ -15,9 +15,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Returns the size of the files above which a store with `data` bytes is defragmented.
-/// The slack shrinks with the `budget` for writes, so that unused space does not block them.
-fn disk_limit(data: u64, budget: u64) -> u64 {
-    data + data / 2 + SLACK_BYTES.min(budget)
+/// A small volume has less slack.
+fn disk_limit(data: u64, volume_quota: Option<u64>) -> u64 {
+    data + data / 2 + SLACK_BYTES.min(volume_quota.unwrap_or(u64::MAX) / 4)
 }
 
 /// Defragments the state store whenever it exceeds its limit. Runs until dropped.
@@ -30,7 +30,7 @@ pub async fn run(core: &Core, compactor: &Compactor) {
         let has_ended = removed.borrow_and_update().has_changed();
         let in_use = core.stale_state().size_bytes();
         data = if has_ended { in_use } else { data.max(in_use) };
-        let limit = disk_limit(data, core.disk_budget());
+        let limit = disk_limit(data, core.volume_quota());
         if core.is_defragmenting() || core.store().revision_disk_bytes() <= limit {
             continue;
         }
@@ -61,10 +61,6 @@ pub async fn run(core: &Core, compactor: &Compactor) {
                 tracing::warn!(%error, "automatic defragmentation failed; retrying");
                 sleep(RETRY_DELAY).await;
             }
-        }
-        // On a full volume, even the copy can exceed the limit.
-        if core.disk_budget() == 0 {
-            sleep(RETRY_DELAY).await;
         }
     }
 }

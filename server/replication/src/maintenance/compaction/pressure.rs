@@ -159,7 +159,7 @@ pub(super) async fn run(core: &Core, compactor: &Compactor, settings: Compaction
             let pressure = Pressure {
                 quota: Usage {
                     used: state.size_bytes(),
-                    limit: core.identity().quota_bytes.unwrap_or(u64::MAX),
+                    limit: core.quota_bytes().unwrap_or(u64::MAX),
                 },
                 memory: Usage {
                     used: state.history_memory(),
