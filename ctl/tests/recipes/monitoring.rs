@@ -327,7 +327,7 @@ impl Prometheus {
 #[ignore = "needs prometheus"]
 async fn prometheus_raises_the_alerts_and_fills_the_dashboard_of_a_cluster_in_trouble() {
     let program = tool("prometheus");
-    let mut cluster = cluster(3, &["--metrics-names=*", "--quota-backend-bytes=-1"]).await;
+    let mut cluster = cluster(3, &["--metrics-names=*"]).await;
     let prometheus = Prometheus::start(&program, &cluster);
     let leader = cluster.leader().await.expect("a leader");
     let member = &cluster.members[leader];
@@ -404,11 +404,6 @@ async fn prometheus_raises_the_alerts_and_fills_the_dashboard_of_a_cluster_in_tr
     for query in queries {
         let query = query.replace("\\\"", "\"").replace("$job", "baton");
         let query = query.replace("$__rate_interval", "1m");
-        if query.contains("etcd_server_quota_backend_bytes") {
-            let response = prometheus.query(&query).await.expect("a valid query");
-            assert!(response.contains("\"result\":[]"), "{response}");
-        } else {
-            prometheus.until_result(&query).await;
-        }
+        prometheus.until_result(&query).await;
     }
 }

@@ -3,6 +3,7 @@
 use baton_proto::etcdserverpb as pb;
 use baton_test_cluster::client::Client;
 use baton_test_cluster::watcher::{Stream, create_request};
+use batond_storage::volumes::Volumes;
 use bytes::Bytes;
 use pb::downgrade_request::DowngradeAction;
 use pb::range_request::SortOrder;
@@ -163,7 +164,9 @@ async fn status_member_list_and_defragment_responses_match_etcd() {
     assert_eq!(status.leader, header.member_id);
     assert_eq!(header.revision, 2);
     assert!(status.db_size > 0 && status.db_size_in_use <= status.db_size);
-    assert_eq!(status.db_size_quota, 2 << 30);
+    let volumes = Volumes::of(&cluster.members[0].data_directory());
+    let quota = volumes.quota_bytes().unwrap_or(u64::MAX).min(2 << 30);
+    assert_eq!(status.db_size_quota, quota.cast_signed());
     assert_eq!(status.storage_version, "3.7.0");
     assert_eq!(status.errors, Vec::<String>::new());
     let request = pb::MemberListRequest { linearizable: true };

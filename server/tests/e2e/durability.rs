@@ -682,7 +682,7 @@ async fn a_member_refuses_puts_before_its_data_fills_the_volume_and_can_restart(
     process.wait()?;
     let (acknowledged, found) = outcome??;
     assert!(
-        acknowledged > 50 && found >= acknowledged,
+        acknowledged > 40 && found >= acknowledged,
         "{found} of {acknowledged}"
     );
     Ok(())

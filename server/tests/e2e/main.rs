@@ -55,6 +55,7 @@ mod route_permissions;
 mod sessions;
 mod signed_tokens;
 mod simple_tokens;
+mod small_volumes;
 mod storage_pressure;
 mod support;
 mod tls;

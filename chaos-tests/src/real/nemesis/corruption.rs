@@ -249,7 +249,7 @@ fn files_of(data: &Path, kind: FileKind) -> Result<Vec<PathBuf>> {
 fn kind_of(path: &Path) -> Option<FileKind> {
     let names: Vec<&str> = path.iter().filter_map(|name| name.to_str()).collect();
     let last = names.last().copied().unwrap_or_default();
-    if last == "LOCK" || last == "lock" {
+    if ["LOCK", "lock", "ballast"].contains(&last) {
         None
     } else if names.iter().any(|name| *name == "log" || *name == "wal") {
         Some(FileKind::Log)
