@@ -234,7 +234,7 @@ tests:
           - exp_labels: { job: baton, instance: a, severity: warning }
             exp_annotations:
               summary: a has used 90% of its quota
-              description: At the quota, puts and pushes are refused. Delete keys, compact, or raise quota-backend-bytes.
+              description: At the quota, puts and pushes are refused. Delete keys, compact, or raise quota-backend-bytes or the volume size.
 
   - name: each fault of member a raises one alert, and the healthy member b raises none
     interval: 1m

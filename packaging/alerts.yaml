@@ -125,7 +125,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "NOSPACE alarm raised by member {{ $labels.server_id }}"
-          description: "The cluster refuses puts and pushes, and locks use a bounded reserve. Free space or raise quota-backend-bytes; the alarm then clears itself."
+          description: "The cluster refuses puts and pushes, and locks use a bounded reserve. Free space, or raise quota-backend-bytes or the volume size; the alarm then clears itself."
 
       # The quota gauge is 0 when the quota is disabled.
       - alert: BatonNearlyFull
@@ -134,7 +134,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its quota"
-          description: "At the quota, puts and pushes are refused. Delete keys, compact, or raise quota-backend-bytes."
+          description: "At the quota, puts and pushes are refused. Delete keys, compact, or raise quota-backend-bytes or the volume size."
 
       - alert: BatonHistoryFillsMemory
         expr: baton_history_memory_bytes{job="baton"} > (baton_history_memory_limit_bytes{job="baton"} > 0)

@@ -31,6 +31,7 @@ auto-compaction-mode: periodic
 auto-compaction-retention: 24h
 
 # Storage quota in bytes. Exceeding it raises the NOSPACE alarm and rejects puts and pushes.
+# The quota never exceeds a fifth of the smallest volume of a voter.
 quota-backend-bytes: 2147483648
 
 # debug, info, warn or error.

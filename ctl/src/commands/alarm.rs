@@ -13,8 +13,8 @@ use crate::output::Reply;
 /// List and clear alarms (NOSPACE, CORRUPT)
 #[derive(Debug, Subcommand)]
 #[command(after_help = "\
-While the NOSPACE alarm is active, the cluster rejects puts and pushes. Free space or raise
---quota-backend-bytes; the alarm then clears automatically.
+While the NOSPACE alarm is active, the cluster rejects puts and pushes. Free space, or raise
+--quota-backend-bytes and enlarge volumes below five times that. The alarm then clears itself.
 
 Examples:
   batonctl alarm list

@@ -28,7 +28,8 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
         Kind::ClockSkew => ("Clock skew", &["BatonClockSkew"],
             "Check the time synchronization of the members."),
         Kind::Alarm => ("Alarm", &["BatonNoSpaceAlarm", "BatonCorruptAlarm"],
-            "For NOSPACE, delete keys and compact, or raise --quota-backend-bytes. For CORRUPT, see docs/monitoring.md#when-a-member-diverges."),
+            "For NOSPACE, delete keys and compact, or raise the quota: --quota-backend-bytes, and at most a fifth of the smallest volume. \
+             For CORRUPT, see docs/monitoring.md#when-a-member-diverges."),
         Kind::DivergedStateSaved => ("Diverged state", &["BatonDivergedStateSaved"],
             "Review diverged/ in the member's data directory, then move the files elsewhere."),
         Kind::RolledBack => ("Rolled-back data", &["BatonRolledBack"],
@@ -37,7 +38,7 @@ pub(super) fn describe(kind: Kind) -> (&'static str, &'static [&'static str], &'
         Kind::RecoveryWait => ("Waiting after recovery", &[],
             "Wait. If the old holder of a resource is known to have stopped, run `batonctl del baton.recovery/NAME`."),
         Kind::StoreNearlyFull => ("Store nearly full", &["BatonNearlyFull"],
-            "Delete keys or jobs and compact, or raise --quota-backend-bytes."),
+            "Delete keys or jobs and compact, or raise the quota: --quota-backend-bytes, and at most a fifth of the smallest volume."),
         Kind::DiskNearlyFull => ("Disk nearly full", &[],
             "Free up space or enlarge the volume. A member exits when its disk is full."),
         Kind::SlowDisk => ("Slow disk", &["BatonSlowDisk"],

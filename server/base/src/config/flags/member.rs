@@ -94,7 +94,7 @@ pub(in crate::config) const MEMBER: &[Flag] = &[
         "0",
         Bytes,
         Honored,
-        "Storage quota in bytes. Exceeding it raises the NOSPACE alarm and rejects puts and pushes. 0 means 2 GiB; a negative value disables the quota.",
+        "Storage quota in bytes. Exceeding it raises the NOSPACE alarm and rejects puts and pushes. 0 means 2 GiB, and a negative value no limit. The quota never exceeds a fifth of the smallest volume of a voter.",
     ),
     flag(
         "max-txn-ops",
