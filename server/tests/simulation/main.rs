@@ -1,5 +1,6 @@
 //! Scripted disk, network and client failures in a simulated cluster of five. Randomized campaigns are in `chaos-tests/sim/`.
 
+mod commit_stalls;
 mod congestion;
 mod costs;
 mod feature_levels;

@@ -97,6 +97,8 @@ pub struct Counts {
     pub stale_snapshots: u64,
     /// Frames that took longer on a slow link, see [`SimNet::set_rate`].
     pub slowed: u64,
+    /// Frames that were too large for their link, see [`SimNet::set_mtu`].
+    pub oversized: u64,
     /// Streams that were broken by [`SimNet::reset`].
     pub reset: u64,
 }
@@ -110,6 +112,8 @@ struct Inner {
     rates: BTreeMap<u64, u64>,
     /// Number of changes to `rates`.
     rates_set: u64,
+    /// Size of the largest frame that passes, by member.
+    mtus: BTreeMap<u64, usize>,
     mishaps: FrameFaults,
     members: BTreeMap<u64, Endpoint>,
     /// Machine IDs of the members whose own ID differs from their machine's.
@@ -159,6 +163,7 @@ impl SimNet {
                 election_timeout: Duration::ZERO,
                 rates: BTreeMap::new(),
                 rates_set: 0,
+                mtus: BTreeMap::new(),
                 mishaps: FrameFaults::default(),
                 members: BTreeMap::new(),
                 machines: BTreeMap::new(),
@@ -275,6 +280,19 @@ impl SimNet {
                 None => inner.rates.remove(&member_id),
             };
             inner.rates_set += 1;
+        }
+        self.changed.send_replace(());
+    }
+
+    /// Gives a member a wrong MTU, or `None` for a correct one. A larger frame from or to that member
+    /// stalls its stream like a cut link. Other streams are not affected.
+    pub fn set_mtu(&self, member_id: u64, bytes: Option<usize>) {
+        {
+            let mut inner = self.inner.lock();
+            match bytes {
+                Some(bytes) => inner.mtus.insert(member_id, bytes),
+                None => inner.mtus.remove(&member_id),
+            };
         }
         self.changed.send_replace(());
     }
@@ -480,15 +498,24 @@ impl SimNet {
             .any(|end| inner.silent.contains(&end.start))
     }
 
-    /// Waits for the link to heal. Returns false after [`STALL_MAX`].
-    async fn wait_until_healed(&self, from: u64, to: u64, acceptor: u64) -> bool {
+    fn is_oversized(&self, from: u64, to: u64, frame: &Frame) -> bool {
+        let inner = self.inner.lock();
+        let mtu = [from, to].iter().filter_map(|m| inner.mtus.get(m)).min();
+        mtu.is_some_and(|mtu| frame.encoded_len() > *mtu)
+    }
+
+    /// Waits until the link lets `frame` pass. Returns false after [`STALL_MAX`].
+    async fn wait_until_healed(&self, from: u64, to: u64, acceptor: u64, frame: &Frame) -> bool {
         let mut changed = self.changed.subscribe();
-        if !self.is_cut(from, to, acceptor) {
+        if self.is_cut(from, to, acceptor) {
+            self.inner.lock().counts.stalled += 1;
+        } else if self.is_oversized(from, to, frame) {
+            self.inner.lock().counts.oversized += 1;
+        } else {
             return true;
         }
-        self.inner.lock().counts.stalled += 1;
         let healed = async {
-            while self.is_cut(from, to, acceptor) {
+            while self.is_cut(from, to, acceptor) || self.is_oversized(from, to, frame) {
                 let _ = changed.changed().await;
             }
         };
@@ -576,7 +603,7 @@ impl SimNet {
             let Some((_, frame)) = in_flight.pop_front_if(|_| is_due) else {
                 continue;
             };
-            if !self.wait_until_healed(from, to, acceptor).await {
+            if !self.wait_until_healed(from, to, acceptor, &frame).await {
                 return;
             }
             if hello.purpose() == Purpose::Snapshot && self.machine(hello.from) == from {
