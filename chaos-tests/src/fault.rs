@@ -732,6 +732,12 @@ faults! {
         /// The incident.
         incident: Incident,
     } in Upkeep {}
+    /// The target's large peer messages stall their streams, and small ones pass. Only in simulation.
+    WrongMtu {
+        target: Target,
+        /// Size of the largest message that passes.
+        bytes: usize,
+    } in Link {}
 }
 
 impl Fault {

@@ -18,7 +18,7 @@ use chaos_tests::seed;
 use chaos_tests::verdict::{Judgement, Verdict, Violation};
 use chaos_tests::workload::witness::{Witnessed, Witnesses};
 use chaos_tests::workload::{self, Context, final_reads, members, users};
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 use tokio::sync::watch;
@@ -26,7 +26,7 @@ use tokio::task::JoinSet;
 
 use crate::cluster::{Cluster, Control, ProcessCommand};
 use crate::nemesis::Nemesis;
-use crate::operator;
+use crate::{operator, silent_stall};
 
 /// Workload name of the reads that test whether a member serves.
 const NURSE: &str = "nurse";
@@ -148,7 +148,7 @@ pub fn run(plan: &Plan) -> Result<Episode> {
             judgement: Judgement::new(
                 "simulation",
                 "Each term has at most one leader. Committed entries never change and are the same on every member. After the \
-             faults are healed, every member serves requests again.",
+             faults are healed, every member serves requests again. While writes stall, the status reports a problem.",
             ),
         };
         let mut judgement = cluster.run(limit, driver.drive())?;
@@ -216,10 +216,15 @@ impl Driver {
         let (mut changes, mut loads) =
             workload::start_in_two_groups(&self.plan, &self.context, is_over);
         let duration = Duration::from_millis(self.plan.duration_ms);
-        tokio::join!(
+        let faults = join(
             self.nemesis.run(&self.plan.faults),
             tokio::time::sleep(duration),
         );
+        tokio::select! {
+            biased;
+            _ = faults => {}
+            () = silent_stall::check(&self.plan, &self.context, &mut self.judgement) => {}
+        }
 
         let alive = match changes.is_empty() {
             true => self.bury(everyone).await,

@@ -18,6 +18,12 @@ const CALM_MS: u64 = 8000;
 /// Number of fault kinds in a plan.
 const KINDS_IN_PLAN: std::ops::RangeInclusive<usize> = 2..=5;
 
+/// Not in [`SIMULATED`], because it has no effect without large messages.
+const WRONG_MTU: Fault = Fault::WrongMtu {
+    target: Target::Leader,
+    bytes: 1400,
+};
+
 /// The plan of `seed`.
 pub fn plan(seed: u64) -> Plan {
     let mut rng = seed::stream(seed, "simulated plan");
@@ -44,6 +50,7 @@ pub fn plan(seed: u64) -> Plan {
     draw_log_settings(&mut plan);
     draw_log_repairs(&mut plan);
     draw_leader_churn(&mut plan);
+    draw_wrong_mtu(&mut plan);
     draw_observer(&mut plan);
     let is_stale = |planned: &PlannedFault| matches!(planned.fault, Fault::StaleSnapshot { .. });
     if plan.faults.iter().any(is_stale) {
@@ -165,6 +172,17 @@ fn draw_leader_churn(plan: &mut Plan) {
     }
 }
 
+/// Ends half of the runs that have bursts, and thus large messages, with a wrong MTU on the leader.
+fn draw_wrong_mtu(plan: &mut Plan) {
+    let mut rng = seed::stream(plan.seed, "wrong MTU");
+    if plan.has(Workload::Burst) && rng.random() {
+        let hold_ms = rng.random_range(3000..10_000);
+        let planned = PlannedFault::new(plan.duration_ms, hold_ms, WRONG_MTU);
+        plan.faults.push(planned);
+        plan.duration_ms += hold_ms;
+    }
+}
+
 /// Adds an observer to one in three runs that have at most three voters and no membership changes.
 fn draw_observer(plan: &mut Plan) {
     let is_drawn = seed::stream(plan.seed, "observer").random_range(0..3) == 0;
@@ -187,7 +205,7 @@ pub fn kinds() -> BTreeSet<String> {
     let kinds = SIMULATED
         .iter()
         .map(|(_, kind)| (kind.make)(&mut rng).kind());
-    kinds.collect()
+    kinds.chain([WRONG_MTU.kind()]).collect()
 }
 
 fn server(rng: &mut SmallRng) -> Server {

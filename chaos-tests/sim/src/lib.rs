@@ -19,3 +19,4 @@ pub mod invariants;
 pub mod machine;
 pub mod nemesis;
 mod operator;
+mod silent_stall;

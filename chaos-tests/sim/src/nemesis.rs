@@ -456,6 +456,7 @@ impl Injection {
                     self.record_phase(Phase::Healed("the link's bandwidth is restored".into()));
                 }
             }
+            Fault::WrongMtu { target, bytes } => self.wrong_mtu(target, bytes).await,
             Fault::Reset { target } => {
                 if self.aim(target) {
                     for member in &self.members {
@@ -620,6 +621,23 @@ impl Injection {
         self.record_phase(Phase::Proved(format!("{replayed} snapshots were replayed")));
         self.hold().await;
         self.record_phase(Phase::Healed("the fault has ended".into()));
+    }
+
+    async fn wrong_mtu(&mut self, target: Target, bytes: usize) {
+        if !self.aim(target) {
+            return;
+        }
+        let set_mtu = |bytes| {
+            for member in &self.members {
+                self.nemesis.net.set_mtu(*member, bytes);
+            }
+        };
+        set_mtu(Some(bytes));
+        self.hold_and_prove("oversized messages", self.net(|c| c.oversized))
+            .await;
+        self.record_phase(Phase::Healing);
+        set_mtu(None);
+        self.record_phase(Phase::Healed("the MTU is restored".into()));
     }
 
     /// Splits the cluster into two halves that are connected only through one member.

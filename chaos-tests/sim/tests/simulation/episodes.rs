@@ -113,6 +113,24 @@ fn members_that_reconnect_over_a_round_trip_of_700_ms_keep_serving() {
 }
 
 #[test]
+fn a_wrong_mtu_on_all_members_does_not_stall_writes_in_silence() {
+    let fault = Fault::WrongMtu {
+        target: Target::All,
+        bytes: 1400,
+    };
+    let episode = run(&Plan {
+        duration_ms: 14_000,
+        ..plan(
+            1,
+            &[Workload::Register, Workload::Burst],
+            &[(500, 13_000, fault)],
+        )
+    });
+    assert_eq!(episode.verdict.first(), None);
+    assert!(episode.faults().contains_key("wrong_mtu"));
+}
+
+#[test]
 fn a_drawn_run_in_which_no_load_comes_to_anything_proves_nothing() {
     let drawn = (1..)
         .map(generate::plan)

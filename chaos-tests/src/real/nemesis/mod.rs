@@ -270,7 +270,7 @@ impl Injection {
             Fault::StallFlusher { target, ms } => syscalls::stall_flusher(self, target, ms).await,
             Fault::MoveLeader => admin::move_leader(self).await,
             Fault::MoveLeaderToDead => admin::move_leader_to_dead(self).await,
-            Fault::Messages { .. } | Fault::StaleSnapshot { .. } => {
+            Fault::Messages { .. } | Fault::StaleSnapshot { .. } | Fault::WrongMtu { .. } => {
                 skip("faults on individual messages require simulation")
             }
             Fault::Operator { .. } => skip("the operator requires simulation"),
