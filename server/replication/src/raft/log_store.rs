@@ -218,7 +218,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         reach(Point::TruncateBefore).await;
         let last = last.as_ref().map(log_id_to_wal);
-        let committed = self.log.state().committed;
+        let state = self.log.state();
+        if last.map(|id| id.index) > state.last.map(|id| id.index) {
+            return Ok(());
+        }
+        let committed = state.committed;
         if last < committed {
             let text = format!(
                 "cannot truncate the Raft log after {last:?}: entries up to {committed:?} are committed"

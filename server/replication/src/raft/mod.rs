@@ -15,6 +15,8 @@ mod network;
 mod reads;
 mod snapshot;
 mod state_machine;
+#[cfg(test)]
+mod storage_tests;
 mod timers;
 mod types;
 
