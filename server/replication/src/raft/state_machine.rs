@@ -8,7 +8,7 @@ use baton_state_machine::Table;
 use batond_base::chaos::{Point, reach};
 use batond_base::{feature_level, memory};
 use batond_storage::apply::apply_loop::{ApplyLoop, Entry, Payload};
-use batond_storage::flusher::{BACKLOG_BYTES_MAX, Flusher};
+use batond_storage::flusher::Flusher;
 use batond_storage::read_position;
 use futures_util::{Stream, StreamExt};
 use openraft::EntryPayload;
@@ -136,7 +136,6 @@ impl StateMachine {
             };
             applying.push(Entry { id, payload });
         }
-        self.apply_loop.flusher.room(BACKLOG_BYTES_MAX).await;
         self.apply_loop.apply(applying).await?;
         if let Some(grown) = &mut self.postponed_since {
             *grown += command_bytes;

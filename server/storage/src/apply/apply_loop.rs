@@ -36,7 +36,7 @@ use super::delete_notify::DeleteNotifier;
 use super::lessor::LeaseView;
 use super::pending_proposals::{Outcome, PendingProposals};
 use crate::compactor::Removal;
-use crate::flusher::Flusher;
+use crate::flusher::{BACKLOG_BYTES_MAX, Flusher};
 use crate::salvage;
 use crate::state_digest::StateDigests;
 use crate::state_hash::{self, StateHashes};
@@ -225,6 +225,8 @@ impl ApplyLoop {
         self.check_order(&entries)?;
         self.until_loaded_for(&entries).await;
         while !entries.is_empty() {
+            // Before each batch, because small entries can write large rows.
+            self.flusher.room(BACKLOG_BYTES_MAX).await;
             let (len, cost) = self.next_batch(&entries);
             let rest = entries.split_off(len);
             let batch = std::mem::replace(&mut entries, rest);
