@@ -1,24 +1,30 @@
 //! Password hashing and verification with bcrypt, with bounded concurrency.
+//!
+//! Calls wait in a fair queue. Each existing user has one share, split equally among the passwords
+//! that are tried for it, so a fleet with a stale password delays only itself. All unknown names
+//! together have one share, and so do all new passwords.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-
-use tokio::sync::Semaphore;
+use std::time::Duration;
 
 use super::verified_passwords::VerifiedPasswords;
+use crate::fair_semaphore::{FairSemaphore, Flow, QueueLimits, Shed};
 
 /// bcrypt ignores password bytes beyond this length.
 const BYTES_MAX: usize = 72;
 
-/// Maximum number of queued calls. Each takes about 100 ms, and no client waits longer than a minute.
-const WAITING_MAX: usize = 1000;
+/// Each call takes about 100 ms, and no client waits longer than a minute.
+const QUEUE_LIMITS: QueueLimits = QueueLimits {
+    size: 1000,
+    wait: Duration::from_secs(5),
+    wait_at_head: Duration::from_secs(60),
+};
 
 /// Hashes passwords on blocking threads with bounded concurrency, so that logins cannot use up the CPU.
 #[derive(Debug)]
 pub struct Passwords {
     cost: u32,
-    permits: Arc<Semaphore>,
-    waiting: AtomicUsize,
+    permits: Arc<FairSemaphore>,
     verified: Arc<VerifiedPasswords>,
 }
 
@@ -31,23 +37,13 @@ pub enum PasswordError {
     Busy,
 }
 
-/// Decrements the number of waiting calls on drop.
-struct Waiting<'a>(&'a AtomicUsize);
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 impl Passwords {
     /// Creates a hasher with the given bcrypt cost. Each increment doubles the time.
     pub fn new(cost: u32) -> Self {
         let processors = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             cost,
-            permits: Arc::new(Semaphore::new((processors / 2).max(1))),
-            waiting: AtomicUsize::new(0),
+            permits: FairSemaphore::new((processors as u64 / 2).max(1), QUEUE_LIMITS),
             verified: Arc::new(VerifiedPasswords::new()),
         }
     }
@@ -61,7 +57,11 @@ impl Passwords {
             return Err(PasswordError::TooLong);
         }
         let cost = self.cost;
-        let hashed = self.work(move || bcrypt::hash(password, cost));
+        let flow = Flow {
+            user: "new passwords",
+            connection: 0,
+        };
+        let hashed = self.work(flow, move || bcrypt::hash(password, cost));
         // Fails only if the OS provides no randomness.
         hashed.await?.map_err(|_| PasswordError::Busy)
     }
@@ -73,20 +73,30 @@ impl Passwords {
         password.as_bytes()[..length].to_vec()
     }
 
-    /// Whether the [significant](Self::significant) part of a password matches `hash`. Always false if `hash` is `None`.
+    /// Whether the [significant](Self::significant) part of a password matches the `hash` of `user`.
+    /// Always false if `hash` is `None`, which stands for an unknown user.
     ///
     /// # Errors
     /// Too many hashes are pending.
     pub async fn verify(
         &self,
+        user: &str,
         password: Vec<u8>,
         hash: Option<String>,
     ) -> Result<bool, PasswordError> {
         // CVE-2020-15115: anyone could log in as a user with an empty password.
         let can_match = hash.is_some() && !password.is_empty();
+        let share = match hash {
+            Some(_) => format!("user {user}"),
+            None => "unknown users".to_owned(),
+        };
         let hash = hash.unwrap_or_else(|| dummy_hash(self.cost));
         let verified = Arc::clone(&self.verified);
         let fingerprint = verified.fingerprint(&password, &hash);
+        let flow = Flow {
+            user: &share,
+            connection: usize::from_le_bytes(std::array::from_fn(|at| fingerprint[at])),
+        };
         let verify = move || {
             let matches = bcrypt::verify(password, &hash).unwrap_or(false);
             if matches && can_match {
@@ -99,22 +109,20 @@ impl Passwords {
         tokio::select! {
             biased;
             () = self.verified.until_contains(&fingerprint) => Ok(can_match),
-            matches = self.work(verify) => matches,
+            matches = self.work(flow, verify) => matches,
         }
     }
 
     #[allow(clippy::disallowed_methods)] // bcrypt blocks for about 100 ms.
     async fn work<T: Send + 'static>(
         &self,
+        flow: Flow<'_>,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, PasswordError> {
-        let waiting = self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waiting = Waiting(&self.waiting);
-        if waiting >= WAITING_MAX {
+        let turn = self.permits.acquire(flow, 1_u64).await.map_err(|Shed| {
             metrics::counter!("baton_requests_shed_total", "priority" => "login").increment(1);
-            return Err(PasswordError::Busy);
-        }
-        let turn = Arc::clone(&self.permits).acquire_owned().await;
+            PasswordError::Busy
+        })?;
         // The work continues if the call is cancelled, so it must keep the permit.
         let done = tokio::task::spawn_blocking(move || {
             let _turn = turn;
@@ -133,7 +141,59 @@ fn dummy_hash(cost: u32) -> String {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::poll;
+
     use super::*;
+    use crate::fair_semaphore::Permit;
+
+    const FLOW: Flow<'_> = Flow {
+        user: "test",
+        connection: 0,
+    };
+
+    /// Returns a hasher that runs one call at a time, and its only permit.
+    fn occupied() -> (Passwords, Permit) {
+        let passwords = Passwords::new(4);
+        passwords.permits.resize(1);
+        let permit = passwords.permits.try_acquire(1).unwrap();
+        (passwords, permit)
+    }
+
+    /// Overfills the queue with failing logins, and checks that a valid login of `user` is next
+    /// but one. The flood's logins keep their permit, because nothing polls them again.
+    async fn assert_overtakes(user: &str, flood: impl Fn(u64) -> (String, String, bool)) {
+        let (passwords, permit) = occupied();
+        let hash = bcrypt::hash("right", 4).unwrap();
+        let flood: Vec<_> = (0..QUEUE_LIMITS.size).map(flood).collect();
+        let mut queued = Vec::new();
+        for (name, password, exists) in &flood {
+            let hash = exists.then(|| hash.clone());
+            let mut login = Box::pin(passwords.verify(name, password.clone().into(), hash));
+            assert!(poll!(login.as_mut()).is_pending());
+            queued.push(login);
+        }
+        let mut valid = Box::pin(passwords.verify(user, "right".into(), Some(hash)));
+        assert!(poll!(valid.as_mut()).is_pending());
+        assert_eq!(queued.pop().unwrap().await, Err(PasswordError::Busy));
+        drop(permit);
+        assert_eq!(queued.remove(0).await, Ok(false));
+        assert_eq!(valid.await, Ok(true));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_failing_logins_of_one_user_do_not_block_another() {
+        assert_overtakes("other", |n| ("fleet".into(), n.to_string(), true)).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stale_password_does_not_block_the_new_one() {
+        assert_overtakes("fleet", |_| ("fleet".into(), "stale".into(), true)).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn all_unknown_names_have_one_share() {
+        assert_overtakes("other", |n| (n.to_string(), n.to_string(), false)).await;
+    }
 
     #[test]
     fn the_dummy_hash_has_the_configured_cost() {
@@ -146,29 +206,28 @@ mod tests {
     /// Otherwise a client that repeatedly logs in and disconnects could occupy every blocking thread.
     #[tokio::test]
     async fn a_canceled_call_keeps_its_permit_until_its_work_is_done() {
-        let passwords = Passwords::new(4);
-        let permits = passwords.permits.available_permits();
+        let (passwords, permit) = occupied();
+        drop(permit);
         let (end, ended) = std::sync::mpsc::channel::<()>();
-        let mut call = Box::pin(passwords.work(move || ended.recv()));
-        assert!(futures_util::poll!(call.as_mut()).is_pending());
+        let mut call = Box::pin(passwords.work(FLOW, move || ended.recv()));
+        assert!(poll!(call.as_mut()).is_pending());
         drop(call);
-        assert_eq!(passwords.permits.available_permits(), permits - 1);
+        assert!(passwords.permits.try_acquire(1).is_none());
         drop(end);
-        let all = passwords
-            .permits
-            .acquire_many(u32::try_from(permits).unwrap());
-        drop(all.await.unwrap());
+        assert_eq!(passwords.work(FLOW, || ()).await, Ok(()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_a_verified_password_and_hash_skip_bcrypt() {
-        let passwords = Passwords::new(4);
+        let (passwords, permit) = occupied();
+        drop(permit);
         let [hash, changed] = ["right", "new"].map(|it| bcrypt::hash(it, 4).unwrap());
-        let verify =
-            |password: &str, hash: &str| passwords.verify(password.into(), Some(hash.into()));
+        let verify = |password: &str, hash: &str| {
+            passwords.verify("user", password.into(), Some(hash.into()))
+        };
         assert_eq!(verify("right", &hash).await, Ok(true));
         assert_eq!(verify("wrong", &hash).await, Ok(false));
-        passwords.waiting.store(WAITING_MAX, Ordering::Relaxed);
+        let _permit = passwords.permits.try_acquire(1).unwrap();
         assert_eq!(verify("right", &hash).await, Ok(true));
         assert_eq!(verify("wrong", &hash).await, Err(PasswordError::Busy));
         assert_eq!(verify("right", &changed).await, Err(PasswordError::Busy));
@@ -176,14 +235,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_queued_login_ends_without_its_turn_once_its_password_is_verified() {
-        let passwords = Passwords::new(4);
-        passwords.permits.forget_permits(usize::MAX);
-        let mut queued = Box::pin(passwords.verify("right".into(), Some("hash".into())));
+        let (passwords, _permit) = occupied();
+        let mut queued = Box::pin(passwords.verify("user", "right".into(), Some("hash".into())));
         for (password, is_ready) in [(b"other", false), (b"right", true)] {
-            assert!(futures_util::poll!(queued.as_mut()).is_pending());
+            assert!(poll!(queued.as_mut()).is_pending());
             let verified = &passwords.verified;
             verified.insert(verified.fingerprint(password, "hash"));
-            assert_eq!(futures_util::poll!(queued.as_mut()).is_ready(), is_ready);
+            assert_eq!(poll!(queued.as_mut()).is_ready(), is_ready);
         }
     }
 
@@ -197,7 +255,7 @@ mod tests {
         let hash = bcrypt::hash(&long, 4).unwrap();
         for (given, is_right) in [(long, true), ("x".repeat(71), false)] {
             let given = Passwords::significant(given);
-            let verified = passwords.verify(given, Some(hash.clone())).await;
+            let verified = passwords.verify("user", given, Some(hash.clone())).await;
             assert_eq!(verified, Ok(is_right));
         }
     }

@@ -82,7 +82,7 @@ impl Auth {
                 // Freeing an unknown name bounds the memory of queued logins.
                 name = String::new();
             }
-            if !auth.passwords.verify(password.clone(), hash).await? {
+            if !auth.passwords.verify(&name, password.clone(), hash).await? {
                 return Err(RpcError::AuthFailed);
             }
             if let Tokens::Jwt(jwt) = &auth.tokens {

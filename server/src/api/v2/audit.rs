@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::V2;
+use super::error::LoginError;
 
 /// The fields of a request body that a record shows.
 const SHOWN: [&str; 5] = ["grant", "peerURLs", "permissions", "revoke", "roles"];
@@ -52,17 +53,18 @@ impl V2 {
         user: &str,
         password: String,
         hash: Option<String>,
-    ) -> Option<()> {
+    ) -> Result<(), LoginError> {
         let password = Passwords::significant(password);
-        if !self.auth.passwords.verify(password, hash).await.ok()? {
+        let matches = self.auth.passwords.verify(user, password, hash).await;
+        if !matches.map_err(|_| LoginError::Busy)? {
             let origin = request.extensions.get().copied().unwrap_or_default();
             failed_login(user, origin, RpcError::AuthFailed.wire().1);
-            return None;
+            return Err(LoginError::Unauthorized);
         }
         if let Some(record) = request.extensions.get::<Pending>() {
             user.clone_into(&mut record.lock().user);
         }
-        Some(())
+        Ok(())
     }
 }
 

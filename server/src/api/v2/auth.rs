@@ -14,6 +14,7 @@ use http::{Method, StatusCode, request as head};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::error::LoginError;
 use super::members::{HttpError, JSON, line, refuse, unauthorized};
 use super::v3_auth::credentials;
 use super::{V2, error, now};
@@ -210,28 +211,29 @@ impl V2 {
             let current = self.core.read_barrier().await;
             current.map_err(|_| refuse(StatusCode::SERVICE_UNAVAILABLE, "During election"))?;
         }
-        let caller = self.caller(request).await.ok_or_else(unauthorized)?;
-        let access = self.access_of(request).await.ok_or_else(unauthorized)?;
+        let caller = self.caller(request).await?;
+        let access = self.access_of(request).await?;
         let is_admitted =
             access.has_full_access() && self.authenticator.recheck_root(&caller).await.is_ok();
         is_admitted.then_some(caller).ok_or_else(unauthorized)
     }
 
-    /// Returns the request's permissions under v2 authentication, or `None` if its credentials are invalid.
-    pub(super) async fn access_of(&self, request: &head::Parts) -> Option<Access> {
+    /// Returns the request's permissions under v2 authentication.
+    pub(super) async fn access_of(&self, request: &head::Parts) -> Result<Access, LoginError> {
         if self.auth.is_enabled() || !self.has_v2_users() {
-            return Some(Access(vec![Role::with_full_access(ROOT)]));
+            return Ok(Access(vec![Role::with_full_access(ROOT)]));
         }
         if !request.headers.contains_key(AUTHORIZATION) {
-            return Some(Access(
+            return Ok(Access(
                 self.role(GUEST).map(|(role, _)| role).into_iter().collect(),
             ));
         }
-        let (name, password) = credentials(request)?;
+        let (name, password) = credentials(request).ok_or(LoginError::Unauthorized)?;
         let user = self.user(&name).map(|(user, _)| user);
         let hash = user.as_ref().map(|user| user.password.clone());
         self.verify_password(request, &name, password, hash).await?;
-        Some(Access(self.roles_of(&user?)))
+        let user = user.ok_or(LoginError::Unauthorized)?;
+        Ok(Access(self.roles_of(&user)))
     }
 
     fn has_v2_users(&self) -> bool {
@@ -556,7 +558,7 @@ impl V2 {
                 StatusCode::BAD_REQUEST,
                 "auth: The password is too long: the limit is 72 bytes",
             ),
-            PasswordError::Busy => refuse(StatusCode::SERVICE_UNAVAILABLE, "auth: Too many logins"),
+            PasswordError::Busy => LoginError::Busy.into(),
         })
     }
 }

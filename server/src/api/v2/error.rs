@@ -3,6 +3,8 @@
 use baton_state_machine::v2::code;
 use http::StatusCode;
 
+use super::members::{HttpError, refuse, unauthorized};
+
 pub(super) use baton_state_machine::v2::Refusal;
 
 pub(super) const UNAUTHORIZED: u16 = 110;
@@ -14,6 +16,33 @@ pub(super) const INVALID_FORM: u16 = 210;
 pub(super) const VALUE_ON_REFRESH: u16 = 211;
 pub(super) const NO_TTL_ON_REFRESH: u16 = 212;
 pub(super) const RAFT_INTERNAL: u16 = 300;
+
+/// Why a request was not authenticated.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum LoginError {
+    /// The credentials are missing, wrong or insufficient.
+    Unauthorized,
+    /// The password was not checked, because too many logins are queued. Clients retry a 5xx status.
+    Busy,
+}
+
+impl From<LoginError> for HttpError {
+    fn from(error: LoginError) -> Self {
+        match error {
+            LoginError::Unauthorized => unauthorized(),
+            LoginError::Busy => refuse(StatusCode::SERVICE_UNAVAILABLE, "auth: Too many logins"),
+        }
+    }
+}
+
+impl From<LoginError> for Refusal {
+    fn from(error: LoginError) -> Self {
+        match error {
+            LoginError::Unauthorized => request_error(UNAUTHORIZED, "Insufficient credentials"),
+            LoginError::Busy => request_error(RAFT_INTERNAL, "auth: Too many logins"),
+        }
+    }
+}
 
 /// Builds the error for a request that failed before reaching the key tree.
 pub(super) fn request_error(code: u16, cause: impl Into<String>) -> Refusal {

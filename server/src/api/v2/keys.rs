@@ -18,7 +18,7 @@ use http::{Method, StatusCode, request as head};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 
-use super::error::{self, Refusal, request_error};
+use super::error::{self, LoginError, Refusal, request_error};
 use super::form::Form;
 use super::request::Request;
 use super::watchers::WatchSpec;
@@ -117,10 +117,9 @@ impl V2 {
         let form = Form::read(&body, query.as_bytes())?;
         let parsed = Request::read(&request.method, key.clone(), &form, now(&self.core))?;
         let mut users = self.auth.revision();
-        let caller = self.caller(request).await;
-        let unauthorized = || request_error(error::UNAUTHORIZED, "Insufficient credentials");
-        let caller = caller.ok_or_else(unauthorized)?;
-        let access = self.access_of(request).await.ok_or_else(unauthorized)?;
+        let caller = self.caller(request).await?;
+        let access = self.access_of(request).await?;
+        let unauthorized = || Refusal::from(LoginError::Unauthorized);
         let (is_write, is_recursive) = parsed.required_access();
         if !access.allows(path, is_write, is_recursive) {
             return Err(unauthorized());

@@ -61,7 +61,7 @@ impl V2 {
             return refusal;
         }
         let caller = match request.method {
-            Method::GET => self.caller(request).await.ok_or_else(unauthorized),
+            Method::GET => self.caller(request).await.map_err(HttpError::from),
             _ => self.root(request).await,
         };
         if let Err(refusal) = caller {
@@ -161,8 +161,8 @@ impl V2 {
         if let Some(refusal) = method_not_allowed(request, "GET,HEAD") {
             return refusal;
         }
-        if self.caller(request).await.is_none() {
-            return unauthorized().into_response();
+        if let Err(refusal) = self.caller(request).await {
+            return HttpError::from(refusal).into_response();
         }
         let mut urls: Vec<_> = {
             let state = self.core.stale_state();

@@ -9,7 +9,7 @@ use batond_base::telemetry::logging::since_epoch;
 use http::{StatusCode, request};
 use serde::Serialize;
 
-use super::members::{refuse, unauthorized};
+use super::members::{HttpError, refuse};
 use super::{V2, json, nanos};
 use crate::api::http::{HttpResponse, build_response, method_not_allowed};
 
@@ -105,8 +105,8 @@ impl V2 {
             return refusal;
         }
         match self.caller(request).await {
-            Some(_) => stats(self),
-            None => unauthorized().into_response(),
+            Ok(_) => stats(self),
+            Err(refusal) => HttpError::from(refusal).into_response(),
         }
     }
 

@@ -7,15 +7,19 @@ use http::header::AUTHORIZATION;
 use http::request;
 
 use super::V2;
+use super::error::LoginError;
 
 impl V2 {
     /// Authenticates a request by token, or by the Basic credentials that v2 clients send.
-    pub(super) async fn caller(&self, request: &request::Parts) -> Option<Caller> {
+    pub(super) async fn caller(&self, request: &request::Parts) -> Result<Caller, LoginError> {
         match credentials(request) {
             Some((user, password)) if self.auth.is_enabled() => {
                 self.log_in(request, user, password).await
             }
-            _ => self.authenticator.require_root(request).await.ok(),
+            _ => {
+                let caller = self.authenticator.require_root(request).await;
+                caller.map_err(|_| LoginError::Unauthorized)
+            }
         }
     }
 
@@ -24,7 +28,7 @@ impl V2 {
         request: &request::Parts,
         user: String,
         password: String,
-    ) -> Option<Caller> {
+    ) -> Result<Caller, LoginError> {
         let (auth_revision, hash) = {
             let state = self.core.stale_state();
             let found = state.auth().users().get(&user);
@@ -39,9 +43,10 @@ impl V2 {
             ..Caller::default()
         };
         let state = self.core.stale_state();
-        self.core.recheck_credentials(&caller).ok()?;
-        let permissions = state.auth().permissions_of(Some(&caller)).ok()?;
-        permissions.everything().is_ok().then_some(caller)
+        let is_current = self.core.recheck_credentials(&caller).is_ok();
+        let permissions = state.auth().permissions_of(Some(&caller));
+        let is_root = is_current && permissions.is_ok_and(|it| it.everything().is_ok());
+        is_root.then_some(caller).ok_or(LoginError::Unauthorized)
     }
 }
 
