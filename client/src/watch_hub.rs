@@ -26,9 +26,6 @@ use crate::namespace::Namespace;
 use crate::retry::{self, Failure};
 use crate::{Error, Notification, Options, RangeSample, Raw, Refusal, ResumePoint, WatchError};
 
-/// Maximum number of token refreshes for one watch before the auth error is returned.
-const MAX_REAUTHENTICATIONS: u32 = 3;
-
 /// A message from a client or watcher to the hub.
 #[derive(Debug)]
 pub(crate) enum Command {
@@ -83,7 +80,6 @@ struct Watch {
     wants_progress: bool,
     /// Events of a fragmented response that is still incomplete.
     partial: Vec<mvccpb::Event>,
-    reauthentications: u32,
 }
 
 impl Watch {
@@ -105,7 +101,6 @@ impl Watch {
             state: State::Unsent,
             wants_progress,
             partial: Vec::new(),
-            reauthentications: 0,
         };
         (begin.id, watch)
     }
@@ -395,15 +390,13 @@ impl Hub {
             let wants_token = reason.contains("etcdserver: invalid auth token")
                 || reason.contains("etcdserver: revision of auth store is old")
                 || reason.contains("etcdserver: user name is empty");
-            watch.reauthentications += 1;
-            if wants_token && may_reauthenticate && watch.reauthentications <= MAX_REAUTHENTICATIONS
-            {
+            // Without a limit: a series of auth changes can outdate several new tokens in a row.
+            if wants_token && may_reauthenticate {
                 return Err(Status::unauthenticated("etcdserver: invalid auth token"));
             }
             self.fail(id, canceled(response.clone()));
             return Ok(());
         }
-        watch.reauthentications = 0;
         watch.state = State::Live(response.watch_id);
         if watch.next == 0 {
             watch.next = revision + 1;

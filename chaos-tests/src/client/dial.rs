@@ -82,6 +82,13 @@ impl Users {
         };
         Some(tokens.lock().get(user)?.to_str().ok()?.to_owned())
     }
+
+    /// Makes the next call of `user` log in again.
+    pub fn log_out(&self, user: &str) {
+        if let Self::Tokens(Tokens(tokens)) = self {
+            tokens.lock().remove(user);
+        }
+    }
 }
 
 impl Dial {

@@ -10,11 +10,14 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Status, Streaming};
 
 use super::Context;
-use crate::client::{Client, NO_RESPONSE};
+use crate::client::{Client, NO_RESPONSE, Users};
 use crate::history::{CallerId, Member, Record, Recorder, WatchEvent, WatchStep};
 
 /// The watch ID of a response for all watchers on a stream.
 pub const EVERY_WATCHER: i64 = -1;
+
+/// How the cancel reason of a watch ends if the member rejected the token of its stream.
+const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
 
 /// An open watch stream. Dropping it cancels its watches and records that.
 #[derive(Debug)]
@@ -22,6 +25,7 @@ pub struct Stream {
     watchers: Watchers,
     requests: mpsc::UnboundedSender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
+    users: Users,
 }
 
 /// The watchers of a stream. Those that remain on drop are recorded as cancelled.
@@ -128,6 +132,7 @@ impl Stream {
                 watchers,
                 requests,
                 responses: responses.into_inner(),
+                users: context.dial.users().clone(),
             }),
             Err(status) => {
                 watchers.end(&WatchEvent::Broken((&status).into()));
@@ -195,6 +200,13 @@ impl Stream {
             response.ok_or_else(|| Status::unavailable("the server ended the stream"))
         });
         match received {
+            // The stream keeps its token, so no later watcher could be created on it either.
+            Ok(response) if response.cancel_reason.ends_with(INVALID_TOKEN) => {
+                self.users.log_out(&self.watchers.journal.user);
+                let status = Status::unauthenticated(INVALID_TOKEN);
+                self.broken(&status);
+                Err(status)
+            }
             Ok(response) => {
                 let watchers = self.recipients(&response);
                 for watcher in &watchers {
