@@ -1,18 +1,22 @@
 //! An HTTP/2 connection that tracks whether a request was sent, which decides whether a retry is safe.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
+use baton_trust::dns::Resolver;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http::header::{HeaderName, HeaderValue, USER_AGENT};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::{self, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tonic::body::Body;
 
 use crate::address::{Address, Target};
@@ -63,6 +67,9 @@ pub(crate) struct Dialer {
     options: Arc<Options>,
     tls: tls::Ready,
     connector: Option<Connector>,
+    resolver: Resolver,
+    /// The hosts that the next dial looks up in the background.
+    new_hosts: Mutex<Vec<String>>,
 }
 
 impl Dialer {
@@ -78,7 +85,24 @@ impl Dialer {
             options,
             tls,
             connector,
+            resolver: Resolver::default(),
+            new_hosts: Mutex::default(),
         })
+    }
+
+    /// Has the next dial also look up `address`, so that a failover to it does not depend on DNS.
+    pub(crate) fn prepare(&self, address: &Address) {
+        if let (Target::Tcp { host, .. }, None) = (&address.target, &self.connector) {
+            self.new_hosts.lock().push(host.clone());
+        }
+    }
+
+    /// Describes an attempt to connect to `address` that has not ended within `limit`.
+    pub(crate) fn timeout_error(&self, address: &Address, limit: Duration) -> String {
+        match self.resolver.timeout_error(&address.host) {
+            Some(error) => format!("{address}: {error} after {limit:?}"),
+            None => format!("{address}: connection timed out after {limit:?}"),
+        }
     }
 
     /// Connects to `address` within `connect_timeout`.
@@ -98,7 +122,7 @@ impl Dialer {
                 peer,
             }),
             Ok(Err(error)) => Err(format!("{address}: {error}")),
-            Err(_) => Err(format!("{address}: connection timed out after {limit:?}")),
+            Err(_) => Err(self.timeout_error(&address, limit)),
         }
     }
 
@@ -112,9 +136,12 @@ impl Dialer {
         }
         match &address.target {
             Target::Tcp { host, port } => {
-                let (stream, peer) = connect_tcp(host, *port, failed)
-                    .await
-                    .map_err(|error| error.to_string())?;
+                for new in std::mem::take(&mut *self.new_hosts.lock()) {
+                    self.resolver.prefetch(&new);
+                }
+                let connect = |resolved| connect_tcp(resolved, *port, failed);
+                let connected = self.resolver.dial(host, connect).await;
+                let (stream, peer) = connected.map_err(|error| error.to_string())?;
                 let send = self.secure(stream, address).await?;
                 failed.remove(peer);
                 Ok((send, Some(peer)))
@@ -149,10 +176,14 @@ impl Dialer {
     }
 }
 
-/// Resolves `host` and connects to the first address that accepts. Each address counts as failed from the start of its attempt,
+/// Connects to the first address that accepts. Each address counts as failed from the start of its attempt,
 /// so that an attempt that hangs and is canceled leaves it marked.
-async fn connect_tcp(host: &str, port: u16, failed: &FailedPeers) -> io::Result<(TcpStream, Peer)> {
-    let resolved = lookup_host((host, port)).await?.collect();
+async fn connect_tcp(
+    mut resolved: Vec<SocketAddr>,
+    port: u16,
+    failed: &FailedPeers,
+) -> io::Result<(TcpStream, Peer)> {
+    resolved.iter_mut().for_each(|it| it.set_port(port));
     let mut last = io::Error::other("could not resolve to any address");
     for peer in failed.order(resolved) {
         failed.insert(peer);

@@ -224,12 +224,8 @@ impl Core {
             return endpoint.connection().await;
         }
         let connected = tokio::time::timeout(FAILOVER_DELAY, endpoint.connection()).await;
-        connected.unwrap_or_else(|_| {
-            let address = &endpoint.address;
-            Err(format!(
-                "{address}: connection timed out after {FAILOVER_DELAY:?}"
-            ))
-        })
+        connected
+            .unwrap_or_else(|_| Err(self.dialer.timeout_error(&endpoint.address, FAILOVER_DELAY)))
     }
 
     pub(crate) async fn token_for(

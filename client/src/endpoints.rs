@@ -47,6 +47,7 @@ struct State {
 
 impl Endpoint {
     fn new(address: Address, dialer: Arc<Dialer>) -> Arc<Self> {
+        dialer.prepare(&address);
         Arc::new(Self {
             address: Arc::new(address),
             dialer,

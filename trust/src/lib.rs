@@ -4,8 +4,10 @@
 //! [`Trusted`] verifies a peer against a set of [`Authorities`], to which callers can add
 //! [further conditions](Authorities::only). [`Anyone`] accepts any server. [`provider`] supplies the algorithms. [`pem`] and
 //! [`shown`] load a certificate with its private key. [`describe`] words a handshake error.
+//! [`dns`] resolves the name of a peer.
 
 mod authorities;
+pub mod dns;
 mod error;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;

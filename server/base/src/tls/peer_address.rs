@@ -2,10 +2,18 @@
 
 use std::io;
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
 use baton_trust::Certificate;
+use baton_trust::dns::{self, Cache};
 use domain::resolv::StubResolver;
 use tokio_rustls::rustls::pki_types::CertificateDer;
+
+const NO_RECORD: &str = "no matching record";
+
+/// The source addresses that last matched a certificate's DNS names. The peer's dial waits for this
+/// check, so the check must not wait for DNS either.
+static MATCHES: LazyLock<Cache<(IpAddr, Vec<String>), ()>> = LazyLock::new(Cache::default);
 
 /// Checks that `address` matches an IP or DNS subject alternative name of the certificate. A certificate with neither is accepted
 /// from any address.
@@ -18,51 +26,57 @@ pub(super) async fn check(certificate: &CertificateDer<'_>, address: IpAddr) -> 
     {
         return Ok(());
     }
-    for host in hosts {
+    let names: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
+    let lookup = is_named(address, names.clone());
+    let matched = match hosts.is_empty() {
+        true => Err(NO_RECORD.to_owned()),
+        false => MATCHES.get((address, names), lookup).await,
+    };
+    matched.map_err(|why| {
+        format!(
+            "{address} matches no IP address in the certificate, and none of its DNS names ({}) resolves to that address: {why}",
+            hosts.join(", ")
+        )
+    })
+}
+
+/// Succeeds if one of `hosts` is a name of `address`. Fails with [`io::ErrorKind::NotFound`] only
+/// if every lookup had a definite result.
+async fn is_named(address: IpAddr, hosts: Vec<String>) -> io::Result<()> {
+    let mut failures = Vec::new();
+    for host in &hosts {
         if host.starts_with("*.") {
             continue;
         }
-        let found = tokio::net::lookup_host((*host, 0)).await;
-        if found.is_ok_and(|mut found| found.any(|it| it.ip().to_canonical() == address)) {
-            return Ok(());
+        match dns::look_up(host.clone()).await {
+            Ok(found) if found.iter().any(|it| it.ip().to_canonical() == address) => return Ok(()),
+            found => failures.extend(found.err()),
         }
     }
     // Wildcard names can be matched only by a reverse lookup.
-    if !hosts.is_empty() && has_name(address, hosts).await {
-        return Ok(());
+    let hosts: Vec<&str> = hosts.iter().map(String::as_str).collect();
+    match has_name(address, &hosts).await {
+        Ok(true) => return Ok(()),
+        found => failures.extend(found.err()),
     }
-    Err(format!(
-        "{address} matches no IP address in the certificate, and none of its DNS names ({}) resolves to that address",
-        hosts.join(", ")
-    ))
+    failures.retain(|error| error.kind() != io::ErrorKind::NotFound);
+    let no_record = || io::Error::new(io::ErrorKind::NotFound, NO_RECORD);
+    Err(failures.pop().unwrap_or_else(no_record))
 }
 
 /// Returns whether any name of `address` matches `hosts`. The system's resolver returns only the first, but the hosts file
 /// may list several, and a Kubernetes pod has a PTR record for each of its headless services.
-async fn has_name(address: IpAddr, hosts: &[&str]) -> bool {
-    let Ok(first) = first_name(address).await else {
-        return false;
-    };
-    if is_one_of(&first, hosts) {
-        return true;
+async fn has_name(address: IpAddr, hosts: &[&str]) -> io::Result<bool> {
+    if is_one_of(&dns::first_name(address).await?, hosts) {
+        return Ok(true);
     }
     let hosts_file = tokio::fs::read("/etc/hosts").await.unwrap_or_default();
     let mut names = names_in_hosts_file(&String::from_utf8_lossy(&hosts_file), address);
-    if names.is_empty()
-        && let Ok(records) = StubResolver::new().lookup_addr(address).await
-    {
+    if names.is_empty() {
+        let records = StubResolver::new().lookup_addr(address).await?;
         names.extend(records.iter().map(|name| name.to_string()));
     }
-    names.iter().any(|name| is_one_of(name, hosts))
-}
-
-async fn first_name(address: IpAddr) -> io::Result<String> {
-    #[allow(
-        clippy::disallowed_methods,
-        reason = "there are no host names in simulation"
-    )]
-    let looked_up = tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&address));
-    looked_up.await?.map_err(io::Error::other)
+    Ok(names.iter().any(|name| is_one_of(name, hosts)))
 }
 
 fn names_in_hosts_file(text: &str, address: IpAddr) -> Vec<String> {

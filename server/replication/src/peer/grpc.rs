@@ -82,14 +82,18 @@ impl GrpcNet {
         self
     }
 
+    /// Returns the URL to dial in order to reach `url`.
+    fn dialed<'a>(&'a self, url: &'a str) -> &'a str {
+        self.proxies.get(url).map_or(url, String::as_str)
+    }
+
     fn channel(&self, url: &str, load: TrafficClass) -> io::Result<Channel> {
         let mut channels = self.channels.lock();
         if let Some(channel) = channels.get(&(url.to_owned(), load)) {
             return Ok(channel.clone());
         }
         let (interval, timeout) = load.keep_alive(self.round_trip_max);
-        let dialed = self.proxies.get(url).map_or(url, String::as_str);
-        let (connector, uri) = self.connector.to(dialed)?;
+        let (connector, uri) = self.connector.to(self.dialed(url))?;
         let endpoint = Endpoint::from(uri)
             // Allow for the TLS handshake, which takes up to two more round trips.
             .connect_timeout(3 * self.round_trip_max)
@@ -100,6 +104,24 @@ impl GrpcNet {
         let channel = endpoint.connect_with_connector_lazy(connector);
         channels.insert((url.to_owned(), load), channel.clone());
         Ok(channel)
+    }
+
+    /// Opens a stream, but gives up on a DNS lookup before the callers' timeouts of at least two
+    /// round trips would hide the cause. The lookup continues, for the next attempt.
+    async fn open_unless_unresolved(&self, url: &str, hello: Hello) -> io::Result<PeerStream> {
+        let lookup_timeout = || self.connector.lookup_timeout(self.dialed(url));
+        let mut opening = std::pin::pin!(self.open_one(url, hello));
+        match tokio::time::timeout(self.round_trip_max * 3 / 2, &mut opening).await {
+            // The channel may report the timeout of a dial that an earlier attempt has started.
+            Ok(Err(error)) if error.kind() == io::ErrorKind::Other => {
+                Err(lookup_timeout().unwrap_or(error))
+            }
+            Ok(opened) => opened,
+            Err(_) => match lookup_timeout() {
+                Some(error) => Err(error),
+                None => opening.await,
+            },
+        }
     }
 
     async fn open_one(&self, url: &str, hello: Hello) -> io::Result<PeerStream> {
@@ -176,7 +198,7 @@ impl PeerNet for GrpcNet {
         async move {
             let mut last = io::Error::other("the member has no peer URL");
             for url in urls {
-                match net.open_one(&url, hello).await {
+                match net.open_unless_unresolved(&url, hello).await {
                     Ok(stream) => return Ok(stream),
                     Err(error) => last = error,
                 }
@@ -191,8 +213,8 @@ impl PeerNet for GrpcNet {
     }
 
     fn tls_rejection(&self, url: &str) -> BoxFuture<'static, Option<String>> {
-        let dialed = self.proxies.get(url).map_or(url, String::as_str);
-        self.connector.clone().rejection(dialed.to_owned()).boxed()
+        let dialed = self.dialed(url).to_owned();
+        self.connector.clone().rejection(dialed).boxed()
     }
 }
 

@@ -1,11 +1,13 @@
 //! Dials peers, with TLS if their URL's scheme requires it.
 
 use std::io;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use baton_trust::dns::Resolver;
 use batond_base::config::Url;
 use batond_base::tls::{Tls, explain};
 use futures_util::future::BoxFuture;
@@ -14,6 +16,7 @@ use futures_util::{FutureExt, StreamExt};
 use http::Uri;
 use http::uri::Scheme;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
@@ -31,10 +34,30 @@ type Stream = Either<TcpStream, UnixStream>;
 /// which would delay noticing that a link has recovered.
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(300);
 
+/// Adapts the [`Resolver`] to hyper.
+#[derive(Clone, Default)]
+struct Names(Arc<Resolver>);
+
+impl Service<Name> for Names {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = io::Error;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        let resolver = Arc::clone(&self.0);
+        async move { Ok(resolver.resolve(name.as_str()).await?.into_iter()) }.boxed()
+    }
+}
+
 /// Dials peers. Each connection uses the currently loaded certificates.
 #[derive(Clone)]
 pub(super) struct Connector {
-    tcp: HttpConnector,
+    tcp: HttpConnector<Names>,
+    names: Names,
     /// The Unix socket to use instead of TCP, if any.
     socket: Option<PathBuf>,
     /// Timeout for all attempts together. A single attempt gets half of it.
@@ -44,12 +67,14 @@ pub(super) struct Connector {
 
 impl Connector {
     pub(super) fn new(round_trip_max: Duration, tls: Option<Arc<Tls>>) -> Self {
-        let mut tcp = HttpConnector::new();
+        let names = Names::default();
+        let mut tcp = HttpConnector::new_with_resolver(names.clone());
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(round_trip_max));
         Self {
             tcp,
+            names,
             timeout: 2 * round_trip_max,
             socket: None,
             tls,
@@ -77,6 +102,12 @@ impl Connector {
         Ok((connector, uri))
     }
 
+    /// Returns the error for a dial of `url` that has timed out, if a DNS lookup is the cause.
+    pub(super) fn lookup_timeout(&self, url: &str) -> Option<io::Error> {
+        let url = Url::parse(url).ok()?;
+        self.names.0.timeout_error(url.host_port()?.0)
+    }
+
     /// Dials `url`, and returns the reason if either side rejects the TLS handshake.
     pub(super) async fn rejection(self, url: String) -> Option<String> {
         let (mut connector, uri) = self.to(&url).ok()?;
@@ -99,11 +130,12 @@ impl Connector {
         .then(|| explain(error.to_string()))
     }
 
-    /// Races staggered connection attempts and returns the first that succeeds.
+    /// Races staggered connection attempts and returns the first that succeeds. Each resolves the
+    /// name again, so a later attempt uses an address that a slow lookup has found.
     async fn connect_staggered(
         mut self,
         url: Uri,
-    ) -> Result<TcpStream, <HttpConnector as Service<Uri>>::Error> {
+    ) -> Result<TcpStream, <HttpConnector<Names> as Service<Uri>>::Error> {
         let mut attempts = FuturesUnordered::new();
         attempts.push(self.tcp.call(url.clone()));
         let started = Instant::now();
