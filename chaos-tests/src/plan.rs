@@ -104,6 +104,10 @@ pub struct Server {
     /// Whether members and clients use mutual TLS. Simulation ignores this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub tls: bool,
+    /// Whether the members dial each other by name, and each lookup takes 4 s. Excludes `tls`, whose
+    /// certificates have no names. Simulation ignores this.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub slow_dns: bool,
     /// Whether the last member is an observer, which joins before the load starts.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub observer: bool,
@@ -281,6 +285,7 @@ impl Default for Server {
             flags: Vec::new(),
             users: false,
             tls: false,
+            slow_dns: false,
             observer: false,
             autopilot: false,
             load_ms: None,

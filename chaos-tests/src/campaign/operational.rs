@@ -1,4 +1,4 @@
-//! The runs with operational faults: half-alive members, and restarts by an orchestrator. Each is also the trial of a mutant.
+//! The runs with operational faults: half-alive members, and restarts by an orchestrator. Most are also the trial of a mutant.
 
 use super::with_gates;
 use crate::fault::DiskState::{Authorized, Intact, Stale, Wiped};
@@ -7,12 +7,13 @@ use crate::plan::{DiskKind, Fault, Gate, Load, Plan, Server, Workload, sequentia
 use crate::seed;
 
 /// Returns all runs.
-pub fn all(seed: u64) -> [Plan; 5] {
+pub fn all(seed: u64) -> [Plan; 6] {
     [
         hung_disk,
         slow_follower,
         wiped_disks,
         swapped_addresses,
+        slow_dns,
         clock_skew,
     ]
     .map(|plan| plan(seed))
@@ -83,6 +84,14 @@ pub fn wiped_disks(seed: u64) -> Plan {
 pub fn swapped_addresses(seed: u64) -> Plan {
     let faults = vec![(3000, Fault::SwapAddresses)];
     with_gates(base("addresses-are-swapped", seed, 0, faults))
+}
+
+/// The leader loses its connections while every DNS lookup outlasts a dial.
+fn slow_dns(seed: u64) -> Plan {
+    let faults = vec![(6000, Fault::Isolate { target: Leader })];
+    let mut plan = base("dns-is-slow", seed, 0, faults);
+    plan.server.slow_dns = true;
+    with_gates(plan)
 }
 
 /// The clock of a follower is a day ahead, and then the leader's clock is a day ahead and a day behind.

@@ -22,6 +22,7 @@ use super::http;
 use super::net::{self, PEER_PORTS};
 use super::node::{Layout, Node};
 use super::sandbox::Sandbox;
+use super::slow_dns;
 use super::tls::Certificates;
 use super::wait::until;
 use crate::client::{Tokens, Users};
@@ -93,6 +94,9 @@ impl Cluster {
             seen: Arc::default(),
             observers: JoinSet::new(),
         };
+        if plan.server.slow_dns {
+            cluster.observers.spawn(slow_dns::install(sandbox).await?);
+        }
         let known = ["snapshot-catchup-entries", "value-cache-bytes"];
         let known = known.map(|flag| supports_flag(server, flag));
         for member in 1..=plan.members {
@@ -311,11 +315,13 @@ fn arguments(
     let uncached = (knows_cache && is_uncached).then(|| "--value-cache-bytes=0".to_owned());
     // Save the CPU time of password hashing.
     let hashing = plan.has_users().then(|| "--bcrypt-cost=4".to_owned());
+    let names = server.slow_dns.then(|| slow_dns::flag(plan));
     own.iter()
         .chain(&bootstrap_flags(plan, member))
         .chain(&catchup)
         .chain(&uncached)
         .chain(&hashing)
+        .chain(&names)
         .chain(&server.flags)
         .map(OsString::from)
         .collect()

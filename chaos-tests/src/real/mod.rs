@@ -21,6 +21,7 @@ pub mod node;
 pub mod probe;
 pub mod sandbox;
 pub mod shaper;
+mod slow_dns;
 pub mod tls;
 pub mod tool;
 pub mod udp_probe;
