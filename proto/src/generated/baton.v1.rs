@@ -4666,9 +4666,9 @@ pub mod baton_client {
                 .insert(GrpcMethod::new("baton.v1.Baton", "ArriveAtLatch"));
             self.inner.unary(req, path, codec).await
         }
-        /// Streams the number of participants that have yet to arrive: immediately, on each change, and every 10 s as a keepalive. The
-        /// stream ends after it reports 0. Fails with `FAILED_PRECONDITION` if `count` differs from the latch's count, or if neither is
-        /// set.
+        /// Streams the number of participants that have yet to arrive: immediately, at most once a second while it changes, and every
+        /// 10 s as a keepalive. The stream reports 0 without delay, and then ends. Fails with `FAILED_PRECONDITION` if `count` differs
+        /// from the latch's count, or if neither is set.
         ///
         /// POST /v1/latch/wait
         pub async fn wait_at_latch(
@@ -7267,9 +7267,9 @@ pub mod baton_server {
             >
             + std::marker::Send
             + 'static;
-        /// Streams the number of participants that have yet to arrive: immediately, on each change, and every 10 s as a keepalive. The
-        /// stream ends after it reports 0. Fails with `FAILED_PRECONDITION` if `count` differs from the latch's count, or if neither is
-        /// set.
+        /// Streams the number of participants that have yet to arrive: immediately, at most once a second while it changes, and every
+        /// 10 s as a keepalive. The stream reports 0 without delay, and then ends. Fails with `FAILED_PRECONDITION` if `count` differs
+        /// from the latch's count, or if neither is set.
         ///
         /// POST /v1/latch/wait
         async fn wait_at_latch(

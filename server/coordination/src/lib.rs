@@ -52,6 +52,7 @@ pub struct Coordinator {
     pub rate_limiters: Arc<rate_limiter::RateLimiters>,
     /// This member's bookkeeping for all job queues.
     pub job_queues: Arc<JobQueues>,
+    latches: Arc<barriers::LatchFeeds>,
     stream_pacer: Arc<sessions::StreamPacer>,
     surveys: Arc<inspect::SurveyCache>,
     /// The process's sources of monitoring data, or `None` for a simulated member.
@@ -67,6 +68,7 @@ impl Coordinator {
             wait_queues,
             rate_limiters: Arc::default(),
             job_queues: Arc::default(),
+            latches: Arc::default(),
             stream_pacer: Arc::default(),
             surveys: Arc::default(),
             process: None,

@@ -2,6 +2,8 @@
 //!
 //! Five members and their clients run on one thread that counts allocations. The totals are divided by the number of requests.
 
+mod latches;
+
 use std::fmt::Write as _;
 use std::ops::Range;
 use std::time::Duration;

@@ -10,8 +10,8 @@ use batond_replication::core::scan;
 use bytes::Bytes;
 use tokio::time::timeout;
 
+use super::latch_progress::Progress;
 use crate::common::dedup::{self, with_note};
-use crate::common::events::Events;
 use crate::rpc::error::RpcError;
 use crate::{Coordinator, KEEPALIVE_INTERVAL, Responses, check_segment, read};
 
@@ -82,43 +82,58 @@ pub async fn wait(
     let core = coordinator.core();
     core.read_barrier().await?;
     let caller = &coordinator.established(caller)?;
-    let missing_in = |tally: &Tally| -> Result<u32, RpcError> {
-        let count = agreed(tally.count.as_ref(), request.count)?;
-        Ok(missing(count, tally.arrived))
-    };
-    let (mut tally, mut events) = subscribe(coordinator, caller, latch).await?;
+    let mut known = read_progress(coordinator, caller, latch).await?;
+    let mut feed = None;
     let mut sent = None;
     while sent != Some(0) {
         let arrivals = latch.count_arrivals();
         core.stale_state().may_read(Some(caller), &arrivals)?;
-        let missing = missing_in(&tally)?;
+        let missing = missing_for(&known.tally, request.count)?;
         if sent != Some(missing) {
             sent = Some(missing);
             // If the client has disconnected, the call is cancelled anyway.
             let _ = responses
                 .send(Ok(pb::WaitAtLatchResponse { missing }))
                 .await;
-        } else if timeout(KEEPALIVE_INTERVAL, events.ready()).await.is_err() {
-            sent = None;
-        } else {
-            match events.read(core).await {
-                Ok(events) => tally.replay(latch, &events, |it| !matches!(missing_in(it), Ok(1..))),
-                Err(RpcError::Compacted) => {
-                    (tally, events) = subscribe(coordinator, caller, latch).await?;
-                }
-                Err(error) => return Err(error),
+            continue;
+        }
+        let reports = match &mut feed {
+            Some(reports) => reports,
+            None => feed.insert(coordinator.latches.subscribe(core, request, &known)?),
+        };
+        let report = match timeout(KEEPALIVE_INTERVAL, reports.changed()).await {
+            Ok(Ok(())) => reports.borrow_and_update().clone(),
+            Ok(Err(_ended)) => {
+                feed = None;
+                continue;
             }
+            Err(_elapsed) => {
+                sent = None;
+                continue;
+            }
+        };
+        match report {
+            Ok(progress) if progress.revision > known.revision => known = progress,
+            Ok(_) => {}
+            Err(RpcError::Compacted) => known = read_progress(coordinator, caller, latch).await?,
+            Err(error) => return Err(error),
         }
     }
     Ok(())
 }
 
-/// Returns the latch's state at one revision, and the events after that revision.
-async fn subscribe(
+/// Returns the number of missing participants for a request with the count `requested`.
+pub(super) fn missing_for(tally: &Tally, requested: u32) -> Result<u32, RpcError> {
+    let count = agreed(tally.count.as_ref(), requested)?;
+    Ok(missing(count, tally.arrived))
+}
+
+/// Reads the latch's state at one revision.
+async fn read_progress(
     coordinator: &Coordinator,
     caller: &Caller,
     latch: Latch<'_>,
-) -> Result<(Tally, Events), RpcError> {
+) -> Result<Progress, RpcError> {
     let core = coordinator.core();
     loop {
         let (arrivals, revision) = scan::range(core, caller, &latch.count_arrivals()).await?;
@@ -136,7 +151,7 @@ async fn subscribe(
             count: count.kvs.pop().map(|pair| pair.value),
             arrived: u64::try_from(arrivals.count).unwrap_or(0),
         };
-        return Ok((tally, Events::after(core, &latch.prefix(), revision)?));
+        return Ok(Progress { revision, tally });
     }
 }
 
