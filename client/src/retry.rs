@@ -207,7 +207,9 @@ pub(crate) fn classify(status: &Status) -> Failure {
 pub(crate) fn is_shed(status: &Status) -> bool {
     matches!(
         status.message(),
-        "etcdserver: too many requests" | baton_proto::AWAITING_OLD_HOLDER
+        "etcdserver: too many requests"
+            | baton_proto::AWAITING_OLD_HOLDER
+            | baton_proto::MEMORY_BUSY
     ) || Refusal::of(status).is_rate_limited()
 }
 

@@ -87,6 +87,11 @@ pub const RPCS: &[&str] = include!("generated/rpcs.rs");
 /// `cluster_incarnation` of a session. No stream outlasts an incarnation.
 pub const INCARNATION_HEADER: &str = "baton-incarnation";
 
+/// Message of the error for a large request or response that has no room at the moment. The request
+/// had no effect.
+pub const MEMORY_BUSY: &str = "baton: large requests and responses fill this member's memory: \
+    retry later, send fewer or smaller ones, or raise --memory-limit-bytes";
+
 /// Message of the error for an acquisition that a recovery delays. The request had no effect.
 pub const AWAITING_OLD_HOLDER: &str = "baton: the cluster was recovered, and grants this hold only \
     after its old holder has given up: retry, and see `batonctl status`";

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::log_throttle::LogThrottle;
-use super::memory;
+use super::{memory, payload};
 
 /// An open connection, including 4 KiB of kernel memory, which counts against a cgroup's limit.
 pub const CONNECTION_BYTES: u64 = 7 << 10;
@@ -28,7 +28,12 @@ pub const HTTP2_BYTES: u64 = 40 << 10;
 pub const CALL_BYTES: u64 = 12 << 10;
 /// A hold that a `WatchSession` stream follows.
 pub const HOLD_BYTES: u64 = 3 << 10;
+/// A watcher of an etcd `Watch` stream, without its keys.
+pub const WATCHER_BYTES: u64 = 1 << 10;
 
+/// Minimum room for requests, for responses and for watchers, so that a member that is full of keys
+/// or sessions still serves some of each.
+pub(crate) const SHARE_BYTES_MIN: u64 = 32 << 20;
 const BUDGET_BYTES_MIN: u64 = 4 << 20;
 /// How long a refusal is reported. A full member hovers around its limit.
 const REPORT_DURATION: Duration = Duration::from_secs(60);
@@ -65,6 +70,10 @@ pub enum Demand {
     Session,
     /// A response stream.
     Stream,
+    /// An etcd `Watch` stream, or one of its first watchers.
+    Watch,
+    /// A further watcher of a stream that has many. A leak must leave room for sessions.
+    ManyWatchers,
     /// A connection. The listeners check the descriptor limit themselves.
     Connection,
 }
@@ -93,7 +102,8 @@ impl fmt::Display for Shortage {
 
 /// Derives the clients' budget from the memory that keys and history use now, and updates the gauges.
 pub fn update_budget(state_bytes: u64) {
-    gauge!("baton_client_memory_bytes").set(CLIENT_BYTES.load(Relaxed) as f64);
+    let client_bytes = CLIENT_BYTES.load(Relaxed) + payload::charged_bytes();
+    gauge!("baton_client_memory_bytes").set(client_bytes as f64);
     if let Some(limit) = memory::limit_bytes() {
         // The last quarter is for caches and buffers. The minimum lets clients connect to delete keys.
         let minimum = BUDGET_BYTES_MIN.max(limit / 8);
@@ -101,6 +111,11 @@ pub fn update_budget(state_bytes: u64) {
         BUDGET_BYTES.store(budget, Relaxed);
         gauge!("baton_client_memory_limit_bytes").set(budget as f64);
     }
+}
+
+/// Returns the part of the budget that is left for [payloads](payload).
+pub(crate) fn free_bytes() -> u64 {
+    (BUDGET_BYTES.load(Relaxed)).saturating_sub(CLIENT_BYTES.load(Relaxed))
 }
 
 /// Sets the number of descriptors that are available for connections.
@@ -119,6 +134,8 @@ pub fn shortage(demand: Demand) -> Option<Shortage> {
     let (bytes_max, connections_max) = match demand {
         Demand::Session => (budget / 3 * 2, CONNECTIONS_MAX.load(Relaxed) / 4 * 3),
         Demand::Stream => (budget / 16 * 15, u64::MAX),
+        Demand::Watch => (SHARE_BYTES_MIN.max(budget / 16 * 15), u64::MAX),
+        Demand::ManyWatchers => (SHARE_BYTES_MIN.max(budget / 8 * 5), u64::MAX),
         Demand::Connection => (budget, u64::MAX),
     };
     if CLIENT_BYTES.load(Relaxed) > bytes_max {
@@ -145,7 +162,7 @@ pub fn admit(demand: Demand) -> Result<(), Shortage> {
             connections = CONNECTIONS.load(Relaxed),
             client_bytes = CLIENT_BYTES.load(Relaxed),
             memory_limit_bytes = memory::limit_bytes(),
-            "this member refuses new sessions, because {shortage}"
+            "this member refuses new sessions or watchers, because {shortage}"
         );
     }
     Err(shortage)

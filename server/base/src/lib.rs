@@ -22,6 +22,7 @@ pub mod load_progress;
 pub mod log_throttle;
 pub mod memory;
 pub mod new_cluster;
+pub mod payload;
 pub mod platform;
 pub mod state_lock;
 pub mod telemetry;

@@ -6,4 +6,5 @@ pub mod grpc;
 pub mod http;
 pub mod transport;
 pub(crate) mod ui;
+mod upload;
 pub mod v2;

@@ -17,7 +17,7 @@ use batond_base::core_thread::{self, pausable};
 use batond_base::telemetry::logging::{self, Logging};
 use batond_base::telemetry::metrics::{Calls, Metrics, UPKEEP_INTERVAL, record_features};
 use batond_base::tls::Tls;
-use batond_base::{memory, platform};
+use batond_base::{client_capacity, memory, platform};
 use batond_coordination::inspect::monitoring::ProcessInfo;
 use batond_coordination::rpc::Limits;
 use batond_replication::core::Core;
@@ -167,6 +167,8 @@ fn init(action: &Action) -> ExitCode {
 /// Sets the memory limit, and keeps the default value cache within a sixteenth of it.
 fn fit_to_memory(config: &mut Config) {
     memory::init(config.memory_limit_bytes);
+    // Clients can connect before the member is ready and tracks the size of its state.
+    client_capacity::update_budget(0);
     if !config.is_value_cache_given {
         config.values.long_bytes = memory::share(16, config.values.long_bytes);
     }

@@ -43,7 +43,11 @@ pub(crate) fn of_values<'a>(keys: impl Iterator<Item = &'a KeyEntry>, limit: u64
 }
 
 /// Adds up the costs of `items` until they reach `limit`. `cost` also receives what is left of the limit.
-fn sum<T>(items: impl IntoIterator<Item = T>, limit: u64, cost: impl Fn(T, u64) -> u64) -> u64 {
+pub(crate) fn sum<T>(
+    items: impl IntoIterator<Item = T>,
+    limit: u64,
+    cost: impl Fn(T, u64) -> u64,
+) -> u64 {
     let mut total = 0;
     for item in items {
         if total >= limit {

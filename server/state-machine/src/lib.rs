@@ -44,6 +44,7 @@ mod quota_check;
 mod quota_usage;
 mod quotas;
 mod range_scan;
+mod response_size;
 mod revision;
 mod rows;
 mod sessions;

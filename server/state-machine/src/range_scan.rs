@@ -17,6 +17,8 @@ use crate::{ApplyError, Archive, State};
 
 /// Maximum number of keys to look up at once through the directory index.
 const LOOKUP_MAX: usize = 4096;
+/// The size of a pair in a response, without its key and value.
+pub(crate) const PAIR_BYTES: usize = size_of::<Pick>();
 
 /// An incremental range read. It reads at a fixed revision regardless of entries applied between steps, provided that
 /// compaction removes nothing visible at [`revision`](Self::revision).
@@ -241,13 +243,18 @@ impl RangeScan {
         self.bytes
     }
 
+    /// Estimates the size of one copy of the response so far.
+    pub fn response_bytes(&self) -> usize {
+        self.bytes.saturating_sub(self.picks.len() * PAIR_BYTES)
+    }
+
     fn bytes_of(&self, key: &[u8], change: &Change) -> usize {
         let needs_value = !self.request.keys_only || self.order.target == SortTarget::Value;
         let payload = match needs_value {
             true => change.row_bytes as usize,
             false => key.len(),
         };
-        2 * size_of::<Pick>() + payload
+        2 * PAIR_BYTES + payload
     }
 
     /// Visits up to `max_keys` more keys (at least one). True once there is nothing left to visit.

@@ -6,6 +6,10 @@ use baton_proto::etcdserverpb::{ResponseOp, TxnRequest, TxnResponse};
 
 use crate::{ApplyError, Archive, RangeScan, State, txn};
 
+/// A step takes up no further range once it has selected this many bytes. Each range copies its
+/// cached values, and the caller can refuse a large response only between steps.
+const STEP_BYTES: usize = 4 << 20;
+
 /// An incremental [read-only](State::is_write_txn) transaction. Its conditions are already evaluated, and its ranges read at
 /// the starting revision regardless of entries applied between steps.
 #[derive(Debug)]
@@ -45,9 +49,21 @@ impl TxnScan {
         archive: &dyn Archive,
     ) -> Result<Self, ApplyError> {
         let (succeeded, ops) = txn::decide(state, request, archive)?;
+        let mut bytes = 0;
         let ranges = ops.iter().map(|op| match &op.request {
+            // A scan of a past revision selects nothing until its first step.
+            Some(Request::RequestRange(range)) if bytes > STEP_BYTES => {
+                let revision = if range.revision > 0 {
+                    range.revision
+                } else {
+                    state.revision
+                };
+                Some(RangeScan::new(state, range, revision, false))
+            }
             Some(Request::RequestRange(range)) => {
-                Some(txn::begin_range(state, state.revision, range))
+                let scan = txn::begin_range(state, state.revision, range);
+                bytes += scan.bytes();
+                Some(scan)
             }
             _ => None,
         });
@@ -69,12 +85,25 @@ impl TxnScan {
         self.ranges.iter().flatten().map(RangeScan::bytes).sum()
     }
 
+    /// Returns the sum of the ranges' [`RangeScan::response_bytes`].
+    pub fn response_bytes(&self) -> usize {
+        let ranges = self.ranges.iter().flatten();
+        ranges.map(RangeScan::response_bytes).sum()
+    }
+
     /// Visits more keys, up to `max_keys` of each range. True once there is nothing left to visit.
     pub fn step(&mut self, state: &State, max_keys: usize) -> bool {
         // Step every range, even after an unfinished one: the next write may give it more keys to visit.
-        let ranges = self.ranges.iter_mut().flatten();
-        let unfinished = ranges.map(|range| !range.step(state, max_keys));
-        unfinished.filter(|more| *more).count() == 0
+        let (mut is_done, mut selected) = (true, 0);
+        for range in self.ranges.iter_mut().flatten() {
+            if selected > STEP_BYTES {
+                return false;
+            }
+            let before = range.bytes();
+            is_done &= range.step(state, max_keys);
+            selected += range.bytes().saturating_sub(before);
+        }
+        is_done
     }
 
     /// Fetches more values that were not in memory, up to `max` of each range, once all keys are visited. True once there

@@ -42,6 +42,7 @@ mod lock_service;
 mod lost_data;
 mod malformed_requests;
 mod members;
+mod memory_limit;
 mod observe_election;
 mod packaging;
 mod permission_changes;

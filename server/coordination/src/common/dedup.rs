@@ -53,7 +53,7 @@ pub(crate) fn after_partial_effect(error: RpcError) -> RpcError {
     match error {
         Timeout | TimeoutLeaderFailed | TimeoutConnectionLost | RpcError::PartlyApplied(_) => error,
         // A retry may resolve these.
-        RpcError::TooManyRequests | RpcError::RateLimited(_) => Timeout,
+        RpcError::TooManyRequests | RpcError::MemoryBusy | RpcError::RateLimited(_) => Timeout,
         _ if error.wire().0 == Code::Unavailable => Timeout,
         _ => RpcError::PartlyApplied(Status::from(error).message().into()),
     }

@@ -34,7 +34,7 @@ impl Queue {
         let core = coordinator.core();
         let mut ticket = core.read_ticket(caller);
         let (entries, _) = scan::range_with(core, caller, &request, &mut ticket).await?;
-        let mut dead = Vec::new();
+        let (mut dead, mut bytes) = (Vec::new(), 0);
         for entry in entries.kvs {
             let Some(id) = self.keys.id(Dir::Dead, &entry.key) else {
                 continue;
@@ -43,6 +43,8 @@ impl Queue {
             let Some(body) = read(coordinator, caller, &self.keys.key(Dir::Body, id)).await? else {
                 continue;
             };
+            bytes += entry.value.len() + body.value.len();
+            ticket.charge(bytes)?;
             let metadata = JobMetadata::decode(&entry.value);
             dead.push(pb::DeadJob {
                 since_ms: metadata.died.unwrap_or_default(),

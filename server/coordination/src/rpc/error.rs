@@ -13,6 +13,7 @@ use baton_recipes_core::name::NameError;
 use baton_recipes_core::resource::session_denial;
 use baton_state_machine::{ApplyError, NotHeld, QUOTAS_MAX, QuotaExceeded};
 use batond_base::auth::PasswordError;
+use batond_base::payload::NoMemory;
 use batond_replication::core::admission::NoSpace;
 use batond_replication::core::scan::ScanError;
 use batond_replication::core::{MembersError, ProposeError, ReadError};
@@ -129,6 +130,12 @@ pub enum RpcError {
     RefusedOutOfService,
     /// This member has no room for another session or stream.
     MemberFull,
+    /// This member has no room for another watcher.
+    TooManyWatchers,
+    /// The response cannot fit into this member's memory.
+    ResponseTooLarge,
+    /// Other requests and responses fill this member's memory.
+    MemoryBusy,
     QueueFull,
     /// The queue with this name has no room for the follow-ups of an acknowledgement.
     FollowUpQueueFull(Arc<str>),
@@ -418,6 +425,17 @@ impl RpcError {
                 Unavailable,
                 "baton: this member has no room for more sessions or streams: use another endpoint, and see `batonctl status`",
             ),
+            Self::TooManyWatchers => (
+                ResourceExhausted,
+                "baton: this member has no memory for more watchers: cancel unused watchers, or \
+                 raise --memory-limit-bytes",
+            ),
+            Self::ResponseTooLarge => (
+                ResourceExhausted,
+                "baton: the response would not fit into this member's memory: read in pages, \
+                 omit `prev_kv`, or raise --memory-limit-bytes",
+            ),
+            Self::MemoryBusy => (ResourceExhausted, baton_proto::MEMORY_BUSY),
             Self::OutOfService | Self::RefusedOutOfService => (
                 Unavailable,
                 "baton: this member is unhealthy and out of service: use another endpoint, and see `batonctl status`",
@@ -792,11 +810,14 @@ impl RpcError {
             | Self::PartlyPushed(Code::Unavailable, _) => Reason::OutcomeUnknown,
             Self::TooManyRequests
             | Self::RateLimited(_)
+            | Self::MemoryBusy
             | Self::AwaitingLeader
             | Self::AwaitingOldHolder => Reason::Overloaded,
-            Self::NoSpace | Self::QuotaExceeded(_) | Self::ReclaimNeedsSpace => {
-                Reason::QuotaExceeded
-            }
+            Self::NoSpace
+            | Self::QuotaExceeded(_)
+            | Self::ReclaimNeedsSpace
+            | Self::TooManyWatchers
+            | Self::ResponseTooLarge => Reason::QuotaExceeded,
             Self::QueueFull | Self::FollowUpQueueFull(_) => Reason::QueueFull,
             Self::RangeStreamSorted
             | Self::RangeStreamFiltered
@@ -1008,6 +1029,7 @@ impl From<ScanError> for RpcError {
             ScanError::Refused(error) => error.into(),
             ScanError::HistoryLost => Self::HistoryLost,
             ScanError::TooManyRequests => Self::TooManyRequests,
+            ScanError::NoMemory(error) => error.into(),
         }
     }
 }
@@ -1017,6 +1039,7 @@ impl From<ProposeError> for RpcError {
         match error {
             ProposeError::Refused(error) => error.into(),
             ProposeError::TooManyRequests => Self::TooManyRequests,
+            ProposeError::NoMemory(error) => error.into(),
             ProposeError::TooLarge => Self::RequestTooLarge,
             ProposeError::AwaitingOldHolder => Self::AwaitingOldHolder,
             ProposeError::MembersTooOld => Self::MembersTooOld,
@@ -1065,6 +1088,15 @@ impl From<PasswordError> for RpcError {
         match error {
             PasswordError::TooLong => Self::PasswordTooLong,
             PasswordError::Busy => Self::TooManyRequests,
+        }
+    }
+}
+
+impl From<NoMemory> for RpcError {
+    fn from(error: NoMemory) -> Self {
+        match error {
+            NoMemory::TooLarge => Self::ResponseTooLarge,
+            NoMemory::Busy => Self::MemoryBusy,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The ways in which a proposal fails.
 
 use baton_state_machine::ApplyError;
+use batond_base::payload::NoMemory;
 
 /// Why a proposal failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -11,6 +12,9 @@ pub enum ProposeError {
     /// Not proposed: too many committed entries are waiting to be applied.
     #[error("too many requests")]
     TooManyRequests,
+    /// Not proposed: there is no memory for the response.
+    #[error(transparent)]
+    NoMemory(#[from] NoMemory),
     /// Not proposed: the encoded command exceeds the size limit.
     #[error("request is too large")]
     TooLarge,
@@ -49,6 +53,7 @@ impl ProposeError {
             Self::Timeout | Self::TimeoutLeaderFailed | Self::TimeoutConnectionLost => true,
             Self::Refused(_)
             | Self::TooManyRequests
+            | Self::NoMemory(_)
             | Self::TooLarge
             | Self::MembersTooOld
             | Self::AwaitingOldHolder

@@ -9,6 +9,7 @@ use baton_proto::mvccpb::KeyValue;
 use baton_state_machine::{ApplyError, HashKv, HashScan, RangeScan, State, TxnScan};
 use batond_base::core_thread;
 use batond_base::fair_semaphore::Shed;
+use batond_base::payload::NoMemory;
 use batond_storage::apply::apply_loop::INSTALL_RETRY_INTERVAL;
 use batond_storage::compaction_hashes::Compaction;
 use batond_storage::watch::HistoryView;
@@ -45,6 +46,9 @@ pub enum ScanError {
     /// The member is overloaded.
     #[error("too many requests")]
     TooManyRequests,
+    /// There is no memory for the response.
+    #[error(transparent)]
+    NoMemory(#[from] NoMemory),
 }
 
 impl From<Shed> for ScanError {
@@ -57,7 +61,7 @@ impl From<Shed> for ScanError {
 /// Restarts if it has to queue for its [`ReadTicket`], or if the state was replaced in the meantime. `$is_heavy` says that beginning
 /// may take long. Evaluates to the result and the store's revision when the scan began.
 macro_rules! scan {
-    ($core:expr, $ticket:expr, $is_heavy:expr, $begin:expr, $oldest:ident, $bytes:expr, $first:expr) => {{
+    ($core:expr, $ticket:expr, $is_heavy:expr, $begin:expr, $oldest:ident, $bytes:expr, $response_bytes:expr, $first:expr) => {{
         let core: &Core = $core;
         let ticket: &mut ReadTicket<'_> = $ticket;
         let history = core.history();
@@ -89,6 +93,7 @@ macro_rules! scan {
             match begun {
                 Ok((mut scan, mut keys, mut visited, revision, _pin, generation)) => {
                     loop {
+                        ticket.check_size($response_bytes(&scan))?;
                         keys += if visited { 0 } else { STEP_KEYS };
                         if !ticket.try_grow(keys, $bytes(&scan)) {
                             continue 'restart;
@@ -107,6 +112,7 @@ macro_rules! scan {
                     if !ticket.try_reserve($bytes(&scan)) {
                         continue 'restart;
                     }
+                    ticket.charge($response_bytes(&scan))?;
                     if !scan.fetch(&view, 0) {
                         core_thread::leave().await;
                     }
@@ -173,6 +179,7 @@ pub async fn range_with(
         begin,
         revision,
         RangeScan::bytes,
+        RangeScan::response_bytes,
         FIRST_KEYS
     )
 }
@@ -195,6 +202,7 @@ pub async fn pair(core: &Core, key: &Bytes) -> Result<Option<KeyValue>, ScanErro
         begin,
         revision,
         RangeScan::bytes,
+        RangeScan::response_bytes,
         FIRST_KEYS
     );
     Ok(found?.0.kvs.pop())
@@ -242,6 +250,7 @@ pub async fn txn_with(
         begin,
         oldest,
         TxnScan::bytes,
+        TxnScan::response_bytes,
         FIRST_KEYS
     )
 }
@@ -264,6 +273,7 @@ pub async fn internal_txn(
         begin,
         oldest,
         TxnScan::bytes,
+        TxnScan::response_bytes,
         FIRST_KEYS
     )
 }
@@ -300,5 +310,14 @@ async fn hash_with(
     let begin = |state: &State, _: &HistoryView<'_>| begin(state);
     let bytes = |_: &HashScan| 0;
     let mut ticket = ReadTicket::default();
-    scan!(core, &mut ticket, false, begin, oldest, bytes, STEP_KEYS)
+    scan!(
+        core,
+        &mut ticket,
+        false,
+        begin,
+        oldest,
+        bytes,
+        bytes,
+        STEP_KEYS
+    )
 }

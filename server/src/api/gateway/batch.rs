@@ -53,7 +53,8 @@ pub(super) async fn serve(
         return Err(Status::invalid_argument(why).into());
     }
     let validation = Validation::of(&request.uri)?;
-    let text = body.read(gateway.json_bytes_max).await?;
+    let sender = gateway.direct.authenticator.sender(&metadata);
+    let text = body.read_from(sender, gateway.json_bytes_max).await?;
     let mut calls = parse(&text)?;
     // Holds mostly end in the order of their IDs. In reverse, only the first release has to raise its session's watermark.
     let is_reversed = rpc.descriptor.name() == "ReleaseHold";

@@ -11,6 +11,7 @@ use tonic::Code;
 
 use super::validation::{Validation, Warnings};
 use super::{json, methods, requests};
+use crate::api::upload::Sender;
 
 /// Checks that parsing is independent of how the input is chunked, and that invalid input is rejected with a message.
 pub fn requests(text: &[u8]) {
@@ -26,7 +27,8 @@ pub fn requests(text: &[u8]) {
             .map(|chunk| Ok(Bytes::copy_from_slice(chunk)));
         let chunks: Vec<_> = chunks.collect();
         let parse = |text: &[u8]| json::parse(text, txn.clone());
-        let found = requests::parse_stream(stream::iter(chunks), usize::MAX, parse);
+        let found =
+            requests::parse_stream(stream::iter(chunks), Sender::LoggedIn, usize::MAX, parse);
         let found =
             found.map(|message| message.map(|it| it.encode_to_vec()).map_err(|it| it.code()));
         found.collect::<Vec<_>>().now_or_never()

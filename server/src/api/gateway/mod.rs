@@ -10,6 +10,7 @@ mod field_scan;
 #[cfg(any(test, fuzzing))]
 pub mod fuzz;
 mod json;
+mod metered_socket;
 mod requests;
 mod rpc;
 mod socket;
@@ -24,6 +25,7 @@ use std::sync::Arc;
 use baton_proto::v1::error::Reason;
 use batond_base::ack_timeout::AckTimeout;
 use batond_base::core_thread::pausable;
+use batond_base::payload;
 use batond_base::telemetry::audit::Origin;
 use batond_coordination::rpc::metadata::{TIMEOUT_FORMAT, parse_timeout};
 use batond_coordination::rpc::reason::with_reason;
@@ -170,6 +172,7 @@ impl Gateway {
         // The head shares an 8 KiB read buffer, which a waiting call should not keep allocated.
         drop(request);
         let origin = body.origin();
+        let sender = self.direct.authenticator.sender(&metadata);
         // Only etcd's API has request streams, so these need no field validation.
         if method.descriptor.is_client_streaming() {
             let rpc = Arc::clone(method);
@@ -177,11 +180,11 @@ impl Gateway {
                 move |text: &[u8]| rpc.parse(text, Validation::Etcd, &mut Warnings::default());
             let chunks = body.into_chunks();
             let chunks = chunks.map_err(|unread| Status::invalid_argument(unread.reason));
-            let messages = requests::parse_stream(chunks, self.json_bytes_max, parse);
+            let messages = requests::parse_stream(chunks, sender, self.json_bytes_max, parse);
             let responses = self.call(method, origin, metadata, messages).await?;
             return Ok(responses.into_response(method));
         }
-        let text = body.read(self.json_bytes_max).await?;
+        let text = body.read_from(sender, self.json_bytes_max).await?;
         let message = method.parse(&text, validation, warnings)?;
         if let Some(direct) = method.direct {
             let response = self.call_direct(direct, metadata, message.into()).await?;
@@ -231,7 +234,7 @@ impl Gateway {
         {
             call.extensions_mut().insert(origin);
         }
-        let Ok(response) = self.calls.clone().oneshot(call).await;
+        let Ok(response) = payload::as_json(self.calls.clone().oneshot(call)).await;
         if let Some(status) = Status::from_header_map(response.headers()) {
             return Err(status);
         }
@@ -287,7 +290,7 @@ impl Responses {
     /// Streams the responses as newline-delimited JSON.
     fn into_lines(mut self) -> HttpResponse {
         let metadata = std::mem::take(&mut self.metadata);
-        let ack_timeout = self.ack_timeout;
+        let (ack_timeout, reservation) = (self.ack_timeout, self.reservation.take());
         let lines = self.into_results().map(|response| {
             let text = text(response, true);
             [&text, &b"\n"[..]].concat().into()
@@ -296,6 +299,9 @@ impl Responses {
         disable_proxy_buffering(&mut response);
         if let Some(max) = ack_timeout {
             response.extensions_mut().insert(max);
+        }
+        if let Some(reservation) = reservation {
+            response.extensions_mut().insert(reservation);
         }
         response
     }

@@ -4,9 +4,12 @@ use bytes::{Buf, Bytes, BytesMut};
 use futures_util::{Stream, StreamExt, stream};
 use tonic::Status;
 
+use crate::api::upload::{Sender, Upload};
+
 /// Parses `chunks` as a sequence of concatenated JSON objects, each limited to `bytes_max` and converted by `parse`.
 pub(super) fn parse_stream<C, T>(
     chunks: C,
+    sender: Sender,
     bytes_max: usize,
     parse: impl Fn(&[u8]) -> Result<T, Status> + Clone,
 ) -> impl Stream<Item = Result<T, Status>>
@@ -16,6 +19,7 @@ where
     let reader = Reader {
         chunks: Box::pin(chunks),
         text: BytesMut::new(),
+        upload: Upload::new(sender),
         object: Object::default(),
         bytes_max,
     };
@@ -38,6 +42,7 @@ struct Reader<C> {
     chunks: std::pin::Pin<Box<C>>,
     /// Received bytes that have not been parsed yet.
     text: BytesMut,
+    upload: Upload,
     object: Object,
     bytes_max: usize,
 }
@@ -54,6 +59,10 @@ impl<C: Stream<Item = Result<Bytes, Status>>> Reader<C> {
                     "request message exceeds the limit of {} bytes",
                     self.bytes_max
                 ))));
+            }
+            // Only an incomplete message is charged: a chunk may hold thousands of renewals.
+            if let Err(refusal) = self.upload.grow_to(self.text.len()) {
+                return Some(Err(refusal.into()));
             }
             match self.chunks.next().await {
                 Some(Ok(chunk)) => self.text.extend_from_slice(&chunk),

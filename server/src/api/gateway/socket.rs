@@ -18,11 +18,12 @@ use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_tungstenite::WebSocketStream;
-use tokio_tungstenite::tungstenite::Utf8Bytes;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Message, Role, WebSocketConfig};
+use tokio_tungstenite::tungstenite::{Error, Utf8Bytes};
 use tonic::Status;
 
+use super::metered_socket::MeteredSocket;
 use super::rpc::Rpc;
 use super::validation::{Validation, Warnings};
 use super::{Gateway, requests};
@@ -110,23 +111,35 @@ async fn relay(
         .write_buffer_size(BUFFER_BYTES)
         .max_message_size(Some(gateway.json_bytes_max))
         .max_frame_size(Some(gateway.json_bytes_max));
-    let socket =
-        WebSocketStream::from_raw_socket(TokioIo::new(connection), Role::Server, Some(config));
+    let client = gateway.direct.authenticator.sender(&metadata);
+    let (connection, unparsed) = MeteredSocket::new(TokioIo::new(connection), client.clone());
+    let socket = WebSocketStream::from_raw_socket(connection, Role::Server, Some(config));
     let (mut sink, mut heard) = socket.await.split();
     let (sender, texts) = mpsc::channel(1);
     let listening = async {
-        while let Some(Ok(message)) = heard.next().await {
+        let error = loop {
+            let message = match heard.next().await {
+                Some(Ok(message)) => message,
+                Some(Err(Error::Io(error))) => break error,
+                _ => return,
+            };
+            unparsed.remove_message(message.len());
             if message.is_text() || message.is_binary() {
                 // A call that has stopped reading requests keeps running.
-                let _ = sender.send(message.into_data()).await;
+                let _ = sender.send(Ok(message.into_data())).await;
             }
+        };
+        if let Ok(refusal) = error.downcast::<Status>() {
+            // The call fails with the refusal, which the client gets before the connection closes.
+            let _ = sender.send(Err(refusal)).await;
+            tokio::time::sleep(CLOSE_TIMEOUT).await;
         }
     };
-    let texts = ReceiverStream::new(texts).map(Ok);
+    let texts = ReceiverStream::new(texts);
     let warnings = Arc::new(Mutex::new(Warnings::default()));
     let (rpc, found) = (Arc::clone(method), Arc::clone(&warnings));
     let parse = move |text: &[u8]| rpc.parse(text, validation, &mut found.lock());
-    let messages = requests::parse_stream(texts, gateway.json_bytes_max, parse);
+    let messages = requests::parse_stream(texts, client, gateway.json_bytes_max, parse);
     let messages = messages.take(if method.descriptor.is_client_streaming() {
         usize::MAX
     } else {

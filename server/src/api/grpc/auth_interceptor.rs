@@ -17,7 +17,7 @@ use batond_coordination::rpc::row::{Method, Requirement};
 use batond_coordination::rpc::{self, error::RpcError, table};
 use batond_replication::core::Core;
 use bytes::Bytes;
-use http::{Request, Response, request};
+use http::{HeaderMap, Request, Response, request};
 use tonic::Status;
 use tonic::body::Body;
 use tower::Service;
@@ -25,6 +25,7 @@ use tower::Service;
 use super::routes::{ResponseFuture, Routes};
 use super::{audit, gzip};
 use crate::api::gate::Gate;
+use crate::api::upload::Sender;
 
 /// Maximum wait for this member to apply a token that another member has just issued.
 const TOKEN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -65,6 +66,24 @@ impl Authenticator {
     pub(crate) async fn user_of_token(&self, request: &request::Parts) -> Option<String> {
         let mut token = PresentedToken::of(&request.headers).filter(|_| self.auth.is_enabled())?;
         self.user_of(&mut token, false).await.ok()
+    }
+
+    /// Returns the sender of a request, without checking its token yet.
+    pub(crate) fn sender(&self, headers: &HeaderMap) -> Sender {
+        if !self.auth.is_enabled() {
+            return Sender::LoggedIn;
+        }
+        let unchecked = |token| Sender::Unchecked(Box::new((self.clone(), token)));
+        PresentedToken::of(headers).map_or(Sender::Anonymous, unchecked)
+    }
+
+    /// Whether a token comes from a login. This never waits, and does not authorize a call.
+    pub(crate) fn is_known(&self, token: &mut PresentedToken) -> bool {
+        let is_valid = match &self.auth.tokens {
+            Tokens::Simple(tokens) => tokens.user(token.as_str()).is_ok(),
+            Tokens::Jwt(jwt) => (jwt.verify(token.as_str(), self.core.clock().now())).is_some(),
+        };
+        is_valid || self.user_of_session(token, true).is_some()
     }
 
     /// Returns the user to whom a lease is bound.
@@ -296,6 +315,16 @@ impl AuthInterceptor {
             origin: Origin::default(),
             is_from_lease_holder: false,
         }
+    }
+
+    /// Returns the sender of a call and the maximum length of its messages, or `None` for a peer.
+    pub(crate) fn sender<B>(&self, request: &Request<B>) -> Option<(Sender, usize)> {
+        let authenticator = self.authenticator.as_ref()?;
+        let sender = match request.extensions().get::<ClientCertificate>() {
+            Some(_) => Sender::LoggedIn,
+            None => authenticator.sender(request.headers()),
+        };
+        Some((sender, authenticator.message_bytes_max))
     }
 
     /// Resolves when a client's connection must close, because this member is out of service. Never resolves for peers.

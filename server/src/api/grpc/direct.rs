@@ -81,7 +81,7 @@ pub struct Direct {
     pub(crate) core: Core,
     service: Baton,
     gate: Arc<Gate>,
-    authenticator: Authenticator,
+    pub(crate) authenticator: Authenticator,
     metrics: Calls,
     slow_call: Option<Duration>,
 }

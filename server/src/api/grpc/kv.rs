@@ -95,7 +95,7 @@ impl Kv {
 }
 
 /// Builds a response that holds `reservation` until it is sent.
-fn respond<T>(message: T, reservation: Option<Reservation>) -> Response<T> {
+pub(super) fn respond<T>(message: T, reservation: Option<Reservation>) -> Response<T> {
     let mut response = Response::new(message);
     if let Some(reservation) = reservation {
         response.extensions_mut().insert(reservation);
@@ -154,7 +154,8 @@ handlers!({
             let caller = self.rpc.admit::<rpcs::Put>(&request)?;
             field_limits::put(request.get_ref()).map_err(RpcError::from)?;
             let response = self.rpc.write(&caller, request.into_inner()).await?;
-            Ok(Response::new(response))
+            let bytes = response.prev_kv.as_ref().map_or(0, Message::encoded_len);
+            Ok(respond(response, self.rpc.core.charge_response(bytes)))
         }
 
         async fn delete_range(

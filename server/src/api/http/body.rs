@@ -1,4 +1,4 @@
-//! HTTP request bodies, read with a size limit and a timeout.
+//! HTTP request bodies, read with a size limit, a timeout and a charge for their memory.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,12 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use batond_base::telemetry::audit::Origin;
+use batond_coordination::rpc::error::RpcError;
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, stream};
 use http::{Request, StatusCode};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use tokio::runtime::Handle;
+
+use crate::api::upload::{Sender, Upload};
 
 /// Timeout for reading a whole body.
 const READ_TIMEOUT: Duration = Duration::from_secs(30);
@@ -75,11 +78,21 @@ impl RequestBody {
         }
     }
 
-    /// Reads the whole body, which may be at most `bytes_max` long.
+    /// Reads the whole body of a client that may not be logged in. The body may be at most
+    /// `bytes_max` long.
     ///
     /// # Errors
-    /// The body is too long, times out or cannot be read.
-    pub async fn read(mut self, bytes_max: usize) -> Result<Bytes, BodyError> {
+    /// The body is too long, does not fit into memory, times out or cannot be read.
+    pub async fn read(self, bytes_max: usize) -> Result<Bytes, BodyError> {
+        self.read_from(Sender::Anonymous, bytes_max).await
+    }
+
+    /// Like [`read`](Self::read), within the share of memory that `sender` may use.
+    pub(crate) async fn read_from(
+        mut self,
+        sender: Sender,
+        bytes_max: usize,
+    ) -> Result<Bytes, BodyError> {
         let Some(incoming) = &mut self.incoming else {
             return Ok(Bytes::new());
         };
@@ -87,7 +100,8 @@ impl RequestBody {
         if incoming.size_hint().lower() > bytes_max as u64 {
             return Err(too_long(bytes_max));
         }
-        let Ok(body) = tokio::time::timeout(READ_TIMEOUT, read(incoming, bytes_max)).await else {
+        let reading = read(incoming, Upload::new(sender), bytes_max);
+        let Ok(body) = tokio::time::timeout(READ_TIMEOUT, reading).await else {
             let seconds = READ_TIMEOUT.as_secs();
             return Err(BodyError {
                 status: StatusCode::REQUEST_TIMEOUT,
@@ -139,15 +153,49 @@ async fn next(incoming: &mut Incoming) -> Option<Result<Bytes, BodyError>> {
     }
 }
 
-async fn read(incoming: &mut Incoming, bytes_max: usize) -> Result<Bytes, BodyError> {
-    let mut body = BytesMut::new();
+/// A large body, which stays charged for as long as it is in use.
+struct Charged {
+    body: BytesMut,
+    _upload: Upload,
+}
+
+impl AsRef<[u8]> for Charged {
+    fn as_ref(&self) -> &[u8] {
+        &self.body
+    }
+}
+
+async fn read(
+    incoming: &mut Incoming,
+    mut upload: Upload,
+    bytes_max: usize,
+) -> Result<Bytes, BodyError> {
+    let declared = incoming.size_hint().lower() as usize;
+    upload.grow_to(declared).map_err(no_memory)?;
+    let mut body = BytesMut::with_capacity(declared);
     while let Some(chunk) = next(incoming).await.transpose()? {
         if chunk.len() > bytes_max - body.len() {
             return Err(too_long(bytes_max));
         }
+        upload
+            .grow_to(body.len() + chunk.len())
+            .map_err(no_memory)?;
         body.extend_from_slice(&chunk);
     }
-    Ok(body.freeze())
+    Ok(match upload.is_charged() {
+        true => Bytes::from_owner(Charged {
+            body,
+            _upload: upload,
+        }),
+        false => body.freeze(),
+    })
+}
+
+fn no_memory(refusal: RpcError) -> BodyError {
+    BodyError {
+        status: StatusCode::TOO_MANY_REQUESTS,
+        reason: refusal.wire().1.to_owned(),
+    }
 }
 
 fn too_long(bytes_max: usize) -> BodyError {

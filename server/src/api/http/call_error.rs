@@ -132,6 +132,7 @@ impl From<BodyError> for CallError {
     fn from(unread: BodyError) -> Self {
         let (code, reason) = match unread.status {
             StatusCode::PAYLOAD_TOO_LARGE => (Code::ResourceExhausted, Reason::InvalidArgument),
+            StatusCode::TOO_MANY_REQUESTS => (Code::ResourceExhausted, Reason::Overloaded),
             StatusCode::REQUEST_TIMEOUT => (Code::DeadlineExceeded, Reason::Unavailable),
             _ => (Code::InvalidArgument, Reason::InvalidArgument),
         };

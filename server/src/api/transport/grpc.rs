@@ -15,16 +15,20 @@ use bytes::Bytes;
 use futures_util::future::{Either, FutureExt};
 use http::{HeaderMap, HeaderValue, Request, Response};
 use hyper::body::{Body, Frame, SizeHint};
+use tokio::time::{Sleep, sleep};
 use tonic::{Code, Status};
 use tower::BoxError;
 
 use super::header;
 use crate::api::grpc::{AuthInterceptor, Route, call_limits};
+use crate::api::upload::Upload;
 
 const STATUS: &str = "grpc-status";
 const MESSAGE: &str = "grpc-message";
 const TIMEOUT: &str = "grpc-timeout";
 const UNIMPLEMENTED: &str = "12";
+/// Time without progress after which a large request fails, so that its memory is freed.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Dispatches a call to its service.
 ///
@@ -45,12 +49,15 @@ where
     let call = calls.start(path, header(request.headers(), CLIENT_API_VERSION));
     let unknown = call.is_none().then(|| unknown_method(calls, path));
     let timeout = header(request.headers(), TIMEOUT).and_then(parse_timeout);
+    let sender = routes.sender(&request);
     let request = request.map(|body| {
         tonic::body::Body::new(Counting {
             body,
             read: None,
             frames: Frames::default(),
             received: call.as_ref().map(Call::received),
+            upload: sender.map(|(sender, length_max)| (Upload::new(sender), length_max)),
+            stall: None,
         })
     });
     let response = match is_urgent {
@@ -184,36 +191,71 @@ impl Frames {
         }
         (messages, bytes)
     }
+
+    /// Returns the length of the message whose rest has not arrived yet.
+    fn incomplete_length(&self) -> Option<usize> {
+        let [_, a, b, c, d] = self.prefix;
+        (self.message_left > 0).then(|| u32::from_be_bytes([a, b, c, d]) as usize)
+    }
 }
 
-/// A request body that records message and byte counts as it is read.
+/// A request body that records message and byte counts as it is read, and charges a large message
+/// before the decoder reserves a buffer for it.
 struct Counting<B> {
     body: B,
     /// A frame of a large message, held back until the call has left the core thread.
     read: Option<Frame<Bytes>>,
     frames: Frames,
     received: Option<Received>,
+    /// With the length above which the decoder rejects a message. `None` for a peer.
+    upload: Option<(Upload, usize)>,
+    stall: Option<Pin<Box<Sleep>>>,
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Counting<B> {
+impl<B> Counting<B> {
+    fn charge(&mut self) -> Result<(), Status> {
+        match (&mut self.upload, self.frames.incomplete_length()) {
+            (Some((upload, max)), Some(length)) if length <= *max => Ok(upload.grow_to(length)?),
+            _ => Ok(()),
+        }
+    }
+
+    /// Resolves with an error if the client stops in the middle of a large message.
+    fn poll_stall(&mut self, context: &mut Context<'_>) -> Poll<Status> {
+        let is_charged = self.upload.as_ref().is_some_and(|(it, _)| it.is_charged());
+        if !is_charged || self.frames.incomplete_length().is_none() {
+            return Poll::Pending;
+        }
+        let stall = (self.stall).get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
+        ready!(stall.as_mut().poll(context));
+        let seconds = STALL_TIMEOUT.as_secs();
+        let why = format!("baton: the rest of the request did not arrive within {seconds} seconds");
+        Poll::Ready(Status::deadline_exceeded(why))
+    }
+}
+
+impl<B: Body<Data = Bytes, Error: Into<BoxError>> + Unpin> Body for Counting<B> {
     type Data = Bytes;
-    type Error = B::Error;
+    type Error = BoxError;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, B::Error>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, BoxError>>> {
         let this = self.get_mut();
         if let Some(read) = this.read.take() {
             return Poll::Ready(Some(Ok(read)));
         }
-        let polled = Pin::new(&mut this.body).poll_frame(context);
-        let Poll::Ready(Some(Ok(read))) = polled else {
-            return polled;
+        let read = match Pin::new(&mut this.body).poll_frame(context) {
+            Poll::Ready(Some(Ok(read))) => read,
+            Poll::Ready(end) => return Poll::Ready(end.map(|end| end.map_err(Into::into))),
+            Poll::Pending => return this.poll_stall(context).map(|it| Some(Err(it.into()))),
         };
+        this.stall = None;
         if let (Some(chunk), Some(received)) = (read.data_ref(), &this.received) {
             let (messages, bytes) = this.frames.pass(chunk);
             received.add(messages, bytes);
+            this.charge()?;
             if bytes > BRIEF_BYTES && core_thread::poll_leave(context).is_pending() {
                 this.read = Some(read);
                 return Poll::Pending;

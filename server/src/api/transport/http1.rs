@@ -43,6 +43,9 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(75);
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
 /// The ready chunks of a stream are combined into writes of about this size.
 const WRITE_BYTES: usize = 64 << 10;
+/// Maximum size of a read. hyper doubles its buffer whenever a read fills it, and would take over
+/// 400 KiB for each connection that sends a large body, even a refused one.
+const READ_BYTES: usize = 24 << 10;
 
 /// hyper's progress with a response, as its body and the socket observe it.
 #[derive(Default)]
@@ -330,7 +333,16 @@ impl<S: AsyncRead + Unpin> AsyncRead for TrackedSocket<S> {
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
-        let read = ready!(Pin::new(&mut self.stream).poll_read(context, buffer));
+        let stream = Pin::new(&mut self.stream);
+        let read = if buffer.remaining() <= READ_BYTES {
+            ready!(stream.poll_read(context, buffer))
+        } else {
+            let mut part = ReadBuf::new(buffer.initialize_unfilled_to(READ_BYTES));
+            let read = ready!(stream.poll_read(context, &mut part));
+            let length = part.filled().len();
+            buffer.advance(length);
+            read
+        };
         let is_eof = match &read {
             Ok(()) => buffer.filled().len() == before,
             // A TLS client has closed the connection without `close_notify`.

@@ -423,7 +423,11 @@ const COUNTERS: &[(&str, &str)] = &[
     ),
     (
         "baton_sessions_refused_total",
-        "New sessions and streams refused because file descriptors or memory were running out.",
+        "New sessions, streams and watchers refused because file descriptors or memory were running out.",
+    ),
+    (
+        "baton_payloads_refused_total",
+        "Large requests and responses refused because they did not fit into the memory limit.",
     ),
     (
         "baton_responses_aborted_total",

@@ -3,12 +3,16 @@
 //! A read starts without permission. As it grows, it needs a seat, and room in the response budget before it fetches its values.
 //! If either is unavailable, the read discards its progress, queues, and starts over. A queued read thus holds no memory and pins no
 //! revision. A seated read never waits for the budget, so the pools cannot deadlock.
+//!
+//! The response budget only makes reads take turns, and admits one of any size. A read that does
+//! not fit into [memory](payload) is refused.
 
 use std::sync::Arc;
 
 use baton_proto::log::Caller;
 use batond_base::core_thread::BRIEF_BYTES;
 use batond_base::fair_semaphore::{FairSemaphore, Flow, Permit, Shed};
+use batond_base::payload::{self, NoMemory, ResponseCharge};
 use batond_base::time_slice::TimeSlice;
 
 use super::limits::{MEDIUM_READ, SMALL_READ, Size};
@@ -18,7 +22,8 @@ use crate::core::Core;
 /// A response's share of the budget. As a response extension, it lasts until the transport has written the body.
 #[derive(Clone, Debug)]
 pub struct Reservation {
-    _permit: Arc<Permit>,
+    /// The memory is freed first, because the permit wakes the next read.
+    _room: Arc<(ResponseCharge, Permit)>,
     budget: Arc<FairSemaphore>,
 }
 
@@ -50,7 +55,8 @@ impl SizeClass {
     }
 }
 
-/// The permits of one read. The default ticket is exempt from all limits: it is for the reads that coordination itself makes.
+/// The permits of one read. The default ticket is for the reads that coordination itself makes. It
+/// never queues, and is refused for its size only in a [listing](payload::as_listing).
 #[derive(Default)]
 pub struct ReadTicket<'a> {
     limited: Option<(&'a Overload, Flow<'a>)>,
@@ -59,6 +65,7 @@ pub struct ReadTicket<'a> {
     /// Bytes that the budget could not cover at once.
     wanted_bytes: u64,
     reserved: Option<Permit>,
+    memory: ResponseCharge,
     slice: TimeSlice,
 }
 
@@ -72,8 +79,18 @@ impl Core {
     /// reads wait.
     pub fn charge_response(&self, bytes: usize) -> Option<Reservation> {
         let overload = &self.shared.overload;
-        let charge = || overload.responses.semaphore.overdraw(bytes as u64);
-        (bytes as u64 > BRIEF_BYTES).then(|| overload.reservation(charge()))
+        (bytes as u64 > BRIEF_BYTES)
+            .then(|| overload.overdraw(ResponseCharge::overdraw(bytes), bytes))
+    }
+
+    /// Like [`charge_response`](Self::charge_response), for a call that has written nothing.
+    ///
+    /// # Errors
+    /// There is no memory to encode the response.
+    pub fn try_charge_response(&self, bytes: usize) -> Result<Option<Reservation>, NoMemory> {
+        let mut memory = ResponseCharge::default();
+        memory.grow_to(bytes)?;
+        Ok((bytes as u64 > BRIEF_BYTES).then(|| self.shared.overload.overdraw(memory, bytes)))
     }
 }
 
@@ -93,9 +110,13 @@ impl Overload {
         }
     }
 
-    fn reservation(&self, permit: Permit) -> Reservation {
+    fn overdraw(&self, memory: ResponseCharge, bytes: usize) -> Reservation {
+        self.reservation(memory, self.responses.semaphore.overdraw(bytes as u64))
+    }
+
+    fn reservation(&self, memory: ResponseCharge, permit: Permit) -> Reservation {
         Reservation {
-            _permit: Arc::new(permit),
+            _room: Arc::new((memory, permit)),
             budget: Arc::clone(&self.responses.semaphore),
         }
     }
@@ -144,6 +165,32 @@ impl ReadTicket<'_> {
         self.reserved.is_some()
     }
 
+    /// Checks that a response that has grown to `bytes` can still fit into memory.
+    ///
+    /// # Errors
+    /// The response is too large.
+    pub fn check_size(&self, bytes: usize) -> Result<(), NoMemory> {
+        match self.may_refuse(bytes) {
+            true => payload::check_response(bytes),
+            false => Ok(()),
+        }
+    }
+
+    /// Charges the memory for a response of `bytes`, before its values are fetched.
+    ///
+    /// # Errors
+    /// There is no room.
+    pub fn charge(&mut self, bytes: usize) -> Result<(), NoMemory> {
+        match self.may_refuse(bytes) {
+            true => self.memory.grow_to(bytes),
+            false => Ok(()),
+        }
+    }
+
+    fn may_refuse(&self, bytes: usize) -> bool {
+        bytes as u64 > BRIEF_BYTES && (self.is_limited() || payload::is_listing())
+    }
+
     fn lacks_seat(&self) -> bool {
         self.is_bulk() && self.seat.is_none()
     }
@@ -177,7 +224,7 @@ impl ReadTicket<'_> {
 
     /// Releases the seat, and returns the reservation of a large response.
     pub fn finish(self) -> Option<Reservation> {
-        Some(self.limited?.0.reservation(self.reserved?))
+        Some(self.limited?.0.reservation(self.memory, self.reserved?))
     }
 }
 

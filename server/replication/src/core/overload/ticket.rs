@@ -2,6 +2,7 @@
 
 use baton_proto::log::Caller;
 use batond_base::fair_semaphore::Permit;
+use batond_base::payload::ResponseCharge;
 use tokio::time::Instant;
 
 use super::controller::Sample;
@@ -16,6 +17,8 @@ pub struct WriteTicket {
     pub(super) _permit: Option<Permit>,
     /// Room in the response budget, if the response may be large.
     pub(super) response: Option<Permit>,
+    /// The memory of a large response.
+    pub(super) memory: ResponseCharge,
     /// The kind of write and the time of its admission, for the controller.
     pub(super) admitted: Option<(Sample, Instant)>,
 }
@@ -26,6 +29,7 @@ impl WriteTicket {
         Self {
             _permit: None,
             response: None,
+            memory: ResponseCharge::default(),
             admitted: None,
         }
     }

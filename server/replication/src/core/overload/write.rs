@@ -5,13 +5,17 @@ use baton_proto::etcdserverpb::request_op::Request;
 use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
 use baton_recipes_core::priority::{Priority, QueueWork, SMALL_BYTES};
-use baton_state_machine::cost;
+use baton_state_machine::{State, cost};
+use batond_base::core_thread;
 use batond_base::fair_semaphore::{Demand, Permit, Shed};
+use batond_base::payload::{self, ResponseCharge};
 use futures_util::FutureExt;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::controller::Sample;
-use super::limits::{BACKLOG_ENTRIES, BULK_FLUSH_BYTES, HEAVY_RELEASE, WAITER_BYTES};
+use super::limits::{
+    BACKLOG_ENTRIES, BULK_FLUSH_BYTES, FEW_READS, HEAVY_RELEASE, MEDIUM_READ, WAITER_BYTES,
+};
 use super::{Class, Pool, WriteTicket, flow_of, response_budget};
 use crate::core::{Core, ProposeError};
 
@@ -29,7 +33,7 @@ impl Core {
     /// Waits until `op` may be proposed.
     ///
     /// # Errors
-    /// The write was shed, or the cluster makes no progress.
+    /// The write was shed, its response would not fit into memory, or the cluster makes no progress.
     pub async fn admit_op(
         &self,
         caller: &Caller,
@@ -39,11 +43,25 @@ impl Core {
         // Counting takes time too, and a costlier write fills a narrow window anyway.
         let cost = self.stale_state().cost(op, 4 * cost::LIGHT);
         let (bytes, work) = (op.encoded_len() as u64, QueueWork::of(op));
+        let response_bytes = match State::reads_of(op) {
+            0 => None,
+            reads if reads <= FEW_READS && cost < cost::LIGHT => None,
+            _ => {
+                if cost >= cost::LIGHT {
+                    core_thread::leave().await;
+                }
+                self.large_response_bytes(op)
+            }
+        };
+        if let Some(bytes) = response_bytes {
+            payload::check_response(bytes)?;
+        }
         let class = match (priority, work) {
             (Priority::Bulk, _) => Class::Bulk,
             (Priority::Acquire, QueueWork::None) => Class::Acquire,
             (Priority::Acquire, _) | (_, QueueWork::Jobs) => Class::Jobs,
             _ if cost >= HEAVY_RELEASE + bytes / cost::UNIT_BYTES => Class::Release,
+            _ if response_bytes.is_some() => Class::Release,
             (Priority::Renewal | Priority::Release, _) => return Ok(WriteTicket::at_once()),
         };
         // The size of the response is unknown until the write is applied.
@@ -58,7 +76,15 @@ impl Core {
         };
         let mut ticket = self.enter(caller, class, demand).await?;
         ticket.response = response;
+        ticket.memory.grow_to(response_bytes.unwrap_or(0))?;
         Ok(ticket)
+    }
+
+    /// Estimates the response to `op`, if it is large. An applied write cannot be refused any more.
+    fn large_response_bytes(&self, op: &Op) -> Option<usize> {
+        let limit = payload::response_length_max() + 1;
+        let bytes = self.stale_state().response_bytes(op, limit) as usize;
+        (bytes > MEDIUM_READ.bytes).then_some(bytes)
     }
 
     /// Like [`admit_op`](Self::admit_op), for an acquisition of one key with `bytes` that is yet to be built.
@@ -115,6 +141,7 @@ impl Core {
         Ok(WriteTicket {
             _permit: Some(permit),
             response: None,
+            memory: ResponseCharge::default(),
             admitted: Some((sample, Instant::now())),
         })
     }

@@ -4,6 +4,7 @@
 //! | Kind | Handler |
 //! | --- | --- |
 //! | `unary` | `async fn(&Coordinator, &Caller, T) -> Result<U, RpcError>` |
+//! | `listing` | As for `unary`. It must write nothing, because a large response may be refused |
 //! | `stream` | `fn(Call, T) -> Streamed<U>`; see [`stream`](super::stream) |
 //! | `raw` | `async fn(&Coordinator, Caller, Request<T>) -> Result<Response<U>, RpcError>`, for metadata and extensions |
 
@@ -52,6 +53,20 @@ macro_rules! unary {
     }};
 }
 
+macro_rules! listing {
+    ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $subject:ident,
+        $is_replayed:ident) => {{
+        const _: () = assert!(!$is_replayed, "only a unary handler can be replayed");
+        let work = std::pin::pin!($handler($coordinator, &$caller, $request.into_inner()));
+        let result = batond_base::payload::as_listing(work).await;
+        let response = result.map_err(|error| $subject.explain(error, &$caller.user))?;
+        let bytes = prost::Message::encoded_len(&response);
+        let reservation = $coordinator.core().try_charge_response(bytes);
+        let reservation = reservation.map_err(batond_coordination::rpc::error::RpcError::from)?;
+        Ok(crate::api::grpc::kv::respond(response, reservation))
+    }};
+}
+
 macro_rules! stream {
     ($handler:path, $coordinator:ident, $caller:ident, $request:ident, $subject:ident,
         $is_replayed:ident) => {{
@@ -72,4 +87,4 @@ macro_rules! raw {
     }};
 }
 
-pub(super) use {raw, service, stream, unary};
+pub(super) use {listing, raw, service, stream, unary};

@@ -64,11 +64,11 @@ dispatch::service! {
     unary count(Count) -> pb::CountResponse = counter::count;
 
     // Service discovery and groups
-    unary find_service(FindService) -> pb::FindServiceResponse = discovery::find_service;
+    listing find_service(FindService) -> pb::FindServiceResponse = discovery::find_service;
     stream watch_service(WatchService) -> Stream<pb::FindServiceResponse> as WatchServiceStream = discovery::watch_service;
     stream watch_service_changes(WatchServiceChanges) -> Stream<pb::ServiceChanges> as WatchServiceChangesStream
         = discovery::watch_service_changes;
-    unary list_group(ListGroup) -> pb::ListGroupResponse = discovery::list_group;
+    listing list_group(ListGroup) -> pb::ListGroupResponse = discovery::list_group;
     stream watch_group(WatchGroup) -> Stream<pb::ListGroupResponse> as WatchGroupStream = discovery::watch_group;
     stream watch_group_changes(WatchGroupChanges) -> Stream<pb::GroupChanges> as WatchGroupChangesStream
         = discovery::watch_group_changes;
@@ -81,17 +81,17 @@ dispatch::service! {
     // Inspection
     unary get_overview(GetOverview) -> pb::Overview = inspect::overview::get;
     unary get_quorum(GetQuorum) -> pb::Quorum = inspect::overview::quorum;
-    unary list_locks(ListLocks) -> pb::ListLocksResponse = inspect::locks::list;
-    unary describe_lock(DescribeLock) -> pb::DescribeLockResponse = inspect::locks::describe;
-    unary get_wait_graph(GetWaitGraph) -> pb::WaitGraph = inspect::waits::graph;
-    unary list_sessions(ListSessions) -> pb::ListSessionsResponse = inspect::sessions::list;
-    unary describe_session(DescribeSession) -> pb::SessionInfo = inspect::sessions::describe;
-    unary list_services(ListServices) -> pb::ListServicesResponse = directories::list_services;
-    unary describe_service(DescribeService) -> pb::DescribeServiceResponse = directories::describe_service;
+    listing list_locks(ListLocks) -> pb::ListLocksResponse = inspect::locks::list;
+    listing describe_lock(DescribeLock) -> pb::DescribeLockResponse = inspect::locks::describe;
+    listing get_wait_graph(GetWaitGraph) -> pb::WaitGraph = inspect::waits::graph;
+    listing list_sessions(ListSessions) -> pb::ListSessionsResponse = inspect::sessions::list;
+    listing describe_session(DescribeSession) -> pb::SessionInfo = inspect::sessions::describe;
+    listing list_services(ListServices) -> pb::ListServicesResponse = directories::list_services;
+    listing describe_service(DescribeService) -> pb::DescribeServiceResponse = directories::describe_service;
     unary drain_instance(DrainInstance) -> pb::DrainInstanceResponse = directories::drain;
-    unary list_groups(ListGroups) -> pb::ListGroupsResponse = directories::list_groups;
-    unary describe_group(DescribeGroup) -> pb::DescribeGroupResponse = directories::describe_group;
-    unary list_double_barriers(ListDoubleBarriers) -> pb::ListDoubleBarriersResponse = inspect::barriers::list;
+    listing list_groups(ListGroups) -> pb::ListGroupsResponse = directories::list_groups;
+    listing describe_group(DescribeGroup) -> pb::DescribeGroupResponse = directories::describe_group;
+    listing list_double_barriers(ListDoubleBarriers) -> pb::ListDoubleBarriersResponse = inspect::barriers::list;
     unary get_queue_activity(GetQueueActivity) -> pb::QueueActivity = Coordinator::queue_activity;
     unary get_diagnostics(GetDiagnostics) -> pb::Diagnostics = diagnostics::get;
 
@@ -109,24 +109,24 @@ dispatch::service! {
     unary acknowledge_jobs(AcknowledgeJobs) -> pb::AcknowledgeJobsResponse = job_queue::acknowledge_all;
     unary fail_job(FailJob) -> pb::FailJobResponse = job_queue::fail;
     unary return_job(ReturnJob) -> pb::ReturnJobResponse = job_queue::release;
-    unary dead_jobs(DeadJobs) -> pb::DeadJobsResponse = job_queue::dead;
+    listing dead_jobs(DeadJobs) -> pb::DeadJobsResponse = job_queue::dead;
     unary revive_jobs(ReviveJobs) -> pb::ReviveJobsResponse = job_queue::revive;
     unary discard_jobs(DiscardJobs) -> pb::DiscardJobsResponse = job_queue::discard;
     unary queue_stats(QueueStats) -> pb::QueueStatsResponse = job_queue::stats;
-    unary list_queues(ListQueues) -> pb::ListQueuesResponse = manage::list_queues;
+    listing list_queues(ListQueues) -> pb::ListQueuesResponse = manage::list_queues;
     unary get_queue(GetQueue) -> pb::QueueInfo = manage::get_queue;
     unary set_queue_policy(SetQueuePolicy) -> pb::SetQueuePolicyResponse = manage::set_policy;
     unary pause_queue(PauseQueue) -> pb::PauseQueueResponse = manage::pause;
     unary resume_queue(ResumeQueue) -> pb::ResumeQueueResponse = manage::resume;
     unary purge_queue(PurgeQueue) -> pb::PurgeQueueResponse = manage::purge;
-    unary list_jobs(ListJobs) -> pb::ListJobsResponse = manage::list_jobs;
+    listing list_jobs(ListJobs) -> pb::ListJobsResponse = manage::list_jobs;
     unary get_job(GetJob) -> pb::JobInfo = manage::get_job;
     raw wait_for_job(WaitForJob) -> pb::JobInfo = job_queue::wait;
     unary cancel_jobs(CancelJobs) -> pb::CancelJobsResponse = manage::cancel;
     unary run_jobs_now(RunJobsNow) -> pb::RunJobsNowResponse = manage::run_now;
 
     // Locks and semaphores
-    unary line(Line) -> pb::LineResponse = locks::line;
+    listing line(Line) -> pb::LineResponse = locks::line;
     unary why(Why) -> pb::WhyResponse = locks::why;
     unary release(Release) -> pb::ReleaseResponse = locks::release;
     unary ask_to_release(AskToRelease) -> pb::AskToReleaseResponse = locks::ask_to_release;
@@ -135,14 +135,14 @@ dispatch::service! {
     unary delete_semaphore(DeleteSemaphore) -> pb::DeleteSemaphoreResponse = Coordinator::delete_semaphore;
     unary add_guard(AddGuard) -> pb::AddGuardResponse = locks::add_guard;
     unary remove_guard(RemoveGuard) -> pb::RemoveGuardResponse = locks::remove_guard;
-    unary list_guards(ListGuards) -> pb::ListGuardsResponse = locks::list_guards;
+    listing list_guards(ListGuards) -> pb::ListGuardsResponse = locks::list_guards;
     unary keep_history(KeepHistory) -> pb::KeepHistoryResponse = locks::keep_history;
-    unary history(History) -> pb::HistoryResponse = history::read;
+    listing history(History) -> pb::HistoryResponse = history::read;
 
     // Quotas
     unary set_quota(SetQuota) -> pb::SetQuotaResponse = quotas::set;
     unary remove_quota(RemoveQuota) -> pb::RemoveQuotaResponse = quotas::remove;
-    unary list_quotas(ListQuotas) -> pb::ListQuotasResponse = quotas::list;
+    listing list_quotas(ListQuotas) -> pb::ListQuotasResponse = quotas::list;
 
     // Rate limiters
     unary acquire_rate(AcquireRate) -> pb::AcquireRateResponse = rate_limiter::acquire;
@@ -155,7 +155,7 @@ dispatch::service! {
     // Schedules
     unary set_schedule(SetSchedule) -> pb::ScheduleInfo = schedule::set;
     unary delete_schedule(DeleteSchedule) -> pb::DeleteScheduleResponse = schedule::delete;
-    unary list_schedules(ListSchedules) -> pb::ListSchedulesResponse = schedule::list;
+    listing list_schedules(ListSchedules) -> pb::ListSchedulesResponse = schedule::list;
 
     // Sessions and holds
     raw open_session(OpenSession) -> pb::OpenSessionResponse = sessions::open;
@@ -168,8 +168,8 @@ dispatch::service! {
 
     // Shard groups
     unary set_shard_group(SetShardGroup) -> pb::SetShardGroupResponse = shard_groups::set;
-    unary get_shard_group(GetShardGroup) -> pb::ShardGroupInfo = shard_groups::get;
-    unary list_shard_groups(ListShardGroups) -> pb::ListShardGroupsResponse = shard_groups::list;
+    listing get_shard_group(GetShardGroup) -> pb::ShardGroupInfo = shard_groups::get;
+    listing list_shard_groups(ListShardGroups) -> pb::ListShardGroupsResponse = shard_groups::list;
     unary delete_shard_group(DeleteShardGroup) -> pb::DeleteShardGroupResponse = shard_groups::delete;
     unary drain_shard_worker(DrainShardWorker) -> pb::DrainShardWorkerResponse = shard_groups::drain;
     unary sync_shards(SyncShards) -> pb::SyncShardsResponse = worker::sync;

@@ -56,7 +56,7 @@ pub(super) fn admit() -> Result<(), RpcError> {
     client_capacity::admit(Demand::Stream).map_err(|_| RpcError::MemberFull)
 }
 
-/// Serves a [`Call`] from a task until the client disconnects.
+/// Serves a [`Call`] from a task until the client disconnects. `$work` must write nothing.
 macro_rules! serve {
     ($call:expr, |$coordinator:ident, $caller:ident, $responses:ident| $work:expr) => {{
         super::stream::admit()?;
@@ -68,7 +68,7 @@ macro_rules! serve {
                 biased;
                 () = sender.closed() => return,
                 error = call.end() => Err(error),
-                ended = $work => ended,
+                ended = batond_base::payload::as_listing($work) => ended,
             };
             if let Err(error) = ended {
                 let status = call.subject.explain(error, &call.caller.user);

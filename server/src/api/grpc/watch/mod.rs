@@ -11,7 +11,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::WatchRequest;
+use batond_base::client_capacity::{self, Demand};
 use batond_base::telemetry::audit::Origin;
+use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::table::watch as rpcs;
 use batond_coordination::rpc::{self, metadata};
 use futures_util::{Stream, stream};
@@ -46,6 +48,7 @@ impl WatchServer {
     fn open(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Frames>, Status> {
         let core = &self.rpc.core;
         let caller = self.rpc.admit::<rpcs::Watch>(&request)?;
+        client_capacity::admit(Demand::Watch).map_err(|_| RpcError::TooManyWatchers)?;
         let requires_leader = metadata::requires_leader(request.metadata());
         let progress = self.progress_for(request.extensions().get());
         let end = metadata::stream_end(core.clone(), requires_leader);

@@ -23,6 +23,7 @@ use baton_proto::etcdserverpb::{
 use baton_proto::log::Caller;
 use baton_state_machine::State;
 use batond_base::chaos::{Point, reach};
+use batond_base::client_capacity::{self, Charge, Demand, WATCHER_BYTES};
 use batond_coordination::rpc;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::header;
@@ -45,6 +46,8 @@ const REQUESTS_PER_ROUND: usize = 64;
 const BATCHES_PER_INPUT_MAX: usize = 16;
 /// Polling interval of a progress request that waits for an applied revision to be published.
 const PUBLISH_POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Number of watchers from which a stream may be leaking them, and is refused more of them early.
+const MANY_WATCHERS: usize = 100;
 
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
@@ -80,6 +83,7 @@ struct Watch {
     is_queued: bool,
     /// Events were sent since the last progress tick.
     was_sent: bool,
+    _charge: Charge,
 }
 
 impl Watch {
@@ -305,6 +309,12 @@ impl Session {
             let state = core.stale_state();
             (state.revision(), state.compact_revision())
         };
+        // The hub's index may copy the keys.
+        let bytes = WATCHER_BYTES + 2 * (request.key.len() + request.range_end.len()) as u64;
+        let demand = match self.watches.len() < MANY_WATCHERS {
+            true => Demand::Watch,
+            false => Demand::ManyWatchers,
+        };
         let keys = Watched::new(request.key, request.range_end);
         let refusal = match &keys {
             None => Some(EMPTY_RANGE.to_owned()),
@@ -314,6 +324,9 @@ impl Session {
             Some(_) if request.start_revision < 0 => Some(RpcError::Compacted.wire().1.to_owned()),
             Some(_) if self.watches.contains_key(&request.watch_id) && request.watch_id != 0 => {
                 Some(DUPLICATE_ID.to_owned())
+            }
+            Some(_) if client_capacity::admit(demand).is_err() => {
+                Some(go_error_text(RpcError::TooManyWatchers))
             }
             Some(_) => None,
         };
@@ -370,6 +383,7 @@ impl Session {
                 is_replaying: is_behind,
                 is_queued: is_behind,
                 was_sent: false,
+                _charge: Charge::new(bytes),
             },
         );
         gauge!("etcd_debugging_mvcc_watcher_total").increment(1);

@@ -1,0 +1,200 @@
+//! Charges large requests and responses to the [client budget](client_capacity) before they are
+//! allocated.
+//!
+//! Payloads share the part of the budget that connections, calls and watchers leave free. They are
+//! short-lived, so they never make the member refuse a session or a connection. A small payload is
+//! covered by [`CALL_BYTES`](client_capacity::CALL_BYTES), which keeps renewals and releases working.
+
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use metrics::counter;
+
+use super::client_capacity::{self, SHARE_BYTES_MIN};
+use super::core_thread::BRIEF_BYTES;
+use super::log_throttle::LogThrottle;
+use super::memory;
+
+/// A request up to this size is not charged.
+pub const SMALL_REQUEST_BYTES: usize = 8 << 10;
+/// Copies of a request: as received, and decoded.
+const REQUEST_COPIES: u64 = 2;
+/// Copies of a gRPC response: its values, and their encoding.
+const GRPC_COPIES: u64 = 2;
+/// Copies of a JSON response, which is converted from a gRPC response in a growing buffer.
+const JSON_COPIES: u64 = 5;
+
+static REQUEST_BYTES: AtomicU64 = AtomicU64::new(0);
+static RESPONSE_BYTES: AtomicU64 = AtomicU64::new(0);
+static LOGGED: LazyLock<LogThrottle<&str>> = LazyLock::new(LogThrottle::default);
+
+tokio::task_local! {
+    static IS_JSON: ();
+    static IS_LISTING: ();
+}
+
+/// Why a payload was refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NoMemory {
+    /// The response would not fit even if it were the only payload.
+    #[error("the response is too large for the memory limit")]
+    TooLarge,
+    /// Other payloads use the memory.
+    #[error("requests and responses in flight fill their share of the memory limit")]
+    Busy,
+}
+
+/// RAII guard for the memory of a request. The default is empty.
+#[derive(Debug, Default)]
+pub struct RequestCharge(u64);
+
+impl RequestCharge {
+    /// Covers a request of `length`. Requests may use a quarter of the free budget, those without
+    /// a login only a sixteenth. `is_logged_in` is called only if the result depends on it.
+    ///
+    /// # Errors
+    /// There is no room.
+    pub fn grow_to(
+        &mut self,
+        length: usize,
+        is_logged_in: impl FnOnce() -> bool,
+    ) -> Result<(), NoMemory> {
+        if length <= SMALL_REQUEST_BYTES {
+            return Ok(());
+        }
+        let share = (client_capacity::free_bytes() / 4).max(SHARE_BYTES_MIN);
+        // The reserve is for batches of releases and of job outcomes.
+        let reserve = match length as u64 <= BRIEF_BYTES {
+            true => share / 4,
+            false => 0,
+        };
+        let bytes = length as u64 * REQUEST_COPIES;
+        let mut grow = |max| try_grow(&REQUEST_BYTES, &mut self.0, bytes, max);
+        match grow(share / 4) || (is_logged_in() && grow(share + reserve)) {
+            true => Ok(()),
+            false => Err(refuse("request", length, NoMemory::Busy)),
+        }
+    }
+
+    /// Whether nothing is charged.
+    pub fn is_empty(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+impl Drop for RequestCharge {
+    fn drop(&mut self) {
+        release(&REQUEST_BYTES, self.0);
+    }
+}
+
+/// RAII guard for the memory of a response. The default is empty.
+#[derive(Debug, Default)]
+pub struct ResponseCharge(u64);
+
+impl ResponseCharge {
+    /// Charges a response even if there is no room. The response to a write must not be refused.
+    pub fn overdraw(length: usize) -> Self {
+        let bytes = response_bytes(length);
+        RESPONSE_BYTES.fetch_add(bytes, Relaxed);
+        Self(bytes)
+    }
+
+    /// Covers a response of `length`. Responses may use two thirds of the free budget, minus the
+    /// requests in flight.
+    ///
+    /// # Errors
+    /// There is no room.
+    pub fn grow_to(&mut self, length: usize) -> Result<(), NoMemory> {
+        if length as u64 <= BRIEF_BYTES {
+            return Ok(());
+        }
+        check_response(length)?;
+        let max = response_share(REQUEST_BYTES.load(Relaxed));
+        match try_grow(&RESPONSE_BYTES, &mut self.0, response_bytes(length), max) {
+            true => Ok(()),
+            false => Err(refuse("response", length, NoMemory::Busy)),
+        }
+    }
+}
+
+impl Drop for ResponseCharge {
+    fn drop(&mut self) {
+        release(&RESPONSE_BYTES, self.0);
+    }
+}
+
+/// Returns the maximum length of a response to the call that is being polled.
+pub fn response_length_max() -> u64 {
+    response_share(0) / response_bytes(1)
+}
+
+/// Checks that a response of `length` would fit if it were the only payload.
+///
+/// # Errors
+/// The response is too large.
+pub fn check_response(length: usize) -> Result<(), NoMemory> {
+    match length as u64 <= response_length_max() {
+        true => Ok(()),
+        false => Err(refuse("response", length, NoMemory::TooLarge)),
+    }
+}
+
+/// Runs a call whose response will be converted to JSON, which takes more memory.
+pub fn as_json<F: Future>(call: F) -> impl Future<Output = F::Output> {
+    IS_JSON.scope((), call)
+}
+
+/// Runs a call that writes nothing, so that any of its reads may be refused for its size.
+pub fn as_listing<F: Future>(call: F) -> impl Future<Output = F::Output> {
+    IS_LISTING.scope((), call)
+}
+
+/// Whether the call that is being polled runs [as a listing](as_listing).
+pub fn is_listing() -> bool {
+    IS_LISTING.try_with(|_| ()).is_ok()
+}
+
+/// Returns the memory that is charged for all payloads.
+pub(crate) fn charged_bytes() -> u64 {
+    REQUEST_BYTES.load(Relaxed) + RESPONSE_BYTES.load(Relaxed)
+}
+
+fn response_bytes(length: usize) -> u64 {
+    length as u64 * IS_JSON.try_with(|_| JSON_COPIES).unwrap_or(GRPC_COPIES)
+}
+
+fn response_share(request_bytes: u64) -> u64 {
+    let share = client_capacity::free_bytes() / 3 * 2;
+    share.saturating_sub(request_bytes).max(SHARE_BYTES_MIN)
+}
+
+/// Raises `held`, a part of `total`, to at least `bytes`, unless `total` would exceed `max`.
+fn try_grow(total: &AtomicU64, held: &mut u64, bytes: u64, max: u64) -> bool {
+    let more = bytes.saturating_sub(*held);
+    let add = |total: u64| Some(total + more).filter(|total| *total <= max);
+    let has_room = more == 0 || total.try_update(Relaxed, Relaxed, add).is_ok();
+    if has_room {
+        *held += more;
+    }
+    has_room
+}
+
+fn release(total: &AtomicU64, held: u64) {
+    // Most calls charge nothing, and should not contend for the cache line.
+    if held > 0 {
+        total.fetch_sub(held, Relaxed);
+    }
+}
+
+fn refuse(payload: &'static str, length: usize, why: NoMemory) -> NoMemory {
+    counter!("baton_payloads_refused_total").increment(1);
+    if LOGGED.should_log(payload) {
+        tracing::warn!(
+            length,
+            memory_limit_bytes = memory::limit_bytes(),
+            "refusing a large {payload}, because {why}; see baton_payloads_refused_total"
+        );
+    }
+    why
+}

@@ -1,0 +1,91 @@
+//! Estimates the size of the response to a write, so that a member can refuse the write before it
+//! proposes it. The estimate is local and never affects the replicated state.
+
+use baton_proto::etcdserverpb::range_request::SortTarget;
+use baton_proto::etcdserverpb::request_op::Request;
+use baton_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
+use baton_proto::log::command::Op;
+use bytes::Bytes;
+
+use crate::cost::sum;
+use crate::entry::KeyEntry;
+use crate::range_scan::PAIR_BYTES;
+use crate::{KeyRange, State};
+
+impl State {
+    /// Returns the maximum number of operations of `op` that return pairs.
+    pub fn reads_of(op: &Op) -> usize {
+        match op {
+            Op::DeleteRange(delete) => usize::from(delete.prev_kv),
+            Op::Txn(txn) => reads_of_txn(txn),
+            _ => 0,
+        }
+    }
+
+    /// Estimates the size of the pairs that `op` returns, from the keys that are live now. Counts
+    /// the larger branch of a transaction, and stops counting at `limit`.
+    pub fn response_bytes(&self, op: &Op, limit: u64) -> u64 {
+        match op {
+            Op::DeleteRange(delete) => self.deleted_bytes(delete, limit),
+            Op::Txn(txn) => self.txn_response_bytes(txn, limit),
+            _ => 0,
+        }
+    }
+
+    fn txn_response_bytes(&self, txn: &TxnRequest, limit: u64) -> u64 {
+        let of_op = |op: &RequestOp, left| match &op.request {
+            Some(Request::RequestRange(range)) => self.range_bytes(range, left),
+            Some(Request::RequestPut(put)) if put.prev_kv => {
+                self.index.find(&put.key).map_or(0, pair_bytes)
+            }
+            Some(Request::RequestDeleteRange(delete)) => self.deleted_bytes(delete, left),
+            Some(Request::RequestTxn(nested)) => self.txn_response_bytes(nested, left),
+            Some(Request::RequestPut(_)) | None => 0,
+        };
+        sum(&txn.success, limit, of_op).max(sum(&txn.failure, limit, of_op))
+    }
+
+    fn deleted_bytes(&self, delete: &DeleteRangeRequest, limit: u64) -> u64 {
+        if !delete.prev_kv {
+            return 0;
+        }
+        let keys = self.index.live(&range_of(&delete.key, &delete.range_end));
+        sum(keys, limit, |key, _| pair_bytes(key))
+    }
+
+    fn range_bytes(&self, range: &RangeRequest, limit: u64) -> u64 {
+        // Sorting by value reads every value, whatever the response contains.
+        let is_by_value = range.sort_target() == SortTarget::Value;
+        let count = match usize::try_from(range.limit) {
+            _ if range.count_only => 0,
+            Ok(count @ 1..) if !is_by_value => count,
+            _ => usize::MAX,
+        };
+        let keys = self.index.live(&range_of(&range.key, &range.range_end));
+        let of_key = |key: &KeyEntry, _| match range.keys_only && !is_by_value {
+            true => (PAIR_BYTES + key.key().len()) as u64,
+            false => pair_bytes(key),
+        };
+        sum(keys.take(count), limit, of_key)
+    }
+}
+
+fn reads_of_txn(txn: &TxnRequest) -> usize {
+    let of_op = |op: &RequestOp| match &op.request {
+        Some(Request::RequestRange(_)) => 1,
+        Some(Request::RequestPut(put)) => usize::from(put.prev_kv),
+        Some(Request::RequestDeleteRange(delete)) => usize::from(delete.prev_kv),
+        Some(Request::RequestTxn(nested)) => reads_of_txn(nested),
+        None => 0,
+    };
+    let of_branch = |ops: &[RequestOp]| ops.iter().map(of_op).sum::<usize>();
+    of_branch(&txn.success).max(of_branch(&txn.failure))
+}
+
+fn range_of(key: &Bytes, range_end: &Bytes) -> KeyRange {
+    KeyRange::new(key.clone(), range_end.clone())
+}
+
+fn pair_bytes(key: &KeyEntry) -> u64 {
+    PAIR_BYTES as u64 + u64::from(key.newest().row_bytes)
+}
