@@ -120,9 +120,10 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 5
           resources:
-            # The member sizes its history and buffers by the memory limit. 1Gi holds about a million keys; the minimum is 256Mi.
-            requests: { cpu: 250m, memory: 1Gi }
-            limits: { memory: 1Gi }
+            # The member sizes its history, buffers and largest response by the memory limit. Keep it at least as large as
+            # the storage quota. 2Gi holds about two million keys; the minimum is 256Mi.
+            requests: { cpu: 250m, memory: 2Gi }
+            limits: { memory: 2Gi }
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -25,10 +25,11 @@ zoneSpread: preferred
 nodeSelector: {}
 tolerations: []
 
-# The member sizes its history and buffers by the memory limit. 1Gi holds about a million keys; the minimum is 256Mi.
+# The member sizes its history, buffers and largest response by the memory limit. Keep it at least as large as
+# the storage quota. 2Gi holds about two million keys; the minimum is 256Mi.
 resources:
-  requests: { cpu: 250m, memory: 1Gi }
-  limits: { memory: 1Gi }
+  requests: { cpu: 250m, memory: 2Gi }
+  limits: { memory: 2Gi }
 # Resources of the chart's Jobs and of the backup pod.
 jobResources:
   requests: { cpu: 50m, memory: 64Mi }
