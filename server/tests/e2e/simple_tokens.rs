@@ -1,9 +1,11 @@
 //! Simple authentication tokens, which the members store (`--auth-token=simple`).
 
 use baton_proto::etcdserverpb as pb;
+use baton_test_cluster::watcher::create_request;
 
 use crate::baton;
-use crate::support::auth::{authenticate, call_rpc, enable_auth};
+use crate::support::auth::{AuthServer, authenticate, call_rpc, enable_auth};
+use crate::support::http::post;
 use crate::support::{requests, start_cluster};
 
 /// A client may authenticate at one member and fail over to another that has not applied the token yet.
@@ -67,4 +69,34 @@ async fn unrelated_auth_changes_do_not_fail_concurrent_writes() {
         () = changes => {}
         never = futures_util::future::join_all(writes) => drop::<Vec<()>>(never),
     }
+}
+
+/// jetcd logs in again only at this response.
+#[tokio::test]
+async fn a_grpc_watch_with_an_invalid_token_is_canceled_in_a_response() {
+    let server = AuthServer::start(&[]).await;
+    server.change_password("both").await;
+    let create = create_request(pb::WatchCreateRequest {
+        key: "k/a".into(),
+        ..Default::default()
+    });
+    let response = server.call(&server.user, "/etcdserverpb.Watch/Watch", create);
+    let response: pb::WatchResponse = response.await.expect("the stream opens");
+    assert!(response.created && response.canceled, "{response:?}");
+    assert_eq!(
+        response.cancel_reason,
+        "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
+    );
+}
+
+/// The SDKs log in again at this status.
+#[tokio::test]
+async fn an_http_watch_with_an_invalid_token_fails_with_status_401() {
+    let server = AuthServer::start(&[]).await;
+    let (member, create) = (
+        &server.cluster.members[0],
+        r#"{"create_request":{"key":"aw=="}}"#,
+    );
+    let page = post(member, "/v3/watch", "Authorization: x\r\n", create).await;
+    assert_eq!(page.status, 401, "{page:?}");
 }

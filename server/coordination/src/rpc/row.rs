@@ -83,6 +83,8 @@ pub struct Method {
     pub out_of_service: OutOfService,
     /// Whether the expired auth token of a live session is accepted.
     pub accepts_expired_token: bool,
+    /// Whether a gRPC call with a rejected token runs as anonymous, and its handler reports that.
+    pub reports_rejected_token: bool,
     /// Whether a call is normally fast enough to run on the core thread.
     pub is_brief: bool,
     /// Whether a call keeps running while a heavy entry holds the state lock.
@@ -131,6 +133,7 @@ impl<T> Row<T> {
                 holds_lease: false,
                 out_of_service: OutOfService::Refused,
                 accepts_expired_token: false,
+                reports_rejected_token: false,
                 is_brief: false,
                 is_urgent: false,
                 is_long_poll: false,
@@ -247,6 +250,17 @@ impl<T> Row<T> {
     /// Accepts the expired token of a live session, because it keeps or ends what the session already holds.
     pub(super) const fn accepts_expired_token(mut self) -> Self {
         self.method.accepts_expired_token = true;
+        self
+    }
+
+    /// Reports a rejected token in a response instead of the gRPC status, because etcd does. The
+    /// call reaches the handler without a user, so this needs [`Requirement::KeyPermissions`].
+    pub(super) const fn reports_rejected_token(mut self) -> Self {
+        assert!(matches!(
+            self.method.requirement,
+            Requirement::KeyPermissions
+        ));
+        self.method.reports_rejected_token = true;
         self
     }
 

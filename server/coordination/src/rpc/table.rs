@@ -56,7 +56,7 @@ table! {
 
     mod watch = "etcdserverpb.Watch" in etcdserverpb {
         // A holder must learn whether it has lost its lock.
-        Watch(tonic::Streaming<pb::WatchRequest>): KeyPermissions, not_rate_limited;
+        Watch(tonic::Streaming<pb::WatchRequest>): KeyPermissions, not_rate_limited, reports_rejected_token;
     }
 
     mod lease = "etcdserverpb.Lease" in etcdserverpb {

@@ -228,7 +228,7 @@ impl Gateway {
         *call.uri_mut() = method.path.clone();
         *call.headers_mut() = metadata;
         call.headers_mut().insert(CONTENT_TYPE, GRPC);
-        // The audit log records the origin, and a watch chooses its progress interval by it.
+        // The audit log records the origin, and a watch's progress and token errors depend on it.
         if method.descriptor.is_client_streaming()
             || table::method_at(call.uri().path()).audit != Audit::Never
         {

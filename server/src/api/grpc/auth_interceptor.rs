@@ -30,6 +30,11 @@ use crate::api::upload::Sender;
 /// Maximum wait for this member to apply a token that another member has just issued.
 const TOKEN_REPLICATION_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Request extension that replaces the [`Caller`] if the handler
+/// [reports a rejected token](Method::reports_rejected_token). The call is anonymous.
+#[derive(Clone)]
+pub(super) struct RejectedToken(pub(super) RpcError);
+
 /// Identifies callers by token or client certificate while authentication is enabled.
 #[derive(Clone)]
 pub struct Authenticator {
@@ -118,13 +123,23 @@ impl Authenticator {
             return Ok(());
         }
         let mut token = PresentedToken::of(&request.headers);
-        let caller = self
+        let identified = self
             .identify(
                 token.as_mut(),
                 certificate_user(request),
                 method.accepts_expired_token,
             )
-            .await?;
+            .await;
+        let caller = match identified {
+            // Over HTTP, clients log in again on status 401.
+            Err(error @ (RpcError::InvalidAuthToken | RpcError::AuthRevisionOld))
+                if method.reports_rejected_token && !is_http(request) =>
+            {
+                request.extensions.insert(RejectedToken(error));
+                return Ok(());
+            }
+            identified => identified?,
+        };
         let checked = self.check(&caller, requirement);
         request.extensions.insert(caller);
         if let Some(token) = token {
@@ -244,6 +259,12 @@ fn certificate_user(request: &request::Parts) -> Option<String> {
     let certificate = request.extensions.get::<ClientCertificate>()?;
     let is_proxied = request.headers.contains_key("grpcgateway-accept");
     (!is_proxied).then(|| certificate.common_name.clone())
+}
+
+/// Whether a streaming call came through the HTTP gateway.
+fn is_http(request: &request::Parts) -> bool {
+    let origin = request.extensions.get::<Origin>();
+    origin.is_some_and(|origin| origin.is_http)
 }
 
 /// The result of looking up the path of a call.

@@ -20,6 +20,7 @@ use futures_util::{Stream, stream};
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::auth_interceptor::RejectedToken;
 use codec::{Frame, WatchCodec};
 use session::{Progress, Session};
 
@@ -52,7 +53,10 @@ impl WatchServer {
         let requires_leader = metadata::requires_leader(request.metadata());
         let progress = self.progress_for(request.extensions().get());
         let end = metadata::stream_end(core.clone(), requires_leader);
-        let session = Session::new(&self.rpc, caller, request.into_inner(), end, progress);
+        let rejected = request.extensions().get::<RejectedToken>();
+        let token_error = rejected.map(|it| it.0.clone());
+        let requests = request.into_inner();
+        let session = Session::new(&self.rpc, caller, token_error, requests, end, progress);
         // Boxed, because `unfold` moves its state for every message.
         let frames = stream::unfold(Box::new(session), |mut session| async move {
             let frame = session.next().await?;

@@ -99,6 +99,8 @@ pub(super) struct Session {
     rpc: rpc::Context,
     /// The user whose permissions apply.
     caller: Caller,
+    /// Why the stream's token was rejected, which leaves the caller anonymous.
+    token_error: Option<RpcError>,
     /// Changes whenever the caller's permissions may have changed.
     auth_revision: watch::Receiver<u64>,
     /// `None` after the client half-closes the stream; its watchers continue.
@@ -151,6 +153,7 @@ impl Session {
     pub(super) fn new(
         rpc: &rpc::Context,
         caller: Caller,
+        token_error: Option<RpcError>,
         requests: Streaming<WatchRequest>,
         end: impl Future<Output = RpcError> + Send + 'static,
         progress: Progress,
@@ -159,6 +162,7 @@ impl Session {
         Self {
             rpc: rpc.clone(),
             caller,
+            token_error,
             auth_revision: rpc.auth.revision(),
             requests: Some(requests),
             end: Box::pin(end),
@@ -403,7 +407,9 @@ impl Session {
             range_end,
             ..RangeRequest::default()
         };
-        Ok(state.may_read(Some(&self.caller), &range)?)
+        let allowed = state.may_read(Some(&self.caller), &range);
+        // jetcd logs in again only if the cancel reason names the token's error.
+        allowed.map_err(|denied| self.token_error.clone().unwrap_or_else(|| denied.into()))
     }
 
     /// Cancels the watchers whose keys the caller may no longer read, and drops their queued events.

@@ -21,6 +21,17 @@ pub struct Difference {
     pub explains: fn(&Request, baton: &Outcome, etcd: &Outcome) -> bool,
 }
 
+/// Streams that Baton fails with `Unauthenticated` for an expired token, and the start of etcd's
+/// different outcome.
+pub const EXPIRED_TOKEN: &[(&str, &str)] = &[
+    // etcd drops the error, so its client cannot tell that it must log in again.
+    ("Observe", "Ok"),
+    // etcd 3.7 responds like Baton. These are the outcomes of 3.4.
+    ("LeaseKeepAlive", "Ok"),
+    ("RangeStream", "Unimplemented"),
+    ("Snapshot", "Unknown: auth: invalid auth token"),
+];
+
 /// Differences that affect a whole response.
 pub const INTENDED: &[Difference] = &[
     Difference {

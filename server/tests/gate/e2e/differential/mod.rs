@@ -10,6 +10,7 @@ mod intended;
 mod lockstep;
 mod request;
 mod streams;
+mod tokens;
 
 use baton_test_cluster::process::Program;
 use baton_test_cluster::programs::{baton, etcd};
