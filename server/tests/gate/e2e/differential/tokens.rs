@@ -61,7 +61,10 @@ async fn outcomes(program: Program) -> [(&'static str, String); 5] {
         ..watch.await.expect("the stream opens")
     };
     assert!(watch.canceled, "{watch:?}");
-    let renewal = pb::LeaseKeepAliveRequest { id: 1 };
+    let renewal = pb::LeaseKeepAliveRequest {
+        id: 1,
+        ..Default::default()
+    };
     let election = LeaderRequest { name: "k/e".into() };
     let range = requests::range("k/", "k0");
     [
