@@ -3,7 +3,7 @@
 //!
 //! Payloads share the part of the budget that connections, calls and watchers leave free. They are
 //! short-lived, so they never make the member refuse a session or a connection. A small payload is
-//! covered by [`CALL_BYTES`](client_capacity::CALL_BYTES), which keeps renewals and releases working.
+//! covered by [`CALL_BYTES`](client_capacity::CALL_BYTES), so renewals and releases keep working.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

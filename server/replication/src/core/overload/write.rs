@@ -33,7 +33,7 @@ impl Core {
     /// Waits until `op` may be proposed.
     ///
     /// # Errors
-    /// The write was shed, its response would not fit into memory, or the cluster makes no progress.
+    /// The write was shed, there is no memory for its response, or the cluster makes no progress.
     pub async fn admit_op(
         &self,
         caller: &Caller,
