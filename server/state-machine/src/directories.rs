@@ -11,6 +11,7 @@
 mod jobs;
 mod queues;
 mod sets;
+mod sums;
 mod tenants;
 
 use std::cmp::Ordering;
@@ -26,6 +27,7 @@ use smallvec::SmallVec;
 use self::jobs::JobIndex;
 pub(crate) use self::queues::QueueIndex;
 use self::queues::Queues;
+use self::sums::Sums;
 pub(crate) use self::tenants::Tenants;
 use crate::key_range::KeyRange;
 use crate::memory;
@@ -55,11 +57,13 @@ impl Created {
         &self.0[REVISION..]
     }
 
-    fn heap_memory(&self) -> u64 {
-        match self.0.spilled() {
+    /// Returns the memory that the entry takes outside its slot in the directory `path`.
+    fn heap_memory(&self, path: &[u8]) -> u64 {
+        let name = match self.0.spilled() {
             true => memory::allocated(self.0.len()),
             false => 0,
-        }
+        };
+        name + u64::from(extra_permits(path, self.name()) != 0) * memory::WEIGHTED_KEY
     }
 }
 
@@ -78,13 +82,17 @@ struct Directory {
     /// The last revision that deleted a key older than all of `keys`, here or in the [`counterparts`]. Used only for diagnostics,
     /// and 0 after a restart.
     advanced_at: i64,
-    /// Number of `keys` that are [weighted](is_weighted).
-    weighted: usize,
+    /// The [`extra_permits`] of `keys`, by create revision.
+    extra_permits: Sums,
 }
 
-/// Whether a key is in a semaphore's queue and does not count as exactly one permit.
-fn is_weighted(path: &[u8], name: &[u8]) -> bool {
-    path.starts_with(SEMAPHORES.as_bytes()) && semaphore::permits_of(name) != 1
+/// Returns how many permits a key of a semaphore's queue takes beyond one, or 0 for any other key.
+fn extra_permits(path: &[u8], name: &[u8]) -> i64 {
+    match path.starts_with(SEMAPHORES.as_bytes()) {
+        // The queue is a flat directory, so the name includes the permits.
+        true => i64::from(semaphore::permits_of(name)) - 1,
+        false => 0,
+    }
 }
 
 impl PartialEq for Directory {
@@ -95,12 +103,13 @@ impl PartialEq for Directory {
 
 impl Directory {
     fn of(path: &[u8], sorted: impl Iterator<Item = Created>) -> Self {
-        let mut weighted = 0;
-        let counted = sorted.inspect(|key| weighted += usize::from(is_weighted(path, key.name())));
+        let mut sums = Sums::default();
+        let counted =
+            sorted.inspect(|key| sums.add(key.revision(), extra_permits(path, key.name())));
         Self {
             keys: Sorted::of(counted),
             advanced_at: 0,
-            weighted,
+            extra_permits: sums,
         }
     }
 
@@ -147,7 +156,7 @@ impl Directory {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Directories {
     by_path: BTreeMap<Box<[u8]>, Directory>,
-    /// Estimated memory of the directories, and of the names that are not inline.
+    /// Estimated memory of the directories, their sums, and the names that are not inline.
     memory: u64,
     pub jobs: JobIndex,
     pub queues: Queues,
@@ -223,7 +232,8 @@ impl Listing {
         let mut memory = 0;
         let sorted = self.by_path.into_iter().map(|(directory, mut keys)| {
             memory += memory::of_directory(&directory);
-            memory += keys.iter().map(Created::heap_memory).sum::<u64>();
+            let heap = keys.iter().map(|key| key.heap_memory(&directory));
+            memory += heap.sum::<u64>();
             keys.sort_unstable();
             let listed = Directory::of(&directory, keys.into_iter());
             (directory, listed)
@@ -252,15 +262,16 @@ impl Directories {
         self.queues.update(key, revision, true);
         let created = Created::new(revision, name);
         match self.by_path.get_mut(directory) {
-            Some(Directory { keys, weighted, .. }) => {
-                if let Err(place) = keys.search(created.key()) {
-                    self.memory += created.heap_memory();
-                    keys.insert(place, created);
-                    *weighted += usize::from(is_weighted(directory, name));
+            Some(listed) => {
+                if let Err(place) = listed.keys.search(created.key()) {
+                    self.memory += created.heap_memory(directory);
+                    listed.keys.insert(place, created);
+                    let extra = extra_permits(directory, name);
+                    listed.extra_permits.add(revision, extra);
                 }
             }
             None => {
-                self.memory += memory::of_directory(directory) + created.heap_memory();
+                self.memory += memory::of_directory(directory) + created.heap_memory(directory);
                 let one = Directory::of(directory, std::iter::once(created));
                 self.by_path.insert(directory.into(), one);
             }
@@ -280,8 +291,9 @@ impl Directories {
         };
         self.jobs.remove(key);
         self.queues.update(key, created, false);
-        self.memory -= directory.keys.remove(slot).heap_memory();
-        directory.weighted -= usize::from(is_weighted(path, name));
+        self.memory -= directory.keys.remove(slot).heap_memory(path);
+        let extra = extra_permits(path, name);
+        directory.extra_permits.add(created, -extra);
         if slot != Slot::START {
             return;
         }
@@ -413,9 +425,19 @@ impl<'a> Covering<'a> {
         found
     }
 
-    /// Whether any key of a semaphore's queue does not count as exactly one permit.
-    pub fn has_weighted(&self) -> bool {
-        self.within.clone().any(|(_, it)| it.weighted > 0)
+    /// Sums the permits of the keys created before `revision`. Outside a semaphore's queue, a key
+    /// counts as one.
+    pub fn permits_before(&self, revision: i64) -> u64 {
+        let extra: i64 = if self.prefix.is_empty() {
+            let directories = self.within.clone().map(|(_, directory)| directory);
+            directories
+                .map(|it| it.extra_permits.before(revision))
+                .sum()
+        } else {
+            let keys = self.created(0, revision - 1).flatten();
+            keys.map(|it| extra_permits(it.directory, it.name)).sum()
+        };
+        (self.created_before(revision) as u64).saturating_add_signed(extra)
     }
 
     /// Counts the keys created before `revision`.
@@ -634,6 +656,10 @@ mod tests {
                 let (older, younger) = (keys(i64::lt), keys(i64::gt));
                 let writer = older.iter().rfind(|key| !readers.contains(key));
                 assert_eq!(state.ahead(&queue, at), older.len());
+                let permits = older.iter().filter_map(|key| split(key));
+                let permits = permits.map(|(path, name)| 1 + extra_permits(path, name));
+                let permits = u64::try_from(permits.sum::<i64>()).expect("a count");
+                assert_eq!(state.permits_ahead(&queue, at, 9), permits.min(10));
                 assert_eq!(state.predecessor(&queue, at), older.last().copied());
                 assert_eq!(state.predecessor_but(&queue, &readers, at), writer.copied());
                 assert_eq!(state.successor(&queue, at), younger.first().copied());
@@ -657,20 +683,20 @@ mod tests {
     }
 
     #[test]
-    fn a_semaphore_is_weighted_only_while_a_key_wants_several_permits() {
+    fn the_sum_of_permits_follows_the_keys_whether_they_are_added_or_loaded() {
         let line = "baton.recipes/semaphore/s/line";
         let queue = KeyRange::directory(line.as_bytes());
-        let [one, three] = [1, 3].map(|permits| format!("{line}/0/{permits}/1f"));
+        let keys = [1, 3, 0, 5].map(|permits| format!("{line}/0/{permits}/1f"));
         let (mut directories, mut listing) = (Directories::default(), Listing::default());
-        directories.add(one.as_bytes(), 1);
-        assert!(!directories.under(&queue).has_weighted());
-        directories.add(three.as_bytes(), 2);
-        listing.add(one.as_bytes(), 1);
-        listing.add(three.as_bytes(), 2);
+        for (created, key) in (1..).zip(&keys) {
+            directories.add(key.as_bytes(), created);
+            listing.add(key.as_bytes(), created);
+        }
+        let sums = |it: &Directories| [2, 3, 4, 5].map(|at| it.under(&queue).permits_before(at));
         for mut directories in [directories, listing.sorted()] {
-            assert!(directories.under(&queue).has_weighted());
-            directories.remove(three.as_bytes(), 2, 3);
-            assert!(!directories.under(&queue).has_weighted());
+            assert_eq!(sums(&directories), [1, 4, 4, 9]);
+            directories.remove(keys[1].as_bytes(), 2, 5);
+            assert_eq!(sums(&directories), [1, 1, 1, 6]);
         }
     }
 

@@ -15,6 +15,8 @@ const LEASE: u64 = 512;
 const ATTACHMENT: u64 = 64;
 /// Memory of a key's entry in the index of jobs, besides the copy of the key.
 const INDEXED_JOB: u64 = 32;
+/// Memory of the buckets that sum the permits of a semaphore's key, unless it takes exactly one.
+pub(crate) const WEIGHTED_KEY: u64 = 64;
 /// Memory of the index of a queue, including the first nodes of its collections.
 pub(crate) const QUEUE_INDEX: u64 = 1024;
 /// Memory of a v2 node besides its row.

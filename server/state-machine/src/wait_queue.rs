@@ -2,7 +2,6 @@
 //!
 //! Every `directory` parameter is a [`KeyRange::directory`].
 
-use baton_recipes_core::wait_queue::semaphore::permits_of;
 use baton_recipes_core::wait_queue::{keys, lock};
 use bytes::Bytes;
 
@@ -138,21 +137,10 @@ impl State {
         queue.created_before(revision)
     }
 
-    /// Sums the permits of the keys older than `revision` in a semaphore's queue. Stops once the sum exceeds `limit`.
+    /// Sums the permits of the keys older than `revision` in a semaphore's queue. Returns at most `limit + 1`.
     pub fn permits_ahead(&self, directory: &KeyRange, revision: i64, limit: u32) -> u64 {
         let queue = self.index.directories().under(directory);
-        if !queue.has_weighted() {
-            return (queue.created_before(revision) as u64).min(u64::from(limit) + 1);
-        }
-        let mut taken = 0;
-        for key in self.created(directory, 0, revision - 1).flatten() {
-            // The queue is a flat directory, so the name includes the permits.
-            taken += u64::from(permits_of(key.name));
-            if taken > u64::from(limit) {
-                break;
-            }
-        }
-        taken
+        queue.permits_before(revision).min(u64::from(limit) + 1)
     }
 
     /// Returns the keys of the directories in `range`, ordered by directory and then by create revision.
