@@ -3,6 +3,7 @@
 //! Five members and their clients run on one thread that counts allocations. The totals are divided by the number of requests.
 
 mod latches;
+mod permits;
 
 use std::fmt::Write as _;
 use std::ops::Range;

@@ -34,8 +34,38 @@ pub(super) fn successors<'a>(
     state: &'a State,
     position: &Position,
 ) -> impl Iterator<Item = (&'a [u8], i64)> + use<'a> {
+    created_after(state, position, state.create_revision(&position.key))
+}
+
+/// Like [`successors`] in a semaphore with this `limit`, but skips the keys that fit into the limit.
+pub(super) fn waiting_successors<'a>(
+    state: &'a State,
+    position: &Position,
+    limit: u32,
+) -> impl Iterator<Item = (&'a [u8], i64)> + use<'a> {
     let queue = queue_of(position);
-    let mut created = state.create_revision(&position.key);
+    let last_fitting = |own: i64| {
+        let (mut low, mut high) = (own, state.revision());
+        while low < high {
+            let middle = high - (high - low) / 2;
+            match state.permits_ahead(&queue, middle + 1, limit) <= u64::from(limit) {
+                true => low = middle,
+                false => high = middle - 1,
+            }
+        }
+        low
+    };
+    let own = state.create_revision(&position.key);
+    created_after(state, position, own.map(last_fitting))
+}
+
+/// Returns the keys of a position's queue after the revision `created`, or none without a revision.
+fn created_after<'a>(
+    state: &'a State,
+    position: &Position,
+    mut created: Option<i64>,
+) -> impl Iterator<Item = (&'a [u8], i64)> + use<'a> {
+    let queue = queue_of(position);
     std::iter::from_fn(move || {
         let key = state.successor(&queue, created?)?;
         created = state.create_revision(key);

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use baton_recipes_core::RESERVED;
 use baton_recipes_core::wait_queue::keys::{
-    candidates, descendant, nested_directory, nested_waits, parse_nested_wait, prefix, split_last,
+    SEMAPHORES, candidates, descendant, nested_directory, nested_waits, parse_nested_wait, prefix,
+    split_last,
 };
 use baton_recipes_core::wait_queue::semaphore::permits_of;
 use baton_recipes_core::wait_queue::{Position, Rule, lock};
 use baton_state_machine::{KeyRange, State};
 use batond_base::core_thread;
 use batond_base::log_throttle::LogThrottle;
-use batond_replication::core::Core;
 use bytes::Bytes;
 use tokio::sync::{Mutex, MutexGuard};
 
@@ -25,7 +25,7 @@ use super::actor::{Actor, Leases};
 use super::wait_graph::{EXCLUSIVE, Entry, Graph, Queue, Wait};
 use crate::locks::wait_queue::WaitQueues;
 use crate::locks::wait_queue::position::{
-    blocker, keys_of, keys_under, queue_of, readers_of, successors,
+    blocker, keys_of, keys_under, queue_of, readers_of, successors, waiting_successors,
 };
 use crate::locks::wait_queue::waiter::{WaitError, Waiter};
 
@@ -204,11 +204,8 @@ impl Search<'_> {
         let (name, range, readers) = (position.name(), queue_of(position), readers_of(position));
         let mut limit = None;
         if position.request().is_some() {
-            limit = Some(match self.wait_queues.limit(&name).await {
-                // A malformed limit counts as missing, so that it cannot hide the rest of the graph.
-                Err(WaitError::InvalidLimit) => 0,
-                stored => stored.map_err(Interrupt::Failed)?.unwrap_or_default(),
-            });
+            let stored = limit_in_graph(self.wait_queues, position).await;
+            limit = Some(stored.map_err(Interrupt::Failed)?);
         }
         let len = core.stale_state().ahead(&range, self.until + 1);
         if self.visited + len > VISITED_MAX {
@@ -256,6 +253,15 @@ impl Search<'_> {
     }
 }
 
+/// Reads the limit of the semaphore of `position`. A malformed limit counts as missing, so that it
+/// cannot hide the rest of the graph.
+async fn limit_in_graph(wait_queues: &WaitQueues, position: &Position) -> Result<u32, WaitError> {
+    match wait_queues.limit(&position.name()).await {
+        Err(WaitError::InvalidLimit) => Ok(0),
+        stored => Ok(stored?.unwrap_or_default()),
+    }
+}
+
 /// Whether the key of `position` was created by `until` and is not known to have acquired.
 fn may_be_blocked(state: &State, position: &Position, until: i64) -> bool {
     let created = state.create_revision(&position.key);
@@ -272,8 +278,14 @@ fn may_be_blocked(state: &State, position: &Position, until: i64) -> bool {
     }
 }
 
-/// Returns the actors that the key of `position` may block.
-fn actors_behind(state: &State, position: &Position) -> Vec<Actor> {
+/// Returns the actors that the key of `position` may block. Only a semaphore has a `limit`.
+fn actors_behind(state: &State, position: &Position, limit: Option<u32>) -> Vec<Actor> {
+    if let Some(limit) = limit {
+        // Fellow holders are not blocked, and there may be thousands.
+        let waiters = waiting_successors(state, position, limit).take(PRECHECK_MAX + 1);
+        let waiters = waiters.filter_map(|(key, _)| Actor::of_key(state, key));
+        return waiters.collect();
+    }
     let blocks_successors = match position.rule {
         Rule::Candidate => return Vec::new(),
         Rule::Shared => {
@@ -318,7 +330,12 @@ fn may_block_enclosing_lock(state: &State, position: &Position) -> bool {
 /// their own search, and so do nested commands.
 ///
 /// This walks the graph backwards, which usually ends at once, whereas the search visits the whole queue of `newest`.
-async fn may_close_cycle(core: &Core, origin: Actor, newest: &Waiter) -> Result<bool, WaitError> {
+async fn may_close_cycle(
+    wait_queues: &WaitQueues,
+    origin: Actor,
+    newest: &Waiter,
+) -> Result<bool, WaitError> {
+    let core = &wait_queues.core;
     let (mut seen, mut next) = (BTreeSet::from([origin]), vec![origin]);
     let mut visited = 0;
     while let Some(actor) = next.pop() {
@@ -328,19 +345,29 @@ async fn may_close_cycle(core: &Core, origin: Actor, newest: &Waiter) -> Result<
             (true, None) => actor.keys(core, usize::MAX).await?,
             (false, _) => actor.keys(core, PRECHECK_MAX + 1).await?,
         };
+        let others = || {
+            keys.iter()
+                .filter(|key| !newest.keys().any(|own| own == *key))
+        };
+        let mut limits = BTreeMap::new();
+        for key in others() {
+            if key.starts_with(SEMAPHORES.as_bytes())
+                && let Some(position) = Position::parse(key, actor.session)
+            {
+                let limit = Box::pin(limit_in_graph(wait_queues, &position)).await?;
+                limits.insert(key, limit);
+            }
+        }
         let state = core.stale_state();
         next.extend(actor.parent(&state).filter(|parent| seen.insert(*parent)));
-        for key in keys
-            .iter()
-            .filter(|key| !newest.keys().any(|own| own == *key))
-        {
+        for key in others() {
             visited += usize::from(actor != origin);
             if let Some(position) = Position::parse(key, actor.session) {
                 let is_wanted = |own: &Position| {
                     let leader = own.leader();
                     queue_of(leader.as_ref().unwrap_or(own)).contains(key)
                 };
-                let behind = actors_behind(&state, &position);
+                let behind = actors_behind(&state, &position, limits.get(key).copied());
                 if newest.positions.iter().any(is_wanted)
                     || behind.contains(&origin)
                     || may_block_enclosing_lock(&state, &position)
@@ -369,7 +396,7 @@ impl WaitQueues {
         session: i64,
     ) -> Result<Option<Vec<Wait>>, WaitError> {
         let actor = Actor::of(&self.core.stale_state(), session, waiter.create_revision);
-        if !may_close_cycle(&self.core, actor, waiter).await? {
+        if !may_close_cycle(self, actor, waiter).await? {
             return Ok(None);
         }
         let tried = match waiter.is_hypothetical() {
