@@ -56,3 +56,24 @@ fn a_lock_inside_a_permit_costs_the_same_beside_many_holders() {
     let (few, many) = (allocations(20), allocations(200));
     assert!(many < 1.5 * few, "{few} and {many} allocations");
 }
+
+#[test]
+fn why_costs_the_same_beside_many_holders() {
+    let allocations = |holders: usize| {
+        let runtime = runtime(SEED);
+        let cluster = run(&runtime, Cluster::start(SEED));
+        let mut member = run(&runtime, at_leader(&cluster));
+        for _ in 0..holders {
+            run(&runtime, permit(&member));
+        }
+        let [allocations, _] = cost(&runtime, 1, async {
+            let of = Some(pb::why_request::Of::Semaphore("pool".into()));
+            let why = member.why(pb::WhyRequest { of }).await.expect("a response");
+            assert_eq!(why.into_inner().places.len(), 100);
+        });
+        run(&runtime, async { drop((cluster, member)) });
+        allocations
+    };
+    let (few, many) = (allocations(210), allocations(840));
+    assert!(many < 1.2 * few, "{few} and {many} allocations");
+}

@@ -90,6 +90,7 @@ impl Search<'_> {
                 };
                 if self.queues.contains_key(&position.queue.0)
                     || !may_be_blocked(&core.stale_state(), &position, self.until)
+                    || self.has_permits(&position).await?
                 {
                     continue;
                 }
@@ -103,6 +104,19 @@ impl Search<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Whether the key of `position` is in a semaphore's queue and fits into the limit.
+    async fn has_permits(&self, position: &Position) -> Result<bool, Interrupt> {
+        if position.request().is_none() {
+            return Ok(false);
+        }
+        let limit = limit_in_graph(self.wait_queues, position).await;
+        let limit = limit.map_err(Interrupt::Failed)?;
+        let state = self.wait_queues.core.stale_state();
+        let taken = |created: i64| state.permits_ahead(&queue_of(position), created + 1, limit);
+        let taken = state.create_revision(&position.key).map(taken);
+        Ok(taken.is_some_and(|taken| taken <= u64::from(limit)))
     }
 
     /// Returns the node of one of the keys of `actor`.
