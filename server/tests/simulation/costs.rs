@@ -2,6 +2,7 @@
 //!
 //! Five members and their clients run on one thread that counts allocations. The totals are divided by the number of requests.
 
+mod jobs;
 mod latches;
 mod permits;
 

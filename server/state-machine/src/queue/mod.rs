@@ -19,7 +19,7 @@ use baton_proto::v1 as pb;
 use baton_recipes_core::job_queue::step::{
     self, Current, Outlook, Plan, Planner, RULES_LEVEL, Rules, View,
 };
-use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run};
+use baton_recipes_core::job_queue::{Candidate, Keys, Policy, Run, id};
 
 pub(crate) use self::available::Cursors;
 use self::frozen::{Frozen, Level17, Level20};
@@ -312,6 +312,18 @@ impl State {
     /// Returns a queue's unclaimed jobs in delivery order, whatever the tenants' turn and limit.
     pub fn available_jobs<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = Candidate> {
         self.jobs_in_turns(keys, None, |_| None)
+    }
+
+    /// Returns a priority and a create revision before which no job of a queue is available.
+    pub fn available_from(&self, keys: &Keys) -> (u32, i64) {
+        // The cursor does not cover the jobs of tenants.
+        if !self.index.directories().queues.get(keys).tenants.is_empty() {
+            return (0, 0);
+        }
+        match self.queue_cursors.available(&self.index, keys).next() {
+            Some(job) => (id::priority(&job.id).unwrap_or(0), job.create_revision),
+            None => (u16::MAX.into(), i64::MAX),
+        }
     }
 
     /// See [`turns::in_turns`], whose allocations a queue without tenants avoids.

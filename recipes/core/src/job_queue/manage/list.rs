@@ -64,6 +64,9 @@ pub async fn jobs<R: Reader>(
     };
     let invalid_cursor = || R::error(ManageError::InvalidCursor(request.after.clone()));
     let mut walk = resume(keys, state, &request.after).ok_or_else(invalid_cursor)?;
+    if state == JobState::Available {
+        walk.skip_to(reader.available_from(keys).await);
+    }
     let limit = page_size(request.most);
     let mut page = pb::ListJobsResponse::default();
     let (mut bytes, mut largest, mut examined) = (0, 0, 0);

@@ -29,6 +29,12 @@ pub trait Reader: Sync {
         ids: &[String],
     ) -> impl Future<Output = Result<Option<Vec<Bytes>>, Self::Error>> + Send;
 
+    /// Returns a priority and a create revision before which, in delivery order, no job is
+    /// available. A store without an index of available jobs returns zeros.
+    fn available_from(&self, _keys: &Keys) -> impl Future<Output = (u32, i64)> + Send {
+        std::future::ready((0, 0))
+    }
+
     /// Whether a job waits for the set with this tag, or may yet be pushed to wait for it. A store
     /// without an index of sets must assume so.
     fn is_set_pending(&self, _keys: &Keys, _set: u64) -> bool {

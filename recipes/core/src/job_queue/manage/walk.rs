@@ -299,6 +299,17 @@ impl Walk {
         }
     }
 
+    /// Makes a walk in delivery order skip the jobs before this priority and create revision.
+    pub fn skip_to(&mut self, (priority, revision): (u32, i64)) {
+        if let Order::Delivery(order) = &mut self.order
+            && order
+                .priority
+                .is_some_and(|at| (at, order.after.0) < (priority, revision))
+        {
+            (order.priority, order.after) = (Some(priority), (revision, Bytes::new()));
+        }
+    }
+
     /// Returns about `limit` further jobs, possibly none, or `None` at the end.
     pub async fn next<R: Reader>(
         &mut self,

@@ -64,6 +64,12 @@ impl Reader for Local<'_> {
         Ok(Some(found))
     }
 
+    async fn available_from(&self, keys: &Keys) -> (u32, i64) {
+        // Until its next step, a queue may have no cursor that skips its claimed jobs.
+        core_thread::leave().await;
+        self.core.stale_state().available_from(keys)
+    }
+
     fn is_set_pending(&self, keys: &Keys, set: u64) -> bool {
         self.core.stale_state().is_set_pending(keys, set)
     }
