@@ -4,9 +4,13 @@ use baton_proto::etcdserverpb::TxnRequest;
 use baton_proto::log::Caller;
 use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
+use baton_proto::v1::error::Reason;
 use baton_recipes_core::job_queue::manage::Bulk;
-use baton_recipes_core::job_queue::{Dir, JobMetadata, Keys, dead_letters, discard, revive_by_id};
+use baton_recipes_core::job_queue::{
+    Dir, JobMetadata, Keys, dead_letters, discard, independent_len, revive_by_id,
+};
 use batond_replication::core::scan;
+use futures_util::future::join_all;
 
 use super::manage;
 use super::queue::Queue;
@@ -15,6 +19,8 @@ use crate::rpc::error::RpcError;
 use crate::{Coordinator, read};
 
 const DEFAULT_PAGE_SIZE: usize = 100;
+/// Maximum number of jobs that one call changes concurrently.
+const BATCH_JOBS: usize = 50;
 
 impl Queue {
     /// Lists dead jobs in id order, starting after the id `after` unless that is empty.
@@ -77,7 +83,7 @@ impl Queue {
         let barrier = coordinator.core().read_barrier().await?;
         let order = manage::prepare_revival(coordinator, barrier, caller, self, ids).await?;
         let revive = |id: &str, entry: &KeyValue| revive_by_id(&self.keys, id, entry, force);
-        self.change_dead(coordinator, caller, ids, order, revive)
+        self.change_dead(coordinator, caller, ids, &order, true, revive)
             .await
     }
 
@@ -96,7 +102,8 @@ impl Queue {
         self.authorize(coordinator, caller)?;
         coordinator.core().read_barrier().await?;
         let discard = |id: &str, entry: &KeyValue| Some(discard(&self.keys, id, entry));
-        self.change_dead(coordinator, caller, ids, 0..ids.len(), discard)
+        let order = Vec::from_iter(0..ids.len());
+        self.change_dead(coordinator, caller, ids, &order, false, discard)
             .await
     }
 
@@ -111,37 +118,71 @@ impl Queue {
         Ok(u32::try_from(count).unwrap_or(u32::MAX))
     }
 
-    /// Runs one deduplicated `transition` for each dead job in `ids`. Returns how many jobs changed.
+    /// Runs one deduplicated `transition` for each dead job in `ids`, and returns how many jobs
+    /// changed. The transactions share Raft entries. If they `enqueue`, a job starts only after the
+    /// earlier ones with its group or deduplication key have committed.
     async fn change_dead(
         &self,
         coordinator: &Coordinator,
         caller: &Caller,
         ids: &[String],
-        order: impl IntoIterator<Item = usize>,
+        order: &[usize],
+        enqueue: bool,
         transition: impl Fn(&str, &KeyValue) -> Option<TxnRequest>,
     ) -> Result<u32, RpcError> {
         let mut count = 0;
-        for number in order {
-            let (caller, id) = (part(caller, number), &ids[number]);
-            let one = async {
-                let key = self.keys.key(Dir::Dead, id);
-                let entry = read(coordinator, &caller, &key).await?;
-                let Some(txn) = entry.and_then(|entry| transition(id, &entry)) else {
-                    return Ok(0);
-                };
-                let response = coordinator
-                    .rpc
-                    .write(&with_note(&caller, &1_u32), txn)
-                    .await?;
-                Ok(u32::from(response.succeeded))
-            };
-            count += match coordinator.deduplicate::<u32>(&caller, one).await {
-                Err(error) if count > 0 => return Err(after_partial_effect(error)),
-                changed => changed?,
-            };
+        let fail = |error, count| match count {
+            0 => error,
+            _ => after_partial_effect(error),
+        };
+        for numbers in order.chunks(BATCH_JOBS) {
+            let (mut txns, mut metadata) = (Vec::new(), Vec::new());
+            for &number in numbers {
+                let key = self.keys.key(Dir::Dead, &ids[number]);
+                let entry = read(coordinator, caller, &key).await;
+                let entry = entry.map_err(|error| fail(error, count))?;
+                let enqueued = entry.as_ref().filter(|_| enqueue);
+                metadata.push(
+                    enqueued.map_or_else(JobMetadata::default, |it| JobMetadata::decode(&it.value)),
+                );
+                txns.push((number, entry.and_then(|it| transition(&ids[number], &it))));
+            }
+            while !txns.is_empty() {
+                let len = independent_len(metadata.iter());
+                metadata.drain(..len);
+                let batch: Vec<_> = txns
+                    .drain(..len)
+                    .map(|(number, txn)| change_one(coordinator, caller, number, txn))
+                    .collect();
+                let results = coordinator.core().sharing_entries(join_all(batch)).await;
+                count += results.iter().flatten().sum::<u32>();
+                // The refusal of one job must not hide that another may have changed.
+                let errors = results.into_iter().filter_map(Result::err);
+                if let Some(error) = errors.min_by_key(|it| it.reason() != Reason::OutcomeUnknown) {
+                    return Err(fail(error, count));
+                }
+            }
         }
         Ok(count)
     }
+}
+
+/// Runs the transaction of the job at position `number` of a call, unless an earlier attempt of the
+/// call has changed the job. Returns 1 if the job has changed, and 0 otherwise.
+async fn change_one(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    number: usize,
+    txn: Option<TxnRequest>,
+) -> Result<u32, RpcError> {
+    let caller = part(caller, number);
+    let write = async {
+        let Some(txn) = txn else { return Ok(0) };
+        let caller = with_note(&caller, &1_u32);
+        let response = coordinator.rpc.write(&caller, txn).await?;
+        Ok(u32::from(response.succeeded))
+    };
+    coordinator.deduplicate(&caller, write).await
 }
 
 /// Whether a request selects all dead jobs. Fails if such a request also lists `ids`.
