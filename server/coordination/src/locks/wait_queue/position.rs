@@ -1,6 +1,11 @@
 //! Evaluates a [`Position`] against the state that this member has applied.
 
+use std::ops::Bound;
+use std::sync::LazyLock;
+
 use baton_proto::etcdserverpb::RangeRequest;
+use baton_recipes_core::job_queue;
+use baton_recipes_core::txn::prefix_end;
 use baton_recipes_core::wait_queue::semaphore::permits_of;
 use baton_recipes_core::wait_queue::{Position, Rule, lock, txn};
 use baton_state_machine::{KeyRange, State};
@@ -20,6 +25,19 @@ pub(super) fn readers_of(position: &Position) -> KeyRange {
 /// Returns the keys that are attached to a session's lease.
 pub(super) fn keys_of(state: &State, session: i64) -> impl Iterator<Item = &Bytes> {
     state.lease(session).into_iter().flat_map(|it| &it.keys)
+}
+
+/// Like [`keys_of`], but skips the keys of job queues without visiting them. A worker may have
+/// thousands of claims, and none is a [`Position`].
+pub(super) fn keys_but_claims(state: &State, session: i64) -> impl Iterator<Item = &Bytes> {
+    const START: &[u8] = job_queue::PREFIX.as_bytes();
+    static END: LazyLock<Bytes> = LazyLock::new(|| prefix_end(START));
+    state.lease(session).into_iter().flat_map(|lease| {
+        let before = (Bound::Unbounded, Bound::Excluded(START));
+        let after = (Bound::Included(&END[..]), Bound::Unbounded);
+        let range = |bounds| lease.keys.range::<[u8], _>(bounds);
+        range(before).chain(range(after))
+    })
 }
 
 /// Returns the keys that are attached to a session's lease and start with `prefix`.
@@ -116,4 +134,40 @@ pub fn resumed(
         position.key = key.clone();
     }
     position
+}
+
+#[cfg(test)]
+mod tests {
+    use baton_proto::etcdserverpb::{LeaseGrantRequest, PutRequest};
+    use baton_proto::log::Command;
+    use baton_proto::log::command::Op;
+
+    use super::*;
+
+    #[test]
+    fn only_the_keys_of_job_queues_are_skipped() {
+        let keys = [
+            "a/1",
+            "baton.recipes/queue/q/claim/j",
+            "baton.recipes/semaphore/s/line/0/1/1",
+        ];
+        let grant = Op::LeaseGrant(LeaseGrantRequest { id: 1, ttl: 60 });
+        let put = |key: &'static str| {
+            Op::Put(PutRequest {
+                key: key.into(),
+                lease: 1,
+                ..PutRequest::default()
+            })
+        };
+        let mut state = State::new();
+        for op in std::iter::once(grant).chain(keys.map(put)) {
+            let command = Command {
+                op: Some(op),
+                ..Command::default()
+            };
+            state.apply(1, &command, None).outcome.expect("it is valid");
+        }
+        let found: Vec<_> = keys_but_claims(&state, 1).cloned().collect();
+        assert_eq!(found, [keys[0], keys[2]]);
+    }
 }

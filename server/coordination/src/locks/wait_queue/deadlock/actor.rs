@@ -12,7 +12,7 @@ use baton_state_machine::{KeyRange, State};
 use batond_replication::core::{Core, scan};
 use bytes::Bytes;
 
-use crate::locks::wait_queue::position::{keys_of, keys_under};
+use crate::locks::wait_queue::position::{keys_but_claims, keys_under};
 use crate::locks::wait_queue::session_candidates::with_stage;
 use crate::locks::wait_queue::waiter::WaitError;
 
@@ -135,7 +135,7 @@ impl Actor {
         Ok(hold.map(|hold| with_stage(core, hold)))
     }
 
-    /// Returns up to `limit` of the actor's existing keys.
+    /// Returns up to `limit` of the actor's existing keys, apart from those of job queues.
     ///
     /// # Errors
     /// The hold's record cannot be read.
@@ -157,7 +157,7 @@ impl Actor {
                 .cloned()
                 .collect(),
             // The other calls, such as `Hold`, write no record when they use a session's lease.
-            None => keys_of(&state, self.session)
+            None => keys_but_claims(&state, self.session)
                 .filter(is_own)
                 .take(limit)
                 .cloned()
