@@ -35,6 +35,7 @@ mod sim_disk;
 pub mod state_digest;
 pub mod state_hash;
 mod state_store;
+pub mod volumes;
 pub mod wal;
 pub mod watch;
 
@@ -76,6 +77,10 @@ pub const LOST_STATE_HELP: &str = "If there are other members, start this one wi
 /// Recovery advice for a member that exited because a write failed.
 pub const FAILED_DISK_HELP: &str = "No acknowledged write is lost. Repair the disk or free up space on it, and \
     restart this member";
+
+/// Recovery advice for a member whose WAL has vanished while it was running.
+pub const LOST_WAL_HELP: &str = "If the data directory or the WAL was moved, move it back and restart this member. \
+    Otherwise this member has lost writes that it acknowledged: see docs/recovery.md";
 
 /// Returns whether `error` means that the disk is full or its quota is exceeded.
 pub fn out_of_space(error: &io::Error) -> bool {

@@ -394,6 +394,7 @@ impl Node {
         divergence_alarm::clear(core).await;
         self.activity.start(&options.metric_names);
         core.forget_startup_lag();
+        core.update_quota();
         core.set_ready();
     }
 

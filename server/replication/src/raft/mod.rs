@@ -15,6 +15,8 @@ mod network;
 mod reads;
 mod snapshot;
 mod state_machine;
+#[cfg(test)]
+mod storage_tests;
 mod timers;
 mod types;
 
@@ -182,10 +184,6 @@ fn config(options: &RaftOptions) -> io::Result<Config> {
             false => options.catchup_entries,
         },
         purge_batch_size: (options.snapshot_count / 10).clamp(1, 4096),
-        // Must exceed the distance between snapshots, or a member that could still be served from
-        // the log is sent a snapshot.
-        replication_lag_threshold: 2 * (options.snapshot_count + options.catchup_entries),
-        install_snapshot_timeout: 60_000,
         // Each commit takes a slot until it is applied, and Raft stops while the channel is full. Slots are allocated on demand.
         state_machine_channel_size: Some(1 << 24),
         // Unsafe shortcuts.
@@ -776,6 +774,10 @@ impl Raft {
                      state is intact, and the leader will retry"
                 );
                 tokio::time::sleep(FULL_DISK_DELAY).await;
+                Err(error)
+            }
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                tracing::warn!(%error, "cannot receive the leader's snapshot; it will retry");
                 Err(error)
             }
             Err(e) => Err(e),

@@ -11,13 +11,16 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use baton_proto::etcdserverpb::WatchRequest;
+use batond_base::client_capacity::{self, Demand};
 use batond_base::telemetry::audit::Origin;
+use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::table::watch as rpcs;
 use batond_coordination::rpc::{self, metadata};
 use futures_util::{Stream, stream};
 use tonic::server::{Grpc, NamedService, StreamingService};
 use tonic::{Request, Response, Status, Streaming};
 
+use super::auth_interceptor::RejectedToken;
 use codec::{Frame, WatchCodec};
 use session::{Progress, Session};
 
@@ -46,10 +49,14 @@ impl WatchServer {
     fn open(&self, request: Request<Streaming<WatchRequest>>) -> Result<Response<Frames>, Status> {
         let core = &self.rpc.core;
         let caller = self.rpc.admit::<rpcs::Watch>(&request)?;
+        client_capacity::admit(Demand::Watch).map_err(|_| RpcError::TooManyWatchers)?;
         let requires_leader = metadata::requires_leader(request.metadata());
         let progress = self.progress_for(request.extensions().get());
         let end = metadata::stream_end(core.clone(), requires_leader);
-        let session = Session::new(&self.rpc, caller, request.into_inner(), end, progress);
+        let rejected = request.extensions().get::<RejectedToken>();
+        let token_error = rejected.map(|it| it.0.clone());
+        let requests = request.into_inner();
+        let session = Session::new(&self.rpc, caller, token_error, requests, end, progress);
         // Boxed, because `unfold` moves its state for every message.
         let frames = stream::unfold(Box::new(session), |mut session| async move {
             let frame = session.next().await?;
