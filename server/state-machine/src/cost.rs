@@ -152,7 +152,11 @@ impl State {
     }
 
     fn put_cost(&self, put: &PutRequest) -> u64 {
-        match put.prev_kv || put.ignore_value {
+        if put.ignore_value {
+            // The new row repeats the value, even a cached one.
+            return ROW + of_values(self.index.find(&put.key).into_iter(), u64::MAX);
+        }
+        match put.prev_kv {
             true => ROW + self.fetch_cost(&put.key),
             false => ROW,
         }
