@@ -35,7 +35,8 @@ jobResources:
   requests: { cpu: 50m, memory: 64Mi }
 
 storage:
-  # At least five times --quota-backend-bytes, which defaults to 1.6 GiB with this size and to 2 GiB with any other.
+  # The storage quota is about a fifth of the volume, and at most --quota-backend-bytes. That flag
+  # defaults to 1.6 GiB with this size, and to 2 GiB with any other.
   size: 8Gi
   # Empty selects the cluster's default. The disk's fsync time dominates write latency.
   className: ""
