@@ -16,6 +16,7 @@ use bytes::Bytes;
 use crate::job_queue::{self, Dir};
 use crate::priority::is_lock_key;
 use crate::wait_queue::Position;
+use crate::wait_queue::keys::{self, Range};
 use crate::{RESERVED, session_holds, shards};
 
 /// Prefix of the keys that delay holds, and the key that delays all of them.
@@ -56,14 +57,15 @@ fn of_queue(name: &[u8]) -> Bytes {
     parts.concat().into()
 }
 
-/// Whether the hold with these keys of `lease` is delayed. `exists` looks up a key under [`WAITS`].
-pub fn delays_hold(keys: &[Bytes], lease: i64, exists: &impl Fn(&[u8]) -> bool) -> bool {
+/// Whether the hold with these keys of `lease` is delayed. `exists` tells whether a range under
+/// [`WAITS`] has a key. An empty end stands for a single key.
+pub fn delays_hold(keys: &[Bytes], lease: i64, exists: &impl Fn(Range) -> bool) -> bool {
     let mut waits = keys.iter().filter_map(|key| wait_key(key, lease));
     waits.any(|wait| is_delayed(&wait, exists))
 }
 
 /// Whether `op` may grant a hold that is delayed. `exists` is as in [`delays_hold`].
-pub fn delays_write(op: &Op, exists: &impl Fn(&[u8]) -> bool) -> bool {
+pub fn delays_write(op: &Op, exists: &impl Fn(Range) -> bool) -> bool {
     let delays_put = |put: &PutRequest, tests: &[Compare]| match wait_key(&put.key, put.lease) {
         _ if put.lease == 0 => false,
         Some(wait) => is_delayed(&wait, exists),
@@ -71,7 +73,7 @@ pub fn delays_write(op: &Op, exists: &impl Fn(&[u8]) -> bool) -> bool {
         None => {
             !put.key.starts_with(RESERVED.as_bytes())
                 && is_lock_key(put, tests)
-                && exists(WAITS.as_bytes())
+                && exists(only(WAITS.as_bytes()))
         }
     };
     match op {
@@ -105,8 +107,13 @@ fn is_hold_record(put: &PutRequest) -> bool {
         .starts_with(session_holds::records(put.lease).as_bytes())
 }
 
-fn is_delayed(wait: &[u8], exists: &impl Fn(&[u8]) -> bool) -> bool {
-    exists(WAITS.as_bytes()) || exists(wait)
+fn is_delayed(wait: &[u8], exists: &impl Fn(Range) -> bool) -> bool {
+    // The holder of `a/b` also blocks `a`, whose wait queue contains its key.
+    exists(only(WAITS.as_bytes())) || exists(only(wait)) || exists(keys::range(wait))
+}
+
+fn only(key: &[u8]) -> Range {
+    (Bytes::copy_from_slice(key), Bytes::new())
 }
 
 /// Refuses to recover data that has the counters `names`, for lack of an amount to add to them.
@@ -137,7 +144,7 @@ mod tests {
 
     use super::*;
     use crate::txn::{if_created, if_modified, nested, put, when};
-    use crate::wait_queue::{keys, semaphore};
+    use crate::wait_queue::semaphore;
 
     fn write(conditions: Vec<Compare>, key: &Bytes, lease: i64) -> Op {
         let inner = when(conditions, vec![put(key, Bytes::new(), lease)]);
@@ -145,7 +152,9 @@ mod tests {
     }
 
     fn waits_for(op: &Op, existing: &[u8]) -> bool {
-        delays_write(op, &|key| key == existing)
+        delays_write(op, &|(start, end)| {
+            start == existing || (&start[..]..&end[..]).contains(&existing)
+        })
     }
 
     #[test]
@@ -198,6 +207,16 @@ mod tests {
                 "{key:?}"
             );
         }
+    }
+
+    #[test]
+    fn a_lock_waits_for_the_nested_names_that_would_block_it() {
+        let waits = |name: &[u8], held: &str| {
+            let op = write(Vec::new(), &keys::waiter(name, 7), 7);
+            waits_for(&op, format!("{WAITS}{held}").as_bytes())
+        };
+        assert!(waits(b"a", "a/b"));
+        assert!(!waits(b"a/b", "a") && !waits(b"a", "ab") && !waits(b"a", "/a"));
     }
 
     #[test]

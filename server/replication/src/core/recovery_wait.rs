@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use baton_proto::log::command::Op;
 use baton_recipes_core::recovery::{self, WAITS};
+use baton_recipes_core::wait_queue::keys::Range;
 use baton_state_machine::KeyRange;
 use bytes::Bytes;
 
@@ -20,12 +21,12 @@ impl Core {
 
     /// Whether a recovery delays the hold with these keys of `lease`.
     pub fn delays_hold(&self, keys: &[Bytes], lease: i64) -> bool {
-        self.delays_holds() && recovery::delays_hold(keys, lease, &|key| self.exists(key))
+        self.delays_holds() && recovery::delays_hold(keys, lease, &|range| self.exists(range))
     }
 
     /// Whether [`propose`](Self::propose) refuses `op`, because it may grant a delayed hold.
     pub fn delays_write(&self, op: &Op) -> bool {
-        self.delays_holds() && recovery::delays_write(op, &|key| self.exists(key))
+        self.delays_holds() && recovery::delays_write(op, &|range| self.exists(range))
     }
 
     /// Returns once `is_delayed` is false. Checks again after each applied entry.
@@ -46,7 +47,8 @@ impl Core {
         .await;
     }
 
-    fn exists(&self, key: &[u8]) -> bool {
-        self.stale_state().lease_of(key).is_some()
+    fn exists(&self, (key, range_end): Range) -> bool {
+        let range = KeyRange::new(key, range_end);
+        self.stale_state().first_key(&range).is_some()
     }
 }
