@@ -54,7 +54,9 @@ impl Lineage {
         let (ours, theirs) = (self.incarnation, hello.cluster_incarnation);
         let is_foreign = ours != 0 && theirs != 0 && ours != theirs;
         let caller_has_served = self.served.contains(&hello.from);
-        if is_foreign && hello.to_has_served && !caller_has_served {
+        // Two restores of one backup share their IDs too, but the operator has replaced the first.
+        let began_empty = self.epoch.is_none_or(|it| it.revision == 0);
+        if is_foreign && began_empty && hello.to_has_served && !caller_has_served {
             Some(LineageConflict::Twin)
         } else if is_foreign || hello.from_is_new && caller_has_served {
             Some(LineageConflict::ForeignCaller)
@@ -109,6 +111,19 @@ mod tests {
     fn a_twin_yields_to_the_survivor() {
         let found = conflicts(&lineage(8, &[1, 2]), &lineage(7, &[1, 2, 3]));
         assert_eq!(found, [Some(Twin), Some(ForeignCaller)]);
+    }
+
+    #[test]
+    fn a_member_of_an_earlier_restore_does_not_stop_a_later_one() {
+        let restored = |incarnation, served, revision| Lineage {
+            epoch: Some(Epoch {
+                revision,
+                time_ms: 0,
+            }),
+            ..lineage(incarnation, served)
+        };
+        let found = conflicts(&restored(8, &[1, 2], 200), &restored(7, &[1, 2, 3], 100));
+        assert_eq!(found, [Some(ForeignCaller); 2]);
     }
 
     #[test]

@@ -71,13 +71,14 @@ async fn until_replaced(
 ) -> Verdict {
     let (listed, own_urls) = (inquiry::listed_urls(config), config.advertised_peer_urls());
     let (me, token) = (core.identity(), &config.first_start.token);
-    // etcd ignores `--initial-cluster` after the first start, so it often lists former members.
-    // Their hosts may since run an unrelated cluster with the default token.
-    let is_list_current = config.autopilot.is_some() || is_recovered;
     let mut is_leaderless = false;
     loop {
         let (members, epoch) = (core.membership().peer_urls().borrow().clone(), core.epoch());
         let member_urls = Vec::from_iter(members.values().flatten().cloned());
+        // etcd ignores `--initial-cluster` after the first start, so it often lists former members.
+        // Their hosts may since run an unrelated cluster with the default token. The list is current
+        // only until a recovered member has been given new peers.
+        let is_list_current = config.autopilot.is_some() || is_recovered && members.len() == 1;
         let mut named = listed.clone();
         named.retain(|it| is_list_current || member_urls.contains(it));
         named.extend(core.rival_urls());
