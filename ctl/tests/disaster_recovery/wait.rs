@@ -1,7 +1,7 @@
 //! A recovered cluster grants no hold until the holders in the lost cluster have given up.
 
 use std::pin::pin;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use baton_proto::AWAITING_OLD_HOLDER;
 use baton_proto::v1::{
@@ -14,7 +14,7 @@ use baton_proto::v3lockpb::LockRequest;
 use baton_recipes_core::session::DEFAULT_TTL_MS;
 use baton_recipes_core::txn;
 use bytes::Bytes;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::*;
 

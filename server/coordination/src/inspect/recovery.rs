@@ -9,7 +9,7 @@ use batond_base::telemetry::metrics::Text;
 use super::problems::{self, NAMED_MAX, count, roughly};
 use super::resource;
 use super::viewer::Viewer;
-use crate::rpc::rollback::Rollback;
+use crate::rpc::last_rollback::Rollback;
 
 /// Returns the problem of a refused renewal. Its resource is the session's user, which hides the
 /// session from other unprivileged users.

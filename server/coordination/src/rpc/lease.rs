@@ -15,8 +15,8 @@ use futures_util::future::select;
 use tonic::Status;
 
 use super::error::RpcError;
+use super::last_rollback::Seen;
 use super::renewal_batches::Renew;
-use super::rollback::Seen;
 use super::{Context, header};
 
 /// Delay before retrying a request to the leader.

@@ -4,13 +4,14 @@ pub mod classify;
 pub mod error;
 pub mod field_limits;
 pub mod header;
+pub(crate) mod last_rollback;
 mod lease;
 pub mod limits;
 pub mod metadata;
 pub mod reason;
 pub mod receipt;
 mod renewal_batches;
-pub(crate) mod rollback;
+mod rollback;
 pub mod row;
 pub mod subject;
 pub mod table;
@@ -46,7 +47,7 @@ pub struct Context {
     /// Generates lease IDs for grants that specify none.
     pub lease_ids: Arc<lease::Ids>,
     renewals: Arc<renewal_batches::RenewalBatches>,
-    pub(crate) last_rollback: Arc<rollback::LastRollback>,
+    pub(crate) last_rollback: Arc<last_rollback::LastRollback>,
 }
 
 impl Context {

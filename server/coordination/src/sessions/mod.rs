@@ -30,7 +30,7 @@ use bytes::Bytes;
 use super::Coordinator;
 use super::common::lease::{check_session, millis, safe_after_renewal, ttl_or_default};
 use crate::rpc::error::RpcError;
-use crate::rpc::rollback::Seen;
+use crate::rpc::last_rollback::Seen;
 
 pub use acquire::acquire;
 pub use close::close;

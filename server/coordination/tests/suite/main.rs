@@ -23,8 +23,14 @@ mod wait_graph;
 mod conditions;
 #[path = "../../src/job_queue/detached.rs"]
 mod detached;
+#[expect(dead_code, reason = "only the server reads a report")]
+#[path = "../../src/rpc/last_rollback.rs"]
+mod last_rollback;
 #[path = "../../src/inspect/leased_key.rs"]
 mod leased_key;
+#[expect(dead_code, reason = "the other functions are tested through RPCs")]
+#[path = "../../src/locks/wait_queue/position.rs"]
+mod position;
 #[path = "../../src/rpc/renewal_batches.rs"]
 mod renewal_batches;
 #[expect(dead_code, reason = "`sample` needs a running member")]

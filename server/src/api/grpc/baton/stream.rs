@@ -56,7 +56,8 @@ pub(super) fn admit() -> Result<(), RpcError> {
     client_capacity::admit(Demand::Stream).map_err(|_| RpcError::MemberFull)
 }
 
-/// Serves a [`Call`] from a task until the client disconnects. `$work` must write nothing.
+/// Serves a [`Call`] from a task until the client disconnects. Any read of `$work` may be refused for
+/// its size, so its writes must be safe to repeat.
 macro_rules! serve {
     ($call:expr, |$coordinator:ident, $caller:ident, $responses:ident| $work:expr) => {{
         super::stream::admit()?;
