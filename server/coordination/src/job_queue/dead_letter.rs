@@ -50,7 +50,8 @@ impl Queue {
                 continue;
             };
             bytes += entry.value.len() + body.value.len();
-            ticket.charge(bytes)?;
+            // A charge would compete with the reads of the next bodies, and fail as if others were busy.
+            ticket.check_size(bytes)?;
             let metadata = JobMetadata::decode(&entry.value);
             dead.push(pb::DeadJob {
                 since_ms: metadata.died.unwrap_or_default(),
