@@ -85,8 +85,9 @@ def test_child_gets_its_own_session_and_none_of_the_holds(client: baton.Client, 
 
 
 def sessions(proxy: Proxy) -> tuple[int, int]:
-    """Returns how many sessions were opened and closed."""
-    return len(proxy.seen("/v1/session/open")), len(proxy.seen("/v1/session/close"))
+    """Returns how many sessions were opened and closed. An interrupted close is sent again."""
+    closed = {request.body["session"] for request in proxy.seen("/v1/session/close")}
+    return len(proxy.seen("/v1/session/open")), len(closed)
 
 
 def hold_in_asyncio(lock: baton.aio.Lock) -> None:
