@@ -180,7 +180,7 @@ def test_every_restore_of_a_backup_fences_the_previous_holder(a, tmp_path):
         with subprocess.Popen(command.split(), cwd=tmp_path) as server:
             try:
                 # The old holders have exited, so end the wait for them.
-                run(f"env ETCDCTL_ENDPOINTS={url} batonctl --command-timeout=60s del --prefix baton.recovery/")
+                run(f"env ETCDCTL_ENDPOINTS={url} batonctl del --prefix baton.recovery/")
                 return token(url)
             finally:
                 server.kill()
