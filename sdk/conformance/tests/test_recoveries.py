@@ -71,6 +71,12 @@ class Oracle(unittest.TestCase):
         with self.violating(Claim.OWN_RELEASE):
             judge_call(try_lock("Busy"))
 
+    def test_a_lock_is_busy_only_until_a_restored_cluster_has_waited(self) -> None:
+        command = try_lock("Busy")
+        judge_call(command, delayed_until=command.sent + 1)
+        with self.violating(Claim.OWN_RELEASE):
+            judge_call(command, delayed_until=command.sent)
+
     def test_a_call_fails_only_with_an_outage_or_a_loss(self) -> None:
         for error in ("", "Unavailable", "OutcomeUnknown", "Lost", "Cancelled"):
             judge_call(try_lock(error))

@@ -1,5 +1,6 @@
 """The judges of terms, nested calls, recoveries and restores. Nothing here does IO."""
 
+import math
 from collections.abc import Sequence
 
 from ...driver import Command
@@ -27,11 +28,16 @@ def judge_term(old: Span, new: Span, grace: float, *, has_expired: bool) -> None
     require(elapsed >= grace, Claim.TERM, problem, [(old.safe_at, f"{old} passes a check"), (new.started, f"{new} starts")])
 
 
-def judge_call(command: Command) -> None:
-    """Judges a call that has ended. If it takes a lock, only its own client has ever held that lock."""
+def judge_call(command: Command, delayed_until: float = -math.inf) -> None:
+    """Judges a call that has ended. If it takes a lock, only its own client has ever held that lock.
+
+    Every lock is busy while a restored cluster waits for old holders, which has ended by `delayed_until`.
+    """
     assert command.result
     error = command.result.error
     evidence = [(command.sent, f"{command} is sent: {command.fields}"), (command.result.received, str(command.result))]
+    if error == "Busy" and command.sent < delayed_until:
+        return
     require(error != "Busy", Claim.OWN_RELEASE, f"{command} found {command.fields.get('name')} busy", evidence)
     require(error in (None, *OUTAGE_ERRORS, *_LOSS_ERRORS), Claim.PROGRESS, f"{command} ended with {command.result}", evidence)
 

@@ -30,6 +30,8 @@ class Role:
         self.valid_at = self.stepped_at = -math.inf
         #: When the hold of the last successful check began.
         self.acquired_at = -math.inf
+        #: When the last restored cluster stopped delaying holds.
+        self.delayed_until = -math.inf
         self._app = app
         self._restores = restores
         self._timeouts = timeouts
@@ -57,7 +59,7 @@ class Role:
                 await self._perform(work)
             await command.done()
             if not command.works:
-                judge_call(command)
+                judge_call(command, self.delayed_until)
                 await self._pause()
 
     async def handle(self) -> None:
@@ -123,7 +125,7 @@ class Role:
             if not inner.ended:
                 inner.finish()
         error = (await command.done()).error
-        judge_call(command)
+        judge_call(command, self.delayed_until)
         if not error:
             self.stepped_at = command.sent
         return error

@@ -1,6 +1,8 @@
 """One run, from the start of the clients to the verdict."""
 
 import asyncio
+import base64
+import math
 from collections.abc import Callable, Mapping, Sequence
 
 from ...cluster import MEMBERS
@@ -22,6 +24,8 @@ _RESTORES = 2
 #: The elections in which a client is the only candidate.
 _OWN_ELECTIONS = 3
 _SHARED_ELECTION = "election.shared"
+#: Exists while a restored cluster delays all holds.
+_WAIT_KEY = base64.b64encode(b"baton.recovery/").decode()
 
 
 class RecoveryRun:
@@ -56,9 +60,10 @@ class RecoveryRun:
         backup = await app.trial.cluster.back_up(app.trial.directory)
         renewals.cancel()
         for _ in range(_RESTORES):
+            self._delay_holds_until(math.inf)
             await faults.restore_cluster(app, backup, rng)
             self._restores.append(now())
-            await self._await_work(lambda role: role.acquired_at, {}, wait=RESTORE_WAIT)
+            await asyncio.gather(self._await_end_of_wait(), self._await_work(lambda role: role.acquired_at, {}, wait=RESTORE_WAIT))
         await self._await_all_candidates()
         judge_exclusion(app.trial.spans)
 
@@ -94,6 +99,15 @@ class RecoveryRun:
         """Returns the roles on whose resource no client works."""
         served = {role.name for role in self._roles if is_working(role)}
         return [role for role in self._roles if role.name not in served]
+
+    def _delay_holds_until(self, time: float) -> None:
+        for role in self._roles:
+            role.delayed_until = time
+
+    async def _await_end_of_wait(self) -> None:
+        while (await self._app.trial.api.call("/v3/kv/range", {"key": _WAIT_KEY})).get("kvs"):
+            await asyncio.sleep(TICK)
+        self._delay_holds_until(now())
 
     async def _await_recovery(self, delays: Mapping[Client, float]) -> None:
         """Requires valid work while responses are slow, and then successful steps at full speed."""
