@@ -227,7 +227,7 @@ trials! {
     "rollback-forgotten": Simulation, as in |seed| operator::with(seed, [Incident::RollBack; 3]),
         caught by ["durability"] in 20 runs starting with 1;
     "founders-stranded": Simulation, as in |seed| operator::with(seed, [Incident::Resize, Incident::Disaster]),
-        caught by ["one cluster"] in 20 runs starting with 1;
+        caught by ["one cluster", "operator"] in 20 runs starting with 1;
     "copy-joins-original": Simulation, as in |seed| operator::with(seed, [Incident::Stage]),
         caught by ["operator"] in 5 runs starting with 1;
     "copy-ignores-floor": Simulation, as in |seed| operator::with(seed, [Incident::Overlap; 4]),
