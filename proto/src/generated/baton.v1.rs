@@ -1188,14 +1188,16 @@ pub struct DescribeLockResponse {
     /// Cursor of the next page. Empty on the last page.
     #[prost(string, tag = "2")]
     pub next: ::prost::alloc::string::String,
-    /// The summary.
+    /// The summary. Only on the first page.
     #[prost(message, optional, tag = "3")]
     pub info: ::core::option::Option<LockInfo>,
     /// The wait-for graph around `places`, without the edges within this wait queue, and at most one deadlock.
     /// Includes what the holders' sessions wait for, and a possible deadlock that the lock is part of.
+    /// Only on the first page.
     #[prost(message, optional, tag = "4")]
     pub graph: ::core::option::Option<WaitGraph>,
     /// The write guards that require this lock, on prefixes that the caller may read.
+    /// Only on the first page.
     #[prost(message, repeated, tag = "5")]
     pub guards: ::prost::alloc::vec::Vec<Guard>,
 }
@@ -3443,7 +3445,7 @@ pub struct OpenSessionResponse {
     #[prost(uint64, tag = "4")]
     pub cluster_incarnation: u64,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RenewSessionRequest {
     /// ID of the session.
     #[prost(int64, tag = "1")]
@@ -3456,8 +3458,14 @@ pub struct RenewSessionRequest {
     /// As in `OpenSessionResponse`. A cluster with another incarnation ignores `seen_revision`.
     #[prost(uint64, tag = "3")]
     pub cluster_incarnation: u64,
+    /// IDs of the session's pending releases, as in `AcquireRequest`. The renewal does not wait for them.
+    #[prost(uint64, repeated, tag = "4")]
+    pub releases: ::prost::alloc::vec::Vec<u64>,
+    /// The `cursor` of the latest response, or empty at first. If unset, the response reports no holds or claims.
+    #[prost(string, optional, tag = "5")]
+    pub cursor: ::core::option::Option<::prost::alloc::string::String>,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RenewSessionResponse {
     /// Time in milliseconds during which the session cannot expire, counted from when the client sent this request. It is the TTL
     /// less a margin for clock drift. If it passes without another renewal, the client must treat all of its holds as lost.
@@ -3470,6 +3478,16 @@ pub struct RenewSessionResponse {
     /// A revision that the cluster has reached, for `seen_revision`. It is lower on a lagging member.
     #[prost(int64, tag = "3")]
     pub revision: i64,
+    /// Holds whose status may have changed since the request's `cursor`, as in `WatchSessionResponse`. The first renewals at a member
+    /// report all holds.
+    #[prost(message, repeated, tag = "4")]
+    pub holds: ::prost::alloc::vec::Vec<HoldStatus>,
+    /// The jobs that the session claims. May be unset.
+    #[prost(message, optional, tag = "5")]
+    pub claims: ::core::option::Option<Claims>,
+    /// Opaque position for the next renewal.
+    #[prost(string, tag = "6")]
+    pub cursor: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CloseSessionRequest {
@@ -3532,7 +3550,8 @@ pub struct AcquireRequest {
     /// Worker to register. Required for a `shard_group`. Replaces any worker with the same ID.
     #[prost(message, optional, tag = "18")]
     pub worker: ::core::option::Option<ShardWorker>,
-    /// Fails with `BUSY` instead of joining the wait queue. A request for permits that loses a race can still be `WAITING`.
+    /// Fails with `BUSY` instead of waiting, and ends the hold. To time out a waiter, repeat its request with this field set: the
+    /// call withdraws the waiter unless it is granted. From then on, only the response to such a call tells whether the hold is granted.
     #[prost(bool, tag = "8")]
     pub no_wait: bool,
     /// ID of the session's enclosing hold, which the client will not release before this one, or 0 for none. Deadlock detection
@@ -3554,11 +3573,15 @@ pub struct AcquireRequest {
     #[prost(string, tag = "16")]
     pub member: ::prost::alloc::string::String,
     /// Priority of a candidate in an `election`, as in `HoldRequest`.
-    /// A waiting candidate is elected while `WatchSession` is open, or by `HandOver`. If another
+    /// A waiting candidate is elected while its session renews with a `cursor` or `WatchSession` is open, or by `HandOver`. If another
     /// hold of the session waits in this election with the same priority, the call waits up to 2 s for its release, and then
     /// fails with `CONFLICT`. That error has no effect, so the call can be retried with the same ID.
     #[prost(uint32, optional, tag = "19")]
     pub priority: ::core::option::Option<u32>,
+    /// The client's pending releases that could be in this request's way, also those of its earlier sessions. They take effect
+    /// before the acquisition. The response does not report them, so keep each one pending until `ReleaseHold` has.
+    #[prost(message, repeated, tag = "20")]
+    pub releases: ::prost::alloc::vec::Vec<ReleaseHoldRequest>,
     /// Resource to acquire. Required.
     #[prost(oneof = "acquire_request::What", tags = "3, 4, 5, 6, 7, 17")]
     pub what: ::core::option::Option<acquire_request::What>,
@@ -3612,7 +3635,7 @@ pub struct HoldStatus {
     /// Whether a waiting hold needs more permits than the semaphore's limit, which was lowered. The client should release it.
     #[prost(bool, tag = "8")]
     pub exceeds_limit: bool,
-    /// Set by `WatchSession` while the hold waits behind a key that is not a holder or waiter of its lock or election, such as a
+    /// Set by `RenewSession` and `WatchSession` while the hold waits behind a key that is not a holder or waiter of its lock or election, such as a
     /// nested lock. The text names the key and the remedy. The client should log it whenever it changes.
     #[prost(string, tag = "9")]
     pub warning: ::prost::alloc::string::String,
@@ -3667,19 +3690,35 @@ pub mod hold_status {
         }
     }
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReleaseHoldRequest {
     /// ID of the session.
     #[prost(int64, tag = "1")]
     pub session: i64,
-    /// ID of the hold.
+    /// ID of the hold. Set either this field or `ids`.
     #[prost(uint64, tag = "2")]
     pub id: u64,
+    /// IDs of several holds.
+    #[prost(uint64, repeated, tag = "3")]
+    pub ids: ::prost::alloc::vec::Vec<u64>,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReleaseHoldResponse {
-    /// Set if the hold had already been lost. The retry of a successful call does not repeat it.
+    /// Set if the hold `id` had already been lost. The retry of a successful call does not repeat it.
     #[prost(message, optional, tag = "1")]
+    pub lost: ::core::option::Option<Lost>,
+    /// The holds of `ids` that have ended. Send the others again.
+    #[prost(message, repeated, tag = "2")]
+    pub released: ::prost::alloc::vec::Vec<ReleasedHold>,
+}
+/// A hold that has ended.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleasedHold {
+    /// ID of the hold.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// As in `ReleaseHoldResponse`.
+    #[prost(message, optional, tag = "2")]
     pub lost: ::core::option::Option<Lost>,
 }
 /// Setting a field that does not apply to the chosen kind of resource fails with `INVALID_ARGUMENT`.
@@ -6757,6 +6796,8 @@ pub mod baton_client {
         /// `NOT_FOUND` if the session has expired, in which case its holds are lost. If the client sends `baton-attempt-timeout` metadata, a
         /// busy member that a leader outage has delayed may respond with `OVERLOADED` before that timeout: retry on the same connection.
         ///
+        /// The response reports what has changed since `cursor`, so a client learns of grants and losses without `WatchSession`.
+        ///
         /// POST /v1/session/renew
         pub async fn renew_session(
             &mut self,
@@ -6839,7 +6880,8 @@ pub mod baton_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Acquires a lock, permits, a leadership or a registration for a session, or joins its wait queue. The call does not wait:
-        /// `WatchSession` reports when a waiting hold is granted. Holds of one session exclude each other like those of two sessions.
+        /// `RenewSession` and `WatchSession` report when a waiting hold is granted. Holds of one session exclude each other like those
+        /// of two sessions.
         ///
         /// Idempotent by `id`. A retry on any member returns the hold's current status, so a lost hold is never granted again. End every
         /// hold with `ReleaseHold`, even if it was lost or this call failed, unless the reason was `BUSY` or `STALE_HOLD_ID`.
@@ -6866,8 +6908,8 @@ pub mod baton_client {
             req.extensions_mut().insert(GrpcMethod::new("baton.v1.Baton", "Acquire"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends a hold of a session, whether it is waiting, held or lost. Afterwards, an `Acquire` with its ID has no effect, even if it
-        /// was sent earlier and arrives late. Idempotent.
+        /// Ends holds of a session, whether they are waiting, held or lost. Afterwards, an `Acquire` with one of their IDs has no effect,
+        /// even if it was sent earlier and arrives late. Idempotent. With `ids`, fails only if it has ended none of them.
         ///
         /// POST /v1/session/release
         pub async fn release_hold(
@@ -8127,6 +8169,8 @@ pub mod baton_server {
         /// `NOT_FOUND` if the session has expired, in which case its holds are lost. If the client sends `baton-attempt-timeout` metadata, a
         /// busy member that a leader outage has delayed may respond with `OVERLOADED` before that timeout: retry on the same connection.
         ///
+        /// The response reports what has changed since `cursor`, so a client learns of grants and losses without `WatchSession`.
+        ///
         /// POST /v1/session/renew
         async fn renew_session(
             &self,
@@ -8164,7 +8208,8 @@ pub mod baton_server {
             tonic::Status,
         >;
         /// Acquires a lock, permits, a leadership or a registration for a session, or joins its wait queue. The call does not wait:
-        /// `WatchSession` reports when a waiting hold is granted. Holds of one session exclude each other like those of two sessions.
+        /// `RenewSession` and `WatchSession` report when a waiting hold is granted. Holds of one session exclude each other like those
+        /// of two sessions.
         ///
         /// Idempotent by `id`. A retry on any member returns the hold's current status, so a lost hold is never granted again. End every
         /// hold with `ReleaseHold`, even if it was lost or this call failed, unless the reason was `BUSY` or `STALE_HOLD_ID`.
@@ -8177,8 +8222,8 @@ pub mod baton_server {
             &self,
             request: tonic::Request<super::AcquireRequest>,
         ) -> std::result::Result<tonic::Response<super::HoldStatus>, tonic::Status>;
-        /// Ends a hold of a session, whether it is waiting, held or lost. Afterwards, an `Acquire` with its ID has no effect, even if it
-        /// was sent earlier and arrives late. Idempotent.
+        /// Ends holds of a session, whether they are waiting, held or lost. Afterwards, an `Acquire` with one of their IDs has no effect,
+        /// even if it was sent earlier and arrives late. Idempotent. With `ids`, fails only if it has ended none of them.
         ///
         /// POST /v1/session/release
         async fn release_hold(

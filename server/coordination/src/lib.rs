@@ -53,6 +53,7 @@ pub struct Coordinator {
     /// This member's bookkeeping for all job queues.
     pub job_queues: Arc<JobQueues>,
     latches: Arc<barriers::LatchFeeds>,
+    releases: Arc<sessions::InFlightReleases>,
     stream_pacer: Arc<sessions::StreamPacer>,
     surveys: Arc<inspect::SurveyCache>,
     /// The process's sources of monitoring data, or `None` for a simulated member.
@@ -69,6 +70,7 @@ impl Coordinator {
             rate_limiters: Arc::default(),
             job_queues: Arc::default(),
             latches: Arc::default(),
+            releases: Arc::default(),
             stream_pacer: Arc::default(),
             surveys: Arc::default(),
             process: None,

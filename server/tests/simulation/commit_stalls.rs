@@ -87,7 +87,7 @@ fn a_session_survives_a_leader_that_gives_way() {
         };
         block_entries(&cluster, leader);
         for _ in 0..30 {
-            let renewed = timeout(ELECTION, client.renew_session(renew)).await;
+            let renewed = timeout(ELECTION, client.renew_session(renew.clone())).await;
             renewed.expect("a prompt response").expect("a live session");
             sleep(ELECTION / 4).await;
         }

@@ -152,7 +152,11 @@ fn a_handoff_takes_one_commit() {
         let watch = member.watch_session(pb::WatchSessionRequest { session: waiter });
         let mut updates = watch.await.expect("a stream").into_inner();
         let handoff = async {
-            let release = pb::ReleaseHoldRequest { session, id: 1 };
+            let release = pb::ReleaseHoldRequest {
+                session,
+                id: 1,
+                ..Default::default()
+            };
             member.release_hold(release).await.expect("a release");
             loop {
                 let update = updates.message().await.expect("an update");
@@ -316,7 +320,11 @@ async fn acquire(
 
 async fn lock_and_unlock(mut member: BatonClient<AuthInterceptor>, session: i64, id: u64) {
     lock(member.clone(), session, id, "lock").await;
-    let release = pb::ReleaseHoldRequest { session, id };
+    let release = pb::ReleaseHoldRequest {
+        session,
+        id,
+        ..Default::default()
+    };
     member.release_hold(release).await.expect("a release");
 }
 

@@ -176,7 +176,7 @@ fn a_hung_former_leader_renews_sessions_for_a_limited_time() {
         };
         cluster.disks(leader).hang(true);
         for _ in 0..60 {
-            timeout(ELECTION, client.renew_session(renew))
+            timeout(ELECTION, client.renew_session(renew.clone()))
                 .await
                 .expect("a prompt response")
                 .unwrap();
@@ -184,7 +184,11 @@ fn a_hung_former_leader_renews_sessions_for_a_limited_time() {
         }
         sleep(8 * ELECTION).await;
         assert_eq!(
-            client.renew_session(renew).await.unwrap_err().code(),
+            client
+                .renew_session(renew.clone())
+                .await
+                .unwrap_err()
+                .code(),
             Code::Unavailable
         );
     });

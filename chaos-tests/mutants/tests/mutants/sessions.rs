@@ -36,7 +36,11 @@ impl Session {
 
     async fn release(&mut self) {
         let (session, id) = (self.session, 1);
-        let request = pb::ReleaseHoldRequest { session, id };
+        let request = pb::ReleaseHoldRequest {
+            session,
+            id,
+            ..Default::default()
+        };
         self.baton.release_hold(request).await.expect("a release");
     }
 }

@@ -175,7 +175,11 @@ impl Session {
         };
         let outcome = outcome.await;
         let mut baton = self.baton.clone();
-        let released = baton.release_hold(pb::ReleaseHoldRequest { session, id });
+        let released = baton.release_hold(pb::ReleaseHoldRequest {
+            session,
+            id,
+            ..Default::default()
+        });
         let lost = released.await.unwrap().into_inner().lost;
         match (outcome, lost.map(loss_error)) {
             (Ok(_), Some(loss)) => Err(loss),

@@ -5,13 +5,16 @@
 
 mod acquire;
 pub mod binding;
+mod carried;
 mod close;
 pub mod hold;
+mod in_flight;
 mod release;
 mod status;
 mod stream_pacer;
 mod target;
 mod watch;
+mod withdraw;
 
 use std::time::Duration;
 
@@ -34,6 +37,7 @@ use crate::rpc::last_rollback::Seen;
 
 pub use acquire::acquire;
 pub use close::close;
+pub(super) use in_flight::InFlightReleases;
 pub use release::release;
 pub(super) use stream_pacer::StreamPacer;
 pub use watch::watch;
@@ -101,6 +105,7 @@ pub async fn renew(
         safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
         cluster_incarnation: coordinator.core().session_incarnation(),
         revision: coordinator.core().hub().published(),
+        ..Default::default()
     })
 }
 

@@ -51,9 +51,15 @@ pub async fn release(
             Some(hold) => (ended == Ended::Lost).then(|| hold.loss()),
             None => (!is_open()).then(session_expired),
         };
-        return Ok(pb::ReleaseHoldResponse { lost });
+        return Ok(pb::ReleaseHoldResponse {
+            lost,
+            ..Default::default()
+        });
     }
 }
+
+/// Starts the releases that a renewal carries. Does not wait for them, or for the state's lock.
+pub(super) fn start(_coordinator: &Coordinator, _caller: &Caller, _lease: i64, _ids: Vec<u64>) {}
 
 /// One attempt to release a hold, as this member has read it.
 struct Release<'a> {

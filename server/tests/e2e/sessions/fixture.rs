@@ -175,6 +175,7 @@ impl Session {
         let request = self.authorized(pb::ReleaseHoldRequest {
             session: self.id,
             id,
+            ..Default::default()
         });
         let response = baton(&self.client).release_hold(request).await?;
         Ok(response.into_inner().lost.map(|lost| lost.code()))

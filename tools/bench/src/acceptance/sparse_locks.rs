@@ -159,7 +159,11 @@ async fn lock_periodically(target: &Target, latencies: &mut Latencies) -> Result
         let sent = Instant::now();
         connections[0].call_and_discard(ACQUIRE, &acquire).await?;
         latencies.record(sent.elapsed());
-        let release = pb::ReleaseHoldRequest { session, id };
+        let release = pb::ReleaseHoldRequest {
+            session,
+            id,
+            ..Default::default()
+        };
         connections[0]
             .call_and_discard(RELEASE_HOLD, &release)
             .await?;

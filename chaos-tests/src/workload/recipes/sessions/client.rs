@@ -313,7 +313,11 @@ impl Session {
         self.journal.action(SessionEvent::Releasing(id));
         let session = self.journal.session;
         let attempt = |mut baton: Baton| {
-            let request = pb::ReleaseHoldRequest { session, id };
+            let request = pb::ReleaseHoldRequest {
+                session,
+                id,
+                ..Default::default()
+            };
             let call = async move { baton.release_hold(request).await };
             recorded(&self.journal, call, move |response| {
                 let was_lost = response.as_ref().ok()?.lost.is_some();

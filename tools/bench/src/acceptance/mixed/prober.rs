@@ -144,7 +144,11 @@ impl Sessions {
             }
         };
         let latency = timeout(PROBE_TIMEOUT, acquire).await.ok();
-        let request = pb::ReleaseHoldRequest { session, id };
+        let request = pb::ReleaseHoldRequest {
+            session,
+            id,
+            ..Default::default()
+        };
         let release = async {
             for retries in 0.. {
                 if let Ok(()) = self.attempt(number, retries, RELEASE_HOLD, &request).await {

@@ -92,6 +92,7 @@ impl Worker {
         let request = pb::ReleaseHoldRequest {
             session: self.session,
             id: HOLD,
+            ..Default::default()
         };
         let released = self.connection.call_and_discard(RELEASE_HOLD, &request);
         released.await.context("cannot leave")

@@ -1,0 +1,1 @@
+//! The releases that an acquisition carries.

@@ -1,0 +1,1 @@
+//! Decides a `no_wait` call for a hold that was not granted at its creation.
