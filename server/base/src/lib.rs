@@ -24,6 +24,7 @@ pub mod memory;
 pub mod new_cluster;
 pub mod payload;
 pub mod platform;
+pub mod seeded_id;
 pub mod state_lock;
 pub mod telemetry;
 pub mod time_slice;

@@ -39,17 +39,7 @@ impl Ids {
 
     /// Returns a positive ID that is unique with high probability.
     pub(crate) fn draw(&self) -> i64 {
-        loop {
-            let drawn = self.drawn.fetch_add(1, Ordering::Relaxed);
-            // A one-way function, so that a client cannot derive other clients' lease ids from its own.
-            let input = [self.seed.to_be_bytes(), drawn.to_be_bytes()];
-            let digest = ring::digest::digest(&ring::digest::SHA256, input.as_flattened());
-            let id = digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
-            let id = u64::from_be_bytes(*id) & i64::MAX.cast_unsigned();
-            if id != 0 {
-                return id.cast_signed();
-            }
-        }
+        batond_base::seeded_id::lease(self.seed, self.drawn.fetch_add(1, Ordering::Relaxed))
     }
 }
 

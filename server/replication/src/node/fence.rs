@@ -149,11 +149,7 @@ fn unused_leases(state: &State) -> Vec<EndedLease> {
 
 /// Returns the commands that create `keys` on a new lease.
 fn leased_keys(core: &Core, ttl: Duration, keys: &[Bytes]) -> Vec<Op> {
-    // Hashed, because the seed also generates the IDs of clients' leases.
-    let input = [core.seed(), core.unique_id()].map(u64::to_be_bytes);
-    let digest = ring::digest::digest(&ring::digest::SHA256, input.as_flattened());
-    let id = i64::from_be_bytes(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes"));
-    let id = (id & i64::MAX).max(1);
+    let id = batond_base::seeded_id::lease(core.seed(), core.unique_id());
     let ttl_ms = u32::try_from(ttl.as_millis()).unwrap_or(u32::MAX);
     let puts = keys.iter().map(|key| {
         Op::Put(PutRequest {

@@ -128,10 +128,7 @@ fn next_step(barrier: ReadBarrier<'_>, options: &NodeOptions, leader: u64) -> St
 }
 
 fn draw_incarnation(core: &Core) -> Incarnation {
-    // The seed also generates lease IDs, so it must stay secret.
-    let digest = ring::digest::digest(&ring::digest::SHA256, &core.seed().to_be_bytes());
-    let id =
-        u64::from_be_bytes(*digest.as_ref().first_chunk().expect("SHA-256 has 32 bytes")).max(1);
+    let id = batond_base::seeded_id::hash(&[core.seed()]).max(1);
     let cluster_id = core.identity().cluster_id;
     Incarnation { id, cluster_id }
 }
