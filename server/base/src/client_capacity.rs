@@ -26,7 +26,7 @@ pub const HTTP1_REQUEST_BYTES: u64 = 20 << 10;
 pub const HTTP2_BYTES: u64 = 40 << 10;
 /// A call or stream in progress.
 pub const CALL_BYTES: u64 = 12 << 10;
-/// A hold that a `WatchSession` stream follows.
+/// A hold that the feed of a session follows.
 pub const HOLD_BYTES: u64 = 3 << 10;
 /// A watcher of an etcd `Watch` stream, without its keys.
 pub const WATCHER_BYTES: u64 = 1 << 10;

@@ -54,6 +54,7 @@ pub struct Coordinator {
     pub job_queues: Arc<JobQueues>,
     latches: Arc<barriers::LatchFeeds>,
     releases: Arc<sessions::InFlightReleases>,
+    feeds: Arc<sessions::Feeds>,
     stream_pacer: Arc<sessions::StreamPacer>,
     surveys: Arc<inspect::SurveyCache>,
     /// The process's sources of monitoring data, or `None` for a simulated member.
@@ -71,6 +72,7 @@ impl Coordinator {
             job_queues: Arc::default(),
             latches: Arc::default(),
             releases: Arc::default(),
+            feeds: Arc::default(),
             stream_pacer: Arc::default(),
             surveys: Arc::default(),
             process: None,

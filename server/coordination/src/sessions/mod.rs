@@ -6,9 +6,14 @@
 mod acquire;
 pub mod binding;
 mod carried;
+mod changes;
 mod close;
+mod cursor;
+mod feed;
+mod follower;
 pub mod hold;
 mod in_flight;
+mod polled;
 mod release;
 mod status;
 mod stream_pacer;
@@ -37,6 +42,7 @@ use crate::rpc::last_rollback::Seen;
 
 pub use acquire::acquire;
 pub use close::close;
+pub(super) use feed::Feeds;
 pub(super) use in_flight::InFlightReleases;
 pub use release::release;
 pub(super) use stream_pacer::StreamPacer;
@@ -101,11 +107,19 @@ pub async fn renew(
         return Err(RpcError::LeaseNotFound);
     }
     binding::refresh(coordinator, caller, lease, token_hash);
+    if !request.releases.is_empty() {
+        release::start(coordinator, caller, lease, request.releases);
+    }
+    let ttl = rpc.ttl_of_renewed(lease).await?;
+    let report = match &request.cursor {
+        Some(cursor) => polled::report(coordinator, caller, lease, ttl, cursor).await,
+        None => pb::RenewSessionResponse::default(),
+    };
     Ok(pb::RenewSessionResponse {
-        safe_ms: millis(safe_after_renewal(rpc.ttl_of_renewed(lease).await?)),
+        safe_ms: millis(safe_after_renewal(ttl)),
         cluster_incarnation: coordinator.core().session_incarnation(),
         revision: coordinator.core().hub().published(),
-        ..Default::default()
+        ..report
     })
 }
 

@@ -245,7 +245,7 @@ impl<'a> Tracked<'a> {
             match promoted.await {
                 Ok(()) => {}
                 Err(WaitError::NameCollision(why)) => return Ok(hold.collided(&why)),
-                // A full store or quota must not end the stream, which also serves the session's other holds.
+                // A full store or quota must not end the feed, which also serves the session's other holds.
                 Err(WaitError::Failed(error)) => {
                     report(hold.warned(format!("cannot elect the candidate yet: {error}")));
                     tokio::time::sleep(PROMOTION_RETRY).await;

@@ -1,6 +1,6 @@
-//! Groups the opening of session streams when many clients fail over at once.
+//! Groups the start of session feeds when many clients fail over at once.
 //!
-//! Each stream begins with a read barrier, which involves every voter unless it shares a round with other reads. Thousands of
+//! Each feed begins with a read barrier, which involves every voter unless it shares a round with other reads. Thousands of
 //! separate rounds would take the CPU time that the same clients' renewals need.
 
 use std::time::Duration;
@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 const WINDOW: Duration = Duration::from_millis(100);
-/// Number of streams per window that open without a delay.
+/// Number of feeds per window that start without a delay.
 const IMMEDIATE: usize = 2;
 
-/// The end of the current window, and the number of streams that arrived in it.
+/// The end of the current window, and the number of feeds that arrived in it.
 #[derive(Default)]
 pub(crate) struct StreamPacer(Mutex<Option<(Instant, usize)>>);
 

@@ -1,49 +1,14 @@
-//! The WatchSession RPC: follows all holds of a session on one stream.
-
-use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::time::Duration;
+//! The WatchSession RPC: sends a session's feed on a stream.
 
 use baton_proto::log::Caller;
-use baton_proto::mvccpb::{KeyValue, event};
 use baton_proto::v1 as pb;
-use baton_recipes_core::job_queue::{self, Dir, Keys, split_key};
-use baton_recipes_core::session_holds::{StoredHold, ended_key, record_key, records};
-use baton_recipes_core::wait_queue::keys::prefix;
-use baton_state_machine::Access;
-use batond_base::client_capacity::{Charge, HOLD_BYTES};
-use batond_base::clock::uptime;
-use batond_base::core_thread;
-use batond_replication::core::{DetachedBarrier, scan};
-use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream::FuturesUnordered;
-use parking_lot::Mutex;
-use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until};
 
-use super::status::Tracked;
-use crate::common::events::Events;
-use crate::common::lease::{RENEWALS_PER_TTL, check_session};
-use crate::locks::wait_queue::keys_under;
+use super::changes::Position;
+use super::feed::{Feed, OpenFeed, Owner};
+use super::follower;
+use crate::common::lease::check_session;
 use crate::rpc::error::RpcError;
-use crate::{Coordinator, KEEPALIVE_INTERVAL, Responses};
-
-/// Maximum number of holds in one response.
-const BATCH_MAX: usize = 1000;
-/// Number of shared ticks per keepalive interval. Fewer ticks would save more wakeups, but delay other calls by longer bursts.
-const KEEPALIVE_TICKS: u128 = 64;
-
-struct Watch<'a> {
-    coordinator: &'a Coordinator,
-    barrier: DetachedBarrier,
-    caller: Caller,
-    lease: i64,
-    /// The latest unsent status of each hold. Following must not wait for a slow client, because a waiter for permits also
-    /// holds up the waiters behind it on this member.
-    outbox: Mutex<BTreeMap<u64, pb::HoldStatus>>,
-    has_news: Notify,
-}
+use crate::{Coordinator, Responses};
 
 /// Streams the session's holds until the client disconnects or the session ends.
 pub async fn watch(
@@ -52,212 +17,34 @@ pub async fn watch(
     request: pb::WatchSessionRequest,
     responses: &Responses<Box<pb::WatchSessionResponse>>,
 ) -> Result<(), RpcError> {
-    let (core, lease) = (coordinator.core(), check_session(request.session)?);
-    // Brief steps are boxed here and below, so that an idle stream reserves no space for them.
-    Box::pin(coordinator.stream_pacer.wait()).await;
-    let barrier = Box::pin(core.read_barrier()).await?.detach();
-    let watch = Watch {
-        coordinator,
-        barrier,
-        caller: coordinator.established(caller)?,
-        lease,
-        outbox: Mutex::default(),
-        has_news: Notify::new(),
-    };
-    let ended = [ended_key(lease)];
-    let opened_at = barrier.state(core).create_revision(&ended[0]);
-    let opened_at = opened_at.filter(|_| barrier.state(core).is_sdk_session(lease));
-    let (Some(opened_at), Some(ttl)) = (opened_at, core.lease_view().ttl(lease)) else {
-        return Err(RpcError::LeaseNotFound);
-    };
-    let view = core.lease_view();
-    let may_renew = || view.authorize(&watch.caller, Access::Write, lease);
-    core_thread::leave_to_visit(view.keys_to_authorize(lease)).await;
-    may_renew()?;
-    let keepalive = (ttl / RENEWALS_PER_TTL).min(KEEPALIVE_INTERVAL);
-    let (holds, events) = Box::pin(watch.existing_holds()).await?;
+    let lease = check_session(request.session)?;
+    let feed = OpenFeed::new(coordinator, lease, &caller.user, Owner::Stream);
     tokio::select! {
         biased;
-        () = coordinator.wait_queues.gone(&ended, opened_at) => Err(RpcError::LeaseNotFound),
-        error = coordinator.until_denied(|_| may_renew()) => Err(error),
-        Err(error) = watch.follow_all(holds, events) => Err(error),
-        () = watch.send(responses, keepalive) => Ok(()),
+        Err(error) = follower::run(coordinator, caller, &feed) => Err(error),
+        () = send(&feed, responses) => Ok(()),
     }
 }
 
-/// Returns the last tick within `interval` from now. Streams with the same interval share the ticks, and thus a thread's wakeups.
-fn next_keepalive(interval: Duration) -> Instant {
-    let tick = (interval.as_nanos() / KEEPALIVE_TICKS).max(1);
-    let since_tick = Duration::from_nanos((uptime().as_nanos() % tick) as u64);
-    Instant::now() + interval - since_tick
+/// Sends the feed's changes until the client disconnects. The claims serve as keepalives.
+async fn send(feed: &Feed, responses: &Responses<Box<pb::WatchSessionResponse>>) {
+    let mut position = None;
+    while let Ok(permit) = responses.reserve().await {
+        if let Some(response) = unsent(feed, &mut position) {
+            permit.send(Ok(response));
+            continue;
+        }
+        drop(permit);
+        feed.has_news.notified().await;
+    }
 }
 
-impl<'a> Watch<'a> {
-    /// Reports the holds that exist now. Returns them with their status, and the later changes of the session's records.
-    async fn existing_holds(
-        &self,
-    ) -> Result<(Vec<(Tracked<'a>, pb::HoldStatus)>, Events), RpcError> {
-        let core = self.coordinator.core();
-        let records = Bytes::from(prefix(&records(self.lease)));
-        let (keys, revision): (Vec<_>, _) = {
-            let state = self.barrier.state(core);
-            let keys = keys_under(&state, self.lease, records.clone());
-            (keys.cloned().collect(), state.revision())
-        };
-        let events = Events::after(core, &records, revision)?;
-        let mut holds = Vec::new();
-        for key in keys {
-            let record = scan::pair(core, &key).await?;
-            if let Some(hold) = self.track(record)? {
-                let status = hold.status().await?;
-                self.report(status.clone());
-                holds.push((hold, status));
-            }
-            tokio::task::coop::consume_budget().await;
-        }
-        Ok((holds, events))
-    }
-
-    fn track(&self, record: Option<KeyValue>) -> Result<Option<Tracked<'a>>, RpcError> {
-        // The hold's keys are slices of the value, and must not keep the larger buffer of a read allocated.
-        let record = record.map(|record| KeyValue {
-            value: Bytes::copy_from_slice(&record.value),
-            ..record
-        });
-        let Some(hold) = record.as_ref().and_then(StoredHold::parse) else {
-            return Ok(None);
-        };
-        // Another user may have acquired with this session since the stream began.
-        for key in &hold.record.keys {
-            let state = self.barrier.state(self.coordinator.core());
-            state.may_write(Some(&self.caller), key)?;
-        }
-        Ok(Some(Tracked::new(self.coordinator, hold)))
-    }
-
-    /// Follows these holds, and every hold that the session acquires later.
-    async fn follow_all(
-        &self,
-        holds: Vec<(Tracked<'a>, pb::HoldStatus)>,
-        mut events: Events,
-    ) -> Result<Infallible, RpcError> {
-        // Even an empty `FuturesUnordered` allocates space for one future.
-        let follow = |hold, known| Box::pin(self.follow(hold, known));
-        let existing = holds
-            .into_iter()
-            .map(|(hold, known)| follow(hold, Some(known)));
-        let mut following: FuturesUnordered<_> = existing.collect();
-        loop {
-            tokio::select! {
-                biased;
-                Some(followed) = following.next() => followed?,
-                () = events.ready() => {
-                    for record in Box::pin(self.new_records(&mut events)).await? {
-                        following.extend(self.track(Some(record))?.map(|it| follow(it, None)));
-                    }
-                }
-            }
-        }
-    }
-
-    async fn new_records(&self, events: &mut Events) -> Result<Vec<KeyValue>, RpcError> {
-        let events = match events.read(self.coordinator.core()).await {
-            // The client calls again, and gets a new snapshot.
-            Err(RpcError::Compacted) => return Err(RpcError::HistoryLost),
-            events => events?.into_iter(),
-        };
-        let puts = events.filter(|event| event.r#type() == event::EventType::Put);
-        Ok(puts.filter_map(|event| event.kv).collect())
-    }
-
-    /// Reports the changes of one hold until its keys are gone. `known` is its last reported status.
-    async fn follow(
-        &self,
-        hold: Tracked<'a>,
-        known: Option<pb::HoldStatus>,
-    ) -> Result<(), RpcError> {
-        let _charge = Charge::new(HOLD_BYTES);
-        let known = match known {
-            Some(known) => known,
-            None => {
-                let status = Box::pin(hold.status()).await?;
-                // Acquire has returned the same, and an uncontended lock should cost the client no more than that.
-                if !hold.stored.record.is_immediate || status.draining {
-                    self.report(status.clone());
-                }
-                status
-            }
-        };
-        let report = |status| self.report(status);
-        let lost = hold.follow(&self.caller, known, report).await?;
-        self.report(lost);
-        Ok(())
-    }
-
-    fn report(&self, status: pb::HoldStatus) {
-        // A hold without a record has ended with its session, or the client has released it.
-        let record = record_key(self.lease, status.id);
-        let core = self.coordinator.core();
-        if self.barrier.state(core).create_revision(&record).is_none() {
-            self.outbox.lock().remove(&status.id);
-            return;
-        }
-        self.outbox.lock().insert(status.id, status);
-        self.has_news.notify_one();
-    }
-
-    /// Sends the outbox and keepalives until the client disconnects.
-    async fn send(
-        &self,
-        responses: &Responses<Box<pb::WatchSessionResponse>>,
-        keepalive: Duration,
-    ) {
-        let mut keepalive_at = Instant::now();
-        while let Ok(permit) = responses.reserve().await {
-            let holds: Vec<_> = {
-                let mut outbox = self.outbox.lock();
-                let statuses = std::iter::from_fn(|| Some(outbox.pop_first()?.1));
-                let holds = statuses.take(BATCH_MAX).collect();
-                if outbox.is_empty() {
-                    // Frees the last node.
-                    outbox.clear();
-                }
-                holds
-            };
-            let claims = (Instant::now() >= keepalive_at).then(|| {
-                keepalive_at = next_keepalive(keepalive);
-                self.claims()
-            });
-            if holds.is_empty() && claims.is_none() {
-                drop(permit);
-                tokio::select! {
-                    biased;
-                    () = self.has_news.notified() => {}
-                    () = sleep_until(keepalive_at) => {}
-                }
-                continue;
-            }
-            permit.send(Ok(Box::new(pb::WatchSessionResponse { holds, claims })));
-        }
-    }
-
-    fn claims(&self) -> pb::Claims {
-        let state = self.barrier.state(self.coordinator.core());
-        let claim = |key: &Bytes| {
-            let (queue, _) = split_key(key)?;
-            let queue = str::from_utf8(queue).ok()?;
-            state.may_write(Some(&self.caller), key).ok()?;
-            Some(pb::Claim {
-                id: Keys::new(queue).ok()?.id(Dir::Claim, key)?.to_owned(),
-                queue: queue.to_owned(),
-                fencing_token: state.create_revision(key)?,
-            })
-        };
-        let queues = Bytes::from_static(job_queue::PREFIX.as_bytes());
-        let keys = keys_under(&state, self.lease, queues);
-        pb::Claims {
-            jobs: keys.filter_map(claim).collect(),
-            revision: state.revision(),
-        }
-    }
+fn unsent(feed: &Feed, position: &mut Option<Position>) -> Option<Box<pb::WatchSessionResponse>> {
+    let content = &mut *feed.content.lock();
+    let claims = content.claims.as_ref()?;
+    let claims = std::mem::take(&mut content.has_unsent_claims).then(|| claims.clone());
+    let (holds, next) = content.holds.read(*position);
+    *position = Some(next);
+    let is_empty = holds.is_empty() && claims.is_none();
+    (!is_empty).then(|| Box::new(pb::WatchSessionResponse { holds, claims }))
 }

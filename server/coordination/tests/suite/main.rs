@@ -19,6 +19,8 @@ mod validate;
 mod wait_graph;
 
 // Small private modules that are compiled here with their own tests.
+#[path = "../../src/sessions/changes.rs"]
+mod changes;
 #[path = "../../src/inspect/conditions.rs"]
 mod conditions;
 #[path = "../../src/job_queue/detached.rs"]
