@@ -90,7 +90,7 @@ fn start(coordinator: &Coordinator, caller: &Caller, lease: i64, ttl: Duration) 
             () = until_unread(&feed, ttl * UNREAD_TTLS_MAX) => {}
             _ = stream_end(coordinator.core().clone(), true) => {}
             Err(error) = as_listing(follower::run(&coordinator, &caller, &feed)) => {
-                tracing::debug!(session = lease, %error, "stopped following a session");
+                tracing::debug!(session = lease, ?error, "stopped following a session");
             }
         }
     }));
