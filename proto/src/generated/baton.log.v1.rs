@@ -1001,7 +1001,7 @@ pub struct HoldRecord {
     /// Checksum of the request, which detects the reuse of an ID.
     #[prost(fixed32, tag = "3")]
     pub checksum: u32,
-    /// Whether the hold is known to have been granted without waiting.
+    /// Whether the hold is known to have been granted: at its creation, or when a `no_wait` call rewrote the record.
     #[prost(bool, tag = "4")]
     pub is_immediate: bool,
     #[prost(enumeration = "hold_record::Kind", tag = "5")]

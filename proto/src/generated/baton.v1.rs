@@ -3552,6 +3552,7 @@ pub struct AcquireRequest {
     pub worker: ::core::option::Option<ShardWorker>,
     /// Fails with `BUSY` instead of waiting, and ends the hold. To time out a waiter, repeat its request with this field set: the
     /// call withdraws the waiter unless it is granted. From then on, only the response to such a call tells whether the hold is granted.
+    /// A retry after `BUSY` fails with `STALE_HOLD_ID`. While a member runs 0.1.5, the call can return `WAITING`.
     #[prost(bool, tag = "8")]
     pub no_wait: bool,
     /// ID of the session's enclosing hold, which the client will not release before this one, or 0 for none. Deadlock detection
@@ -3580,6 +3581,7 @@ pub struct AcquireRequest {
     pub priority: ::core::option::Option<u32>,
     /// The client's pending releases that could be in this request's way, also those of its earlier sessions. They take effect
     /// before the acquisition. The response does not report them, so keep each one pending until `ReleaseHold` has.
+    /// A release that is refused, or whose session has expired, is ignored. At most 1,000 entries, with 100,000 IDs in total.
     #[prost(message, repeated, tag = "20")]
     pub releases: ::prost::alloc::vec::Vec<ReleaseHoldRequest>,
     /// Resource to acquire. Required.
@@ -3698,7 +3700,7 @@ pub struct ReleaseHoldRequest {
     /// ID of the hold. Set either this field or `ids`.
     #[prost(uint64, tag = "2")]
     pub id: u64,
-    /// IDs of several holds.
+    /// IDs of up to 100,000 holds.
     #[prost(uint64, repeated, tag = "3")]
     pub ids: ::prost::alloc::vec::Vec<u64>,
 }

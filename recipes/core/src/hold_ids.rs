@@ -36,7 +36,8 @@ pub fn tombstone_range(lease: i64) -> Range {
     keys::range(tombstones(lease).as_bytes())
 }
 
-fn tombstone_key(lease: i64, id: u64) -> Bytes {
+/// Returns the key that retires an ID above the watermark.
+pub fn tombstone_key(lease: i64, id: u64) -> Bytes {
     (tombstones(lease) + "/" + &sortable(id)).into()
 }
 

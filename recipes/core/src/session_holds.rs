@@ -243,6 +243,40 @@ impl StoredHold {
         when(conditions, self.delete_keys())
     }
 
+    /// Like [`end`], but only [abandons](Self::abandon) a lost hold, so that a later release still
+    /// reports the loss.
+    pub fn end_unless_lost(&self, retire: Vec<RequestOp>) -> TxnRequest {
+        let link = link_key(self.lease, self.id, self.record.parent);
+        let record = record_key(self.lease, self.id);
+        let deletions = link.iter().chain([&record]).map(delete);
+        let forget = when(self.if_intact(), deletions.chain(retire).collect());
+        let mut txn = self.abandon();
+        // Nested conditions see the keys as they were before the transaction.
+        txn.success.push(nested(forget));
+        txn
+    }
+
+    /// Returns the transaction that records that the hold was granted.
+    pub fn keep(&self) -> TxnRequest {
+        let key = record_key(self.lease, self.id);
+        let record = HoldRecord {
+            is_immediate: true,
+            ..self.record.clone()
+        };
+        let store = put(&key, record.encode_to_vec().into(), self.lease);
+        when(vec![if_created(&key, self.token)], vec![store])
+    }
+
+    /// Conditions that every key still belongs to this hold.
+    fn if_intact(&self) -> Vec<Compare> {
+        let Some(key) = self.registered_key() else {
+            let (keys, token) = self.held();
+            return keys.iter().map(|key| if_created(key, token)).collect();
+        };
+        let is_latest = if_modified(&registration_key(self.lease, key), self.token);
+        vec![is_latest, if_attached(key, self.lease)]
+    }
+
     /// Returns one nested transaction for each key, which deletes the key if it still belongs to this hold. For an elected
     /// candidate, the deletion of the key that identifies its term follows.
     fn delete_keys(&self) -> Vec<RequestOp> {
@@ -256,10 +290,9 @@ impl StoredHold {
         };
         let registration = registration_key(self.lease, key);
         let is_latest = if_modified(&registration, self.token);
-        let is_attached = if_attached(key, self.lease);
         let forget = || delete(&registration);
         vec![nested(TxnRequest {
-            compare: vec![is_latest.clone(), is_attached],
+            compare: self.if_intact(),
             success: vec![delete(key), forget()],
             failure: vec![nested(when(vec![is_latest], vec![forget()]))],
         })]

@@ -36,6 +36,16 @@ pub fn limit_key(semaphore: &str) -> Bytes {
     format!("{semaphore}/limit").into()
 }
 
+/// Condition that no holder or waiter of the semaphore has joined after `revision`.
+pub fn if_none_joined(semaphore: &str, revision: i64) -> Compare {
+    let (start, end) = keys::range(queue(semaphore).as_bytes());
+    let is_older = Compare {
+        result: CompareResult::Less.into(),
+        ..if_created(&start, revision.saturating_add(1))
+    };
+    over(is_older, end)
+}
+
 /// Parses the value of the [`limit_key`], which any client can overwrite.
 pub fn parse_limit(value: &[u8]) -> Option<u32> {
     str::from_utf8(value).ok()?.parse().ok()
@@ -188,12 +198,8 @@ impl Request {
     ) -> Option<Compare> {
         let free = u64::from(self.limit).saturating_sub(taken);
         let requests = (free / u64::from(self.wanted.max(1))).max(1);
-        let (start, end) = keys::range(queue(semaphore).as_bytes());
-        let is_older = Compare {
-            result: CompareResult::Less.into(),
-            ..if_created(&start, seen.saturating_add_unsigned(requests))
-        };
-        (conflicts < CONFLICTS_MAX).then(|| over(is_older, end))
+        let last = seen.saturating_add_unsigned(requests - 1);
+        (conflicts < CONFLICTS_MAX).then(|| if_none_joined(semaphore, last))
     }
 
     /// Decides from one snapshot: the stored limit with its mod revision, up to [`read_limit`](Self::read_limit) older keys, and

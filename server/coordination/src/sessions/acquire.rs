@@ -12,16 +12,18 @@ use baton_recipes_core::name::Interface;
 use baton_recipes_core::priority::Priority;
 use baton_recipes_core::session_holds::{Attempt, Entered, StoredHold, registration_key};
 use baton_recipes_core::txn::{if_modified, put};
-use baton_recipes_core::wait_queue::semaphore::Request;
+use baton_recipes_core::wait_queue::semaphore::{Request, if_none_joined, limit_key};
 use baton_recipes_core::wait_queue::{Entry, Plan, Position, Rule, if_free};
 use batond_replication::core::admission::{pair_cost, txn_cost};
 use batond_replication::core::scan;
 use bytes::Bytes;
+use futures_util::future::join;
 use prost::Message;
 
+use super::carried::Carried;
 use super::status::Tracked;
 use super::target::{Options, Target};
-use super::{check_id, retire};
+use super::{check_id, retire, withdraw};
 use crate::common::lease::check_session;
 use crate::discovery::presence::Presence;
 use crate::locks::metrics::Waiting;
@@ -53,14 +55,22 @@ struct Acquisition<'a> {
 pub async fn acquire(
     coordinator: &Coordinator,
     caller: &Caller,
-    request: pb::AcquireRequest,
+    mut request: pb::AcquireRequest,
 ) -> Result<pb::HoldStatus, RpcError> {
     field_limits::acquire(&request)?;
+    let releases = std::mem::take(&mut request.releases);
     let call = Acquisition::parse(coordinator, caller, request)?;
-    let (hold, is_new) = call.enter().await?;
+    let (hold, is_new) = match releases.is_empty() {
+        true => call.enter().await?,
+        false => Box::pin(call.enter_after(releases)).await?,
+    };
     let hold = Tracked::new(coordinator, hold);
     let status = match is_new && hold.stored.record.is_immediate {
         true => hold.granted().await?,
+        false if call.no_wait => {
+            let decided = withdraw::unless_granted(coordinator, caller, call.lease, call.id);
+            Box::pin(decided).await?
+        }
         false => hold.status().await?,
     };
     match (status.state(), hold.waiter()) {
@@ -130,6 +140,27 @@ impl<'a> Acquisition<'a> {
         };
         let target = Target::parse(Some(what), options, &request.value, Interface::Session)?;
         Ok(call(target, request.value.into()))
+    }
+
+    /// Like [`enter`](Self::enter), and returns once `releases` have taken effect too.
+    async fn enter_after(
+        &self,
+        releases: Vec<pb::ReleaseHoldRequest>,
+    ) -> Result<(StoredHold, bool), RpcError> {
+        let carried = Carried::new(self.coordinator, self.caller, releases).await?;
+        // A release may be retried, so a shared entry guarantees no order. Only a plain waiter does
+        // not depend on the order, because the release then grants it.
+        let is_waiter = !self.no_wait
+            && !self.target.has_priority()
+            && !matches!(self.target, Target::Presence(_));
+        if carried.is_empty() || !is_waiter {
+            carried.end().await?;
+            return self.enter().await;
+        }
+        // The releases complete even if the acquisition is shed.
+        let both = join(carried.end(), self.enter());
+        let (released, entered) = self.coordinator.core().sharing_entries(both).await;
+        released.and(entered)
     }
 
     /// Creates the hold, or finds that an earlier call has. Also returns whether the hold is new.
@@ -225,9 +256,9 @@ impl<'a> Acquisition<'a> {
         let positions = self.positions(conflicts);
         if self.no_wait
             && let Some(request) = positions[0].request()
-            && !Box::pin(self.has_free_permits(&positions[0], request)).await?
         {
-            return Box::pin(self.commit(Attempt::refusal(self.lease))).await;
+            let attempt = Box::pin(self.try_for_permits(&positions, request)).await?;
+            return Box::pin(self.commit(attempt)).await;
         }
         let command = AcquireHold {
             lease: self.lease,
@@ -297,26 +328,33 @@ impl<'a> Acquisition<'a> {
         Ok(attempt)
     }
 
-    /// Whether a try should join the semaphore's queue, where its key would delay other tries if it cannot acquire.
-    async fn has_free_permits(
+    /// Plans a try for permits. It joins the queue only if enough permits are free, because its key
+    /// would delay other tries.
+    async fn try_for_permits(
         &self,
-        position: &Position,
+        positions: &[Position],
         request: Request,
-    ) -> Result<bool, RpcError> {
+    ) -> Result<Attempt, RpcError> {
+        let (position, wait_queues) = (&positions[0], &self.coordinator.wait_queues);
+        let limit = limit_key(&position.name());
         let barrier = self.coordinator.core().read_barrier().await?;
         barrier
             .state()
             .may_write(Some(self.caller), &position.key)?;
-        match self
-            .coordinator
-            .wait_queues
-            .count_permits(barrier.detach(), position, request)
-            .await
-        {
-            Ok(_) => Ok(true),
-            Err(WaitError::NotFree) => Ok(false),
-            Err(error) => Err(error.into()),
-        }
+        let limit_revision = barrier.state().mod_revision(&limit).unwrap_or(0);
+        let counted = wait_queues.count_permits(barrier.detach(), position, request);
+        let counted_at = match counted.await {
+            Ok((_, _, revision)) => revision,
+            Err(WaitError::NotFree) => return Ok(Attempt::refusal(self.lease)),
+            Err(error) => return Err(error.into()),
+        };
+        let mut attempt = self.join(positions, true);
+        // While the count stands, the hold is granted at its creation and needs no second write.
+        attempt.plan.if_free = Some(vec![
+            if_modified(&limit, limit_revision),
+            if_none_joined(&position.name(), counted_at),
+        ]);
+        Ok(attempt)
     }
 
     /// Plans a registration, which replaces any other of the same key.

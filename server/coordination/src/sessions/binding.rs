@@ -44,12 +44,24 @@ pub fn authorize<T>(
     let Some(caller) = request.extensions().get::<Caller>() else {
         return Ok(());
     };
+    let token = request.extensions().get::<PresentedToken>();
+    if let Some(token) = token.filter(|token| token.is_expired) {
+        let binding = coordinator.core().lease_view().binding(lease);
+        if binding.unwrap_or_default().token_hash != token.hash() {
+            return Err(RpcError::InvalidAuthToken);
+        }
+    }
+    authorize_user(coordinator, caller, lease)
+}
+
+/// Like [`authorize`], for an RPC that accepts no expired token.
+pub(super) fn authorize_user(
+    coordinator: &Coordinator,
+    caller: &Caller,
+    lease: i64,
+) -> Result<(), RpcError> {
     let view = coordinator.core().lease_view();
     let binding = view.binding(lease).unwrap_or_default();
-    let token = request.extensions().get::<PresentedToken>();
-    if token.is_some_and(|token| token.is_expired && binding.token_hash != token.hash()) {
-        return Err(RpcError::InvalidAuthToken);
-    }
     if binding.is_owner && binding.user != caller.user {
         let auth = view.auth();
         // An administrator may open a session for another user.

@@ -46,6 +46,10 @@ impl Core {
     /// Runs `calls`, and commits their simultaneous proposals in as few entries as possible.
     pub async fn sharing_entries<F: Future>(&self, calls: F) -> F::Output {
         let mut calls = pin!(calls);
+        // An enclosing call shares the entries more widely.
+        if ENTRIES.try_with(|_| ()).is_ok() {
+            return calls.await;
+        }
         let polls = poll_fn(|context| {
             let polled = calls.as_mut().poll(context);
             for entry in ENTRIES.with(RefCell::take) {
