@@ -88,7 +88,7 @@ mod tests {
     fn a_new_reader_gets_each_hold_once_in_bounded_batches() {
         let (changes, mut position) = (with_holds(2500), None);
         for ids in [1501..2501, 501..1501, 1..501, 0..0] {
-            assert_eq!(read(&changes, &mut position), Vec::from_iter(ids));
+            assert_eq!(read(&changes, &mut position), ids.collect::<Vec<u64>>());
         }
     }
 
