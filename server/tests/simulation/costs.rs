@@ -4,6 +4,7 @@
 
 mod jobs;
 mod latches;
+mod lock_pages;
 mod permits;
 
 use std::fmt::Write as _;

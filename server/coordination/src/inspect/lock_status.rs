@@ -51,21 +51,39 @@ impl Usage {
 /// Reads a wait queue without its values, and without authorization. `name` is that of a lock, or the directory of a semaphore.
 pub(super) async fn read_status(core: &Core, name: String) -> Result<Status, RpcError> {
     if name.starts_with(keys::SEMAPHORES) {
-        let stored = scan::pair(core, &semaphore::limit_key(&name)).await?;
-        // A malformed limit must not hide all other resources.
-        let limit = stored.map_or(0, |it| limit_of(&it.value).unwrap_or(0));
+        let (limit, _) = read_limit(core, &name).await?;
         let queue = read_queue(core, &semaphore::queue(&name)).await?;
         return Ok(Status::of_semaphore(name, limit, queue));
     }
-    let candidates = RangeRequest {
-        keys_only: true,
-        ..txn::prefix(&keys::prefix(&keys::candidates(&name)).into())
-    };
-    let candidates = read(core, candidates).await?;
+    let candidates = read_candidates(core, &name).await?;
     let queue = read_queue(core, &name).await?;
     let mut status = Status::of_lock(name, queue);
     status.set_candidates(candidates);
     Ok(status)
+}
+
+/// Returns a semaphore's limit and the revision that set it.
+pub(super) async fn read_limit(core: &Core, semaphore: &str) -> Result<(u32, i64), RpcError> {
+    let stored = scan::pair(core, &semaphore::limit_key(semaphore)).await?;
+    // A malformed limit must not hide all other resources.
+    let parse = |it: KeyValue| (limit_of(&it.value).unwrap_or(0), it.mod_revision);
+    Ok(stored.map_or((0, 0), parse))
+}
+
+pub(super) async fn read_candidates(
+    core: &Core,
+    election: &str,
+) -> Result<Vec<KeyValue>, RpcError> {
+    let directory = keys::candidates(election);
+    let range = KeyRange::directory(directory.as_bytes());
+    if core.stale_state().count_keys(&range) == 0 {
+        return Ok(Vec::new());
+    }
+    let candidates = RangeRequest {
+        keys_only: true,
+        ..txn::prefix(&keys::prefix(&directory).into())
+    };
+    read(core, candidates).await
 }
 
 async fn read_queue(core: &Core, directory: &str) -> Result<Vec<KeyValue>, RpcError> {
@@ -137,6 +155,11 @@ impl LockStatus {
             usage: OnceCell::new_with(usage),
             sessions: status.entries().map(|it| it.pair.lease).collect(),
         })
+    }
+
+    /// Whether lists include the resource: it is in use, or a semaphore with a limit.
+    pub(super) fn is_listed(&self) -> bool {
+        self.holders + self.waiters > 0 || self.limit > 0
     }
 
     /// Whether the wait queue is, or probably is, that of an election.

@@ -5,6 +5,8 @@ use std::cmp::Reverse;
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::list_locks_request::Order;
+use baton_proto::v1::resource::Kind;
+use baton_recipes_core::job_queue::manage::page_size;
 use baton_recipes_core::txn;
 use baton_recipes_core::wait_queue::keys;
 use baton_recipes_core::wait_queue::status::StatusEntry;
@@ -15,6 +17,7 @@ use tokio::task::consume_budget;
 
 use super::lock_status::{LockStatus, keyed_place, read_status};
 use super::possible_deadlocks::Stalls;
+use super::queue_page::{PAGE_MAX, read_page};
 use super::viewer::Viewer;
 use super::{resource, waits};
 use crate::Coordinator;
@@ -36,6 +39,10 @@ fn rank(lock: &LockStatus, order: Order) -> Rank<'_> {
     (Reverse(waiters), lock.order())
 }
 
+fn cursor_of((Reverse(waiters), (name, is_semaphore)): Rank<'_>) -> String {
+    format!("{waiters}:{is_semaphore}:{name}")
+}
+
 fn parse_rank(cursor: &str) -> Option<Rank<'_>> {
     let (waiters, rest) = cursor.split_once(':')?;
     let (is_semaphore, name) = rest.split_once(':')?;
@@ -55,6 +62,9 @@ pub async fn list(
         cursor => Some(parse_rank(cursor).ok_or_else(|| invalid_cursor(cursor))?),
     };
     let viewer = Viewer::linearizable(coordinator, caller).await?;
+    if order == Order::Name && filter.is_empty() && !request.elections_only {
+        return list_by_name(&viewer, after, request.most).await;
+    }
     let (survey, labeled) = (coordinator.survey().await?, viewer.labeled(&filter).await?);
     let is_match = |lock: &&LockStatus| {
         filter.matches(&lock.resource.name) || lock.sessions.iter().any(|it| labeled.contains(it))
@@ -68,10 +78,7 @@ pub async fn list(
     }
     let mut locks = viewer.visible(locks, |it| it.resource.clone()).await;
     locks.sort_by_key(|lock| rank(lock, order));
-    let cursor = |lock: &&LockStatus| {
-        let (Reverse(waiters), (name, is_semaphore)) = rank(lock, order);
-        format!("{waiters}:{is_semaphore}:{name}")
-    };
+    let cursor = |lock: &&LockStatus| cursor_of(rank(lock, order));
     let is_after = |lock: &&LockStatus| Some(rank(lock, order)) > after;
     let page = Page::new(locks, request.most, is_after, cursor);
     Ok(pb::ListLocksResponse {
@@ -81,7 +88,44 @@ pub async fn list(
     })
 }
 
-/// The DescribeLock RPC: returns a page of holders and waiters, write guards and a wait-for graph.
+/// Returns a page that the names alone select, and so reads only the wait queues of that page.
+async fn list_by_name(
+    viewer: &Viewer<'_>,
+    after: Option<Rank<'_>>,
+    most: u32,
+) -> Result<pb::ListLocksResponse, RpcError> {
+    let names = viewer.coordinator.lock_names().await?;
+    let resource = |&(name, is_semaphore): &(&str, bool)| match is_semaphore {
+        true => resource::new(Kind::Semaphore, name),
+        false => resource::new(Kind::Lock, name),
+    };
+    let page = Page::new(
+        viewer.visible(names.iter().collect(), resource).await,
+        most,
+        |name| Some((Reverse(0), *name)) > after,
+        |name| cursor_of((Reverse(0), *name)),
+    );
+    let mut locks = Vec::with_capacity(page.entries.len());
+    for (name, is_semaphore) in page.entries {
+        let name = match is_semaphore {
+            true => keys::semaphore(name),
+            false => name.to_owned(),
+        };
+        let queue = read_status(viewer.core(), name).await?;
+        locks.push(LockStatus::new(viewer.coordinator, &queue).await?);
+        consume_budget().await;
+    }
+    // A lock may have been released since its name was found.
+    let locks: Vec<_> = locks.iter().filter(|it| it.is_listed()).collect();
+    Ok(pb::ListLocksResponse {
+        locks: summarize(viewer, &locks).await?,
+        next: page.next,
+        total: page.total,
+    })
+}
+
+/// The DescribeLock RPC: returns a page of holders and waiters. Only the first page has the
+/// summary, the write guards and the wait-for graph, which take a read of the whole wait queue.
 pub async fn describe(
     coordinator: &Coordinator,
     caller: &Caller,
@@ -94,14 +138,25 @@ pub async fn describe(
     };
     let viewer = Viewer::linearizable(coordinator, caller).await?;
     viewer.authorize(&resource::of_wait_queue(&name))?;
-    let queue = read_status(viewer.core(), name.clone()).await?;
-    let status = LockStatus::new(coordinator, &queue).await?;
+    let (queue, most) = match after {
+        None => (
+            read_status(viewer.core(), name.clone()).await?,
+            request.most,
+        ),
+        Some((class, token)) => {
+            // Candidates follow the whole wait queue.
+            let token = if class == 0 { token } else { i64::MAX };
+            let most = request.most.min(PAGE_MAX);
+            let page = read_page(viewer.core(), name.clone(), token, page_size(most));
+            (page.await?, most)
+        }
+    };
     let candidates = queue
         .candidates()
         .filter(|it| viewer.may_read_key(&it.pair.key));
     let page = Page::new(
         queue.queue().chain(candidates).collect(),
-        request.most,
+        most,
         |entry| Some(position(entry)) > after,
         |entry| {
             let (class, token) = position(entry);
@@ -120,6 +175,14 @@ pub async fn describe(
         let requested_at = viewer.state().mod_revision(&request);
         place.release_requested = requested_at > Some(place.fencing_token);
     }
+    if after.is_some() {
+        return Ok(pb::DescribeLockResponse {
+            places,
+            next: page.next,
+            ..pb::DescribeLockResponse::default()
+        });
+    }
+    let status = LockStatus::new(coordinator, &queue).await?;
     let graph = coordinator.waits_around(caller, &places, &name).await?;
     let (mut possible, mut stalls) = (None, Stalls::default());
     stalls.add(coordinator, &queue);

@@ -13,6 +13,7 @@ use baton_state_machine::KeyRange;
 use batond_base::core_thread;
 use batond_replication::core::Core;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use tokio::runtime::Handle;
 use tokio::sync::Mutex;
 use tokio::task::{consume_budget, yield_now};
@@ -20,6 +21,7 @@ use tokio::time::Instant;
 
 use super::directories::classify;
 use super::leased_key::LeasedKey;
+use super::lock_names::LockNames;
 use super::lock_status::{LockStatus, read_status};
 use super::possible_deadlocks::Stalls;
 use crate::locks::wait_queue::{AllWaits, Wait};
@@ -32,6 +34,8 @@ const STEP: usize = 512;
 /// A survey is reused only if it has visited more entries than this and has taken longer than [`REUSED_ABOVE`].
 const SMALL_MAX: usize = 1000;
 const REUSED_ABOVE: Duration = Duration::from_millis(100);
+/// The same for the names of the locks alone, which every page of a list needs.
+const NAMES_REUSED_ABOVE: Duration = Duration::from_millis(10);
 /// A survey is reused for this many times its duration, which bounds the share of CPU time that polling clients can take.
 const REUSE_FACTOR: u32 = 10;
 const REUSE_MAX: Duration = Duration::from_secs(30);
@@ -56,44 +60,100 @@ pub(crate) struct Survey {
     pub(super) recovery_waits: Vec<String>,
 }
 
-/// The last survey if it was expensive, and the time until which it is reused. The lock also serializes surveys.
+/// The last survey of each kind.
 #[derive(Debug, Default)]
-pub(crate) struct SurveyCache(Arc<Mutex<Cached>>);
+pub(crate) struct SurveyCache {
+    all: Cached<Survey>,
+    lock_names: Cached<LockNames>,
+}
 
-type Cached = Option<(Arc<Survey>, Instant)>;
+/// The last result if it was expensive, and the time until which it is reused. The lock also serializes surveys.
+type Cached<T> = Arc<Mutex<Option<(Arc<T>, Instant)>>>;
 
 impl Coordinator {
     /// Surveys this member's state, without a read barrier or authorization.
     pub(crate) async fn survey(&self) -> Result<Arc<Survey>, RpcError> {
-        let mut cached = Arc::clone(&self.surveys.0).lock_owned().await;
+        let coordinator = self.clone();
+        let survey = Box::pin(async move {
+            let census = Census::take(coordinator.core()).await;
+            let visited = census.visited;
+            let survey = census.survey(&coordinator).await?;
+            let size = visited + survey.locks.len() + survey.queues.len() + survey.schedules.len();
+            Ok((survey, size))
+        });
+        self.cached(&self.surveys.all, REUSED_ABOVE, survey).await
+    }
+
+    /// Like [`survey`](Self::survey), but finds only the names of its locks.
+    pub(super) async fn lock_names(&self) -> Result<Arc<LockNames>, RpcError> {
+        let find = Box::pin(LockNames::find(self.clone()));
+        self.cached(&self.surveys.lock_names, NAMES_REUSED_ABOVE, find)
+            .await
+    }
+
+    /// Returns the cached result, or runs `survey`, which also returns how many entries it visited.
+    async fn cached<T: Send + Sync + 'static>(
+        &self,
+        cache: &Cached<T>,
+        reused_above: Duration,
+        survey: BoxFuture<'static, Result<(T, usize), RpcError>>,
+    ) -> Result<Arc<T>, RpcError> {
+        let mut cached = Arc::clone(cache).lock_owned().await;
         if let Some((survey, _)) = cached.as_ref().filter(|(_, until)| Instant::now() < *until) {
             return Ok(Arc::clone(survey));
         }
         core_thread::leave().await;
         // A survey outlives a caller that times out, so that the retry finds it.
-        let coordinator = self.clone();
-        let survey = async move { coordinator.survey_into(&mut cached).await };
+        let survey = async move {
+            *cached = None;
+            let started = Instant::now();
+            let (survey, size) = survey.await?;
+            let (survey, took) = (Arc::new(survey), started.elapsed());
+            if size > SMALL_MAX && took > reused_above {
+                let until = Instant::now() + REUSE_MAX.min(took * REUSE_FACTOR);
+                *cached = Some((Arc::clone(&survey), until));
+            }
+            Ok(survey)
+        };
         // An explicit runtime keeps the survey off the core thread, even for a caller that cannot leave it.
         let runtime = self.process.as_ref().map(|it| it.background.clone());
         let runtime = runtime.unwrap_or_else(Handle::current);
         let survey = runtime.spawn(core_thread::pausable(survey)).await;
         survey.unwrap_or(Err(RpcError::Stopped))
     }
+}
 
-    async fn survey_into(&self, cached: &mut Cached) -> Result<Arc<Survey>, RpcError> {
-        *cached = None;
-        let started = Instant::now();
-        let census = Census::take(self.core()).await;
-        let visited = census.visited;
-        let survey = Arc::new(Box::pin(census.survey(self)).await?);
-        let size = visited + survey.locks.len() + survey.queues.len() + survey.schedules.len();
-        let took = started.elapsed();
-        if size > SMALL_MAX && took > REUSED_ABOVE {
-            let until = Instant::now() + REUSE_MAX.min(took * REUSE_FACTOR);
-            *cached = Some((Arc::clone(&survey), until));
+/// Passes each key of each lease to `each`. Returns the number of visited leases and keys.
+pub(super) async fn visit_leased_keys(core: &Core, mut each: impl FnMut(&Bytes, i64)) -> usize {
+    let mut visited = 0;
+    // Visits some keys, beginning in the lease `from` at `start`. Returns where to continue.
+    let mut step = |from: i64, start: Bound<Bytes>| {
+        let (state, end) = (core.stale_state(), visited + STEP);
+        for (id, lease) in state.leases_from(from) {
+            visited += 1;
+            if visited >= end {
+                return Some((id, Bound::Unbounded));
+            }
+            let start = match id == from {
+                true => start.as_ref(),
+                false => Bound::Unbounded,
+            };
+            for key in lease.keys.range::<Bytes, _>((start, Bound::Unbounded)) {
+                visited += 1;
+                each(key, id);
+                if visited >= end {
+                    return Some((id, Bound::Excluded(key.clone())));
+                }
+            }
         }
-        Ok(survey)
+        None
+    };
+    let mut resume = Some((i64::MIN, Bound::Unbounded));
+    while let Some((lease, after)) = resume {
+        resume = step(lease, after);
+        yield_now().await;
     }
+    visited
 }
 
 /// The names that occur in the keys of all leases.
@@ -110,11 +170,7 @@ struct Census {
 impl Census {
     async fn take(core: &Core) -> Self {
         let mut census = Self::default();
-        let mut resume = Some((i64::MIN, Bound::Unbounded));
-        while let Some((lease, after)) = resume {
-            resume = census.step(core, lease, after);
-            yield_now().await;
-        }
+        census.visited = visit_leased_keys(core, |key, lease| census.add(key, lease)).await;
         for semaphore in semaphores(core) {
             census.wait_queues.insert(semaphore);
             consume_budget().await;
@@ -122,30 +178,7 @@ impl Census {
         census
     }
 
-    /// Visits some keys, beginning in the lease `from` at `start`. Returns where to continue.
-    fn step(&mut self, core: &Core, from: i64, start: Bound<Bytes>) -> Option<(i64, Bound<Bytes>)> {
-        let (state, end) = (core.stale_state(), self.visited + STEP);
-        for (id, lease) in state.leases_from(from) {
-            self.visited += 1;
-            if self.visited >= end {
-                return Some((id, Bound::Unbounded));
-            }
-            let start = match id == from {
-                true => start.as_ref(),
-                false => Bound::Unbounded,
-            };
-            for key in lease.keys.range::<Bytes, _>((start, Bound::Unbounded)) {
-                self.add(key, id);
-                if self.visited >= end {
-                    return Some((id, Bound::Excluded(key.clone())));
-                }
-            }
-        }
-        None
-    }
-
     fn add(&mut self, key: &Bytes, lease: i64) {
-        self.visited += 1;
         if let Some(name) = key.strip_prefix(recovery::WAITS.as_bytes()) {
             let name = String::from_utf8_lossy(name);
             self.recovery_waits.insert(name.into_owned());
@@ -170,7 +203,7 @@ impl Census {
             let queue = read_status(core, name).await?;
             let status = LockStatus::new(coordinator, &queue).await?;
             // A lock may have been released since the census.
-            if status.holders + status.waiters > 0 || status.limit > 0 {
+            if status.is_listed() {
                 waiters.extend(
                     queue
                         .waiters()
@@ -232,7 +265,7 @@ impl LockStatus {
 }
 
 /// Iterates over the directories of the semaphores that have keys. Each costs one index lookup.
-fn semaphores(core: &Core) -> impl Iterator<Item = String> + Send + use<'_> {
+pub(super) fn semaphores(core: &Core) -> impl Iterator<Item = String> + Send + use<'_> {
     let (mut start, end) = (Bytes::from(SEMAPHORES), prefix_end(SEMAPHORES.as_bytes()));
     std::iter::from_fn(move || {
         loop {

@@ -27,7 +27,10 @@ const HOLDER_WAITS_PER_PAGE = 5
 export function lockPage(resource, isElection) {
     const { name, kind } = resource
     const { after } = route().parameters
-    const result = query("/v1/lock/describe", { ...selector(resource), after, most: PAGE_SIZE })
+    const request = { ...selector(resource), most: PAGE_SIZE }
+    // Only the first page has the summary, the wait-for graph and the write guards.
+    const result = query("/v1/lock/describe", request)
+    const page = after ? query("/v1/lock/describe", { ...request, after }) : result
     const info = { ...result.value?.info, resource, election: isElection ?? result.value?.info?.election }
     return [
         pageHeader(code(name), {
@@ -38,12 +41,14 @@ export function lockPage(resource, isElection) {
                 info.holder && !info.holder.foreign_key && askButton(resource),
             ],
         }),
-        loaded(result, ({ places = [], next, graph = {}, guards = [] }) => [
+        loaded(result, ({ graph = {}, guards = [] }) => [
             deadlockCallouts(graph),
             summary(info),
-            holderWaits(places, graph),
-            places.length > 0 && placeTable(info, places, !after),
-            pager(next),
+            loaded(page, ({ places = [], next }) => [
+                holderWaits(places, graph),
+                places.length > 0 && placeTable(info, places, !after),
+                pager(next),
+            ]),
             graph.edges && section("Related waits", waitGraph(graph)),
             kind === "LOCK" && [
                 section(
