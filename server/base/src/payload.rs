@@ -26,6 +26,7 @@ const JSON_COPIES: u64 = 5;
 
 static REQUEST_BYTES: AtomicU64 = AtomicU64::new(0);
 static RESPONSE_BYTES: AtomicU64 = AtomicU64::new(0);
+static WATCH_BYTES: AtomicU64 = AtomicU64::new(0);
 static LOGGED: LazyLock<LogThrottle<&str>> = LazyLock::new(LogThrottle::default);
 
 tokio::task_local! {
@@ -101,7 +102,7 @@ impl ResponseCharge {
     }
 
     /// Covers a response of `length`. Responses may use two thirds of the free budget, minus the
-    /// requests in flight.
+    /// requests and watch batches in flight.
     ///
     /// # Errors
     /// There is no room.
@@ -110,7 +111,7 @@ impl ResponseCharge {
             return Ok(());
         }
         check_response(length)?;
-        let max = response_share(REQUEST_BYTES.load(Relaxed));
+        let max = response_share(REQUEST_BYTES.load(Relaxed) + WATCH_BYTES.load(Relaxed));
         match try_grow(&RESPONSE_BYTES, &mut self.0, response_bytes(length), max) {
             true => Ok(()),
             false => Err(refuse("response", length, NoMemory::Busy)),
@@ -121,6 +122,42 @@ impl ResponseCharge {
 impl Drop for ResponseCharge {
     fn drop(&mut self) {
         release(&RESPONSE_BYTES, self.0);
+    }
+}
+
+/// RAII guard for the memory of a batch of watch events. The default is empty.
+///
+/// A client that stops reading keeps its batch, so batches have their own share and leave room for
+/// responses. The last batch may exceed that share, because a revision of any size must be sent.
+#[derive(Debug, Default)]
+pub struct WatchCharge(u64);
+
+impl WatchCharge {
+    /// Whether the share has room for another large batch.
+    pub fn has_room() -> bool {
+        WATCH_BYTES.load(Relaxed) < watch_share()
+    }
+
+    /// Covers a batch of `length` instead of the previous one. Returns `false` if there is no room.
+    pub fn try_resize(&mut self, length: usize, is_json: bool) -> bool {
+        if length as u64 <= BRIEF_BYTES {
+            *self = Self::default();
+            return true;
+        }
+        let bytes = length as u64 * if is_json { JSON_COPIES } else { GRPC_COPIES };
+        let (held, max) = (self.0, watch_share());
+        let replace = |total: u64| (total - held < max).then_some(total - held + bytes);
+        let has_room = WATCH_BYTES.try_update(Relaxed, Relaxed, replace).is_ok();
+        if has_room {
+            self.0 = bytes;
+        }
+        has_room
+    }
+}
+
+impl Drop for WatchCharge {
+    fn drop(&mut self) {
+        release(&WATCH_BYTES, self.0);
     }
 }
 
@@ -157,16 +194,20 @@ pub fn is_listing() -> bool {
 
 /// Returns the memory that is charged for all payloads.
 pub(crate) fn charged_bytes() -> u64 {
-    REQUEST_BYTES.load(Relaxed) + RESPONSE_BYTES.load(Relaxed)
+    REQUEST_BYTES.load(Relaxed) + RESPONSE_BYTES.load(Relaxed) + WATCH_BYTES.load(Relaxed)
 }
 
 fn response_bytes(length: usize) -> u64 {
     length as u64 * IS_JSON.try_with(|_| JSON_COPIES).unwrap_or(GRPC_COPIES)
 }
 
-fn response_share(request_bytes: u64) -> u64 {
+fn watch_share() -> u64 {
+    (client_capacity::free_bytes() / 4).max(SHARE_BYTES_MIN)
+}
+
+fn response_share(other_bytes: u64) -> u64 {
     let share = client_capacity::free_bytes() / 3 * 2;
-    share.saturating_sub(request_bytes).max(SHARE_BYTES_MIN)
+    share.saturating_sub(other_bytes).max(SHARE_BYTES_MIN)
 }
 
 /// Raises `held`, a part of `total`, to at least `bytes`, unless `total` would exceed `max`.

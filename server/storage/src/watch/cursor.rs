@@ -18,8 +18,8 @@ use crate::compactor::{Pin, ReadPins};
 
 /// Maximum number of revisions per read of the ring, and per batch that [`Cursor::read`] returns.
 const REVISIONS_MAX: usize = 1000;
-/// Soft limit on a batch's size in bytes. A revision is never split.
-const BATCH_BYTES: usize = 1 << 20;
+/// Default soft limit on a batch's size in bytes. A revision is never split.
+pub const BATCH_BYTES: usize = 1 << 20;
 /// Maximum number of revisions that one scan covers, at about 80 bytes per event. Large, because every scan visits all keys.
 const SCAN_REVISIONS: i64 = 1_000_000;
 /// Number of previous values read between yields. Each may need a read from a slow disk.
@@ -79,8 +79,8 @@ impl Batch {
     }
 
     /// Returns whether the batch has no room for another revision.
-    fn is_full(&self) -> bool {
-        self.bytes >= BATCH_BYTES || self.revisions >= REVISIONS_MAX
+    fn is_full(&self, bytes_max: usize) -> bool {
+        self.bytes >= bytes_max || self.revisions >= REVISIONS_MAX
     }
 }
 
@@ -98,6 +98,7 @@ pub struct Cursor {
     backlog: VecDeque<PastEvent>,
     backlog_to: i64,
     torn: u32,
+    batch_bytes: usize,
 }
 
 impl Cursor {
@@ -114,6 +115,7 @@ impl Cursor {
             backlog: VecDeque::new(),
             backlog_to: 0,
             torn: 0,
+            batch_bytes: BATCH_BYTES,
         }
     }
 
@@ -125,6 +127,17 @@ impl Cursor {
     /// Returns the next revision to read. All matching events before it have been read.
     pub fn next(&self) -> i64 {
         self.next
+    }
+
+    /// Sets the soft limit on the size of the following batches.
+    pub fn limit_batches(&mut self, bytes: usize) {
+        self.batch_bytes = bytes;
+    }
+
+    /// Takes back the last batch. `next` is the [position](Self::next) before that was read.
+    pub fn rewind(&mut self, next: i64) {
+        self.next = next;
+        self.backlog = VecDeque::new();
     }
 
     /// Extends the cursor by an interval that the hub announced.
@@ -168,7 +181,7 @@ impl Cursor {
             history.find(rev)
         };
         for recorded in recorded {
-            if batch.is_full() {
+            if batch.is_full(self.batch_bytes) {
                 break;
             }
             let with_prev = self.with_prev && recorded.revision() > self.compacted_before;
@@ -239,7 +252,7 @@ impl Cursor {
         let mut batch = Batch::default();
         let mut read = 0;
         for event in &self.backlog {
-            if event.rev.main != batch.last && batch.is_full() {
+            if event.rev.main != batch.last && batch.is_full(self.batch_bytes) {
                 break;
             }
             if takes_turns && turn.is_over() {

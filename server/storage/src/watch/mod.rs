@@ -19,7 +19,7 @@ mod replay_turns;
 pub mod ring;
 mod tap;
 
-pub use cursor::{Batch, Cursor, Read, Source};
+pub use cursor::{BATCH_BYTES, Batch, Cursor, Read, Source};
 pub use history::{History, HistoryView};
 pub use hub::{Due, Mailbox, Registered, WatchHub, Watched, Watcher, WatcherSpec};
 pub use ring::{Recorded, Ring};

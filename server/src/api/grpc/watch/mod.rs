@@ -51,12 +51,22 @@ impl WatchServer {
         let caller = self.rpc.admit::<rpcs::Watch>(&request)?;
         client_capacity::admit(Demand::Watch).map_err(|_| RpcError::TooManyWatchers)?;
         let requires_leader = metadata::requires_leader(request.metadata());
-        let progress = self.progress_for(request.extensions().get());
+        let origin = request.extensions().get::<Origin>();
+        let is_http = origin.is_some_and(|origin| origin.is_http);
+        let progress = self.progress_for(is_http);
         let end = metadata::stream_end(core.clone(), requires_leader);
         let rejected = request.extensions().get::<RejectedToken>();
         let token_error = rejected.map(|it| it.0.clone());
         let requests = request.into_inner();
-        let session = Session::new(&self.rpc, caller, token_error, requests, end, progress);
+        let session = Session::new(
+            &self.rpc,
+            caller,
+            token_error,
+            requests,
+            end,
+            progress,
+            is_http,
+        );
         // Boxed, because `unfold` moves its state for every message.
         let frames = stream::unfold(Box::new(session), |mut session| async move {
             let frame = session.next().await?;
@@ -65,8 +75,7 @@ impl WatchServer {
         Ok(Response::new(Box::pin(frames)))
     }
 
-    fn progress_for(&self, origin: Option<&Origin>) -> Progress {
-        let is_keepalive = origin.is_some_and(|origin| origin.is_http);
+    fn progress_for(&self, is_keepalive: bool) -> Progress {
         let mut interval = self.rpc.limits.watch_progress_interval;
         if is_keepalive {
             interval = interval.min(HTTP_PROGRESS_INTERVAL);

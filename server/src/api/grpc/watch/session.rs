@@ -24,11 +24,15 @@ use baton_proto::log::Caller;
 use baton_state_machine::State;
 use batond_base::chaos::{Point, reach};
 use batond_base::client_capacity::{self, Charge, Demand, WATCHER_BYTES};
+use batond_base::core_thread::BRIEF_BYTES;
+use batond_base::payload::WatchCharge;
 use batond_coordination::rpc;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::header;
 use batond_replication::core::Core;
-use batond_storage::watch::{Batch, Cursor, Due, Mailbox, Read, Watched, Watcher, WatcherSpec};
+use batond_storage::watch::{
+    BATCH_BYTES, Batch, Cursor, Due, Mailbox, Read, Watched, Watcher, WatcherSpec,
+};
 use futures_util::FutureExt;
 use metrics::{Counter, counter, gauge};
 use prost::Message;
@@ -48,6 +52,10 @@ const BATCHES_PER_INPUT_MAX: usize = 16;
 const PUBLISH_POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// Number of watchers from which a stream may be leaking them, and is refused more of them early.
 const MANY_WATCHERS: usize = 100;
+/// Size of a batch while there is no memory for large ones. Small events thus never wait.
+const SMALL_BATCH_BYTES: usize = BRIEF_BYTES as usize / 4;
+/// Polling interval of a watcher that waits for memory.
+const MEMORY_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 const DUPLICATE_ID: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 const EMPTY_RANGE: &str = "mvcc: watcher range is empty";
@@ -81,6 +89,8 @@ struct Watch {
     is_replaying: bool,
     /// The watcher is in [`Session::behind`].
     is_queued: bool,
+    /// The position at which a batch was taken back for lack of memory.
+    starved_at: Option<i64>,
     /// Events were sent since the last progress tick.
     was_sent: bool,
     _charge: Charge,
@@ -116,6 +126,9 @@ pub(super) struct Session {
     /// Watchers with unread events, without duplicates.
     behind: VecDeque<i64>,
     outbox: VecDeque<Frame>,
+    /// Covers the last batch until the connection asks for the response after it.
+    memory: WatchCharge,
+    is_json: bool,
     events: Counter,
     /// Batches read since client requests were last polled.
     batches_since_input: usize,
@@ -157,6 +170,7 @@ impl Session {
         requests: Streaming<WatchRequest>,
         end: impl Future<Output = RpcError> + Send + 'static,
         progress: Progress,
+        is_json: bool,
     ) -> Self {
         gauge!("etcd_debugging_mvcc_watch_stream_total").increment(1);
         Self {
@@ -173,6 +187,8 @@ impl Session {
             next_id: 0,
             behind: VecDeque::new(),
             outbox: VecDeque::new(),
+            memory: WatchCharge::default(),
+            is_json,
             batches_since_input: 0,
             events: counter!("etcd_debugging_mvcc_events_total"),
             progress_request: None,
@@ -193,6 +209,7 @@ impl Session {
             if let Some(frame) = self.outbox.pop_front() {
                 return Some(Ok(frame));
             }
+            self.memory = WatchCharge::default();
             if self.is_closed {
                 return None;
             }
@@ -386,6 +403,7 @@ impl Session {
                 start_revision: request.start_revision,
                 is_replaying: is_behind,
                 is_queued: is_behind,
+                starved_at: None,
                 was_sent: false,
                 _charge: Charge::new(bytes),
             },
@@ -500,14 +518,36 @@ impl Session {
         }
     }
 
-    /// Reads and queues one batch for a lagging watcher.
+    /// Reads and queues one batch for a lagging watcher. Without memory for the batch, the watcher
+    /// keeps its position and goes to the end of the queue.
     async fn read(&mut self, watch_id: i64) -> Result<(), RpcError> {
         let core = &self.rpc.core;
         let Some(watch) = self.watches.get_mut(&watch_id) else {
             return Ok(());
         };
+        let position = watch.cursor.next();
+        // Replays take turns in the middle of a batch, so each reserves its memory first.
+        let has_room = match watch.is_replaying {
+            true => self.memory.try_resize(BATCH_BYTES, self.is_json),
+            false => WatchCharge::has_room(),
+        };
+        if !has_room && watch.starved_at == Some(position) {
+            self.behind.push_back(watch_id);
+            tokio::time::sleep(MEMORY_POLL_INTERVAL).await;
+            return Ok(());
+        }
+        watch.cursor.limit_batches(match has_room {
+            true => BATCH_BYTES,
+            false => SMALL_BATCH_BYTES,
+        });
         let source = core.watch_source();
         match watch.cursor.read(&watch.watcher, source).await {
+            Read::Events(batch) if !self.memory.try_resize(batch.bytes, self.is_json) => {
+                watch.cursor.rewind(position);
+                // After a full-size batch, a small one may still fit.
+                watch.starved_at = (!has_room).then_some(position);
+                self.behind.push_back(watch_id);
+            }
             Read::Events(batch) => {
                 reach(Point::WatchSend).await;
                 self.send(watch_id, batch);
