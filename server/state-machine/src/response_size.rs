@@ -3,7 +3,9 @@
 
 use baton_proto::etcdserverpb::range_request::SortTarget;
 use baton_proto::etcdserverpb::request_op::Request;
-use baton_proto::etcdserverpb::{DeleteRangeRequest, RangeRequest, RequestOp, TxnRequest};
+use baton_proto::etcdserverpb::{
+    DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
+};
 use baton_proto::log::command::Op;
 use bytes::Bytes;
 
@@ -22,24 +24,33 @@ impl State {
         }
     }
 
-    /// Estimates the size of the pairs that `op` returns, from the keys that are live now. Counts
-    /// the larger branch of a transaction, and stops counting at `limit`.
+    /// Whether `op` reads a given revision, whose values the [cost](Self::cost) omits.
+    pub fn reads_history(op: &Op) -> bool {
+        matches!(op, Op::Txn(txn) if txn_reads_history(txn))
+    }
+
+    /// Estimates the size of the pairs that `op` returns. Counts the larger branch of a
+    /// transaction, and stops counting at `limit`.
     pub fn response_bytes(&self, op: &Op, limit: u64) -> u64 {
         match op {
             Op::DeleteRange(delete) => self.deleted_bytes(delete, limit),
-            Op::Txn(txn) => self.txn_response_bytes(txn, limit),
+            Op::Txn(txn) => {
+                let mut puts = Vec::new();
+                collect_puts(txn, &mut puts);
+                self.txn_response_bytes(txn, &puts, limit)
+            }
             _ => 0,
         }
     }
 
-    fn txn_response_bytes(&self, txn: &TxnRequest, limit: u64) -> u64 {
+    fn txn_response_bytes(&self, txn: &TxnRequest, puts: &[&PutRequest], limit: u64) -> u64 {
         let of_op = |op: &RequestOp, left| match &op.request {
-            Some(Request::RequestRange(range)) => self.range_bytes(range, left),
+            Some(Request::RequestRange(range)) => self.range_bytes(range, puts, left),
             Some(Request::RequestPut(put)) if put.prev_kv => {
                 self.index.find(&put.key).map_or(0, pair_bytes)
             }
             Some(Request::RequestDeleteRange(delete)) => self.deleted_bytes(delete, left),
-            Some(Request::RequestTxn(nested)) => self.txn_response_bytes(nested, left),
+            Some(Request::RequestTxn(nested)) => self.txn_response_bytes(nested, puts, left),
             Some(Request::RequestPut(_)) | None => 0,
         };
         sum(&txn.success, limit, of_op).max(sum(&txn.failure, limit, of_op))
@@ -53,7 +64,8 @@ impl State {
         sum(keys, limit, |key, _| pair_bytes(key))
     }
 
-    fn range_bytes(&self, range: &RangeRequest, limit: u64) -> u64 {
+    /// `puts` are those of the same transaction, whose values the range may return as well.
+    fn range_bytes(&self, range: &RangeRequest, puts: &[&PutRequest], limit: u64) -> u64 {
         // Sorting by value reads every value, whatever the response contains.
         let is_by_value = range.sort_target() == SortTarget::Value;
         let count = match usize::try_from(range.limit) {
@@ -61,13 +73,44 @@ impl State {
             Ok(count @ 1..) if !is_by_value => count,
             _ => usize::MAX,
         };
-        let keys = self.index.live(&range_of(&range.key, &range.range_end));
-        let of_key = |key: &KeyEntry, _| match range.keys_only && !is_by_value {
-            true => (PAIR_BYTES + key.key().len()) as u64,
-            false => pair_bytes(key),
+        let keys = range_of(&range.key, &range.range_end);
+        let of_pair = |key: &[u8], row_bytes: usize| match range.keys_only && !is_by_value {
+            true => (PAIR_BYTES + key.len()) as u64,
+            false => (PAIR_BYTES + row_bytes) as u64,
         };
-        sum(keys.take(count), limit, of_key)
+        if range.revision > 0 {
+            let pairs = self.index.all_after(&keys, None).filter_map(|key| {
+                let (change, _) = key.at(range.revision)?;
+                Some(of_pair(key.key(), change.row_bytes as usize))
+            });
+            return sum(pairs.take(count), limit, |bytes, _| bytes);
+        }
+        let stored = sum(self.index.live(&keys).take(count), limit, |key, _| {
+            of_pair(key.key(), key.newest().row_bytes as usize)
+        });
+        let puts = puts.iter().filter(|put| keys.contains(&put.key));
+        let written = puts.map(|put| of_pair(&put.key, put.key.len() + put.value.len()));
+        stored + written.take(count).sum::<u64>()
     }
+}
+
+fn collect_puts<'a>(txn: &'a TxnRequest, puts: &mut Vec<&'a PutRequest>) {
+    for op in txn.success.iter().chain(&txn.failure) {
+        match &op.request {
+            Some(Request::RequestPut(put)) => puts.push(put),
+            Some(Request::RequestTxn(nested)) => collect_puts(nested, puts),
+            _ => {}
+        }
+    }
+}
+
+fn txn_reads_history(txn: &TxnRequest) -> bool {
+    let mut ops = txn.success.iter().chain(&txn.failure);
+    ops.any(|op| match &op.request {
+        Some(Request::RequestRange(range)) => range.revision > 0,
+        Some(Request::RequestTxn(nested)) => txn_reads_history(nested),
+        _ => false,
+    })
 }
 
 fn reads_of_txn(txn: &TxnRequest) -> usize {

@@ -127,6 +127,82 @@ async fn a_transaction_whose_reads_cannot_fit_writes_nothing() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn a_write_that_reads_deleted_values_at_a_past_revision_is_refused() {
+    let cluster = start_with_values(20).await;
+    let client = cluster.members[0].client();
+    let revision = client.revision().await.unwrap();
+    let delete = pb::DeleteRangeRequest {
+        key: all().key,
+        range_end: all().range_end,
+        prev_kv: false,
+    };
+    client.kv().delete_range(delete).await.unwrap();
+    let past = txn::range(pb::RangeRequest { revision, ..all() });
+    let ops = vec![past, txn::put(&"written".into(), "".into(), 0)];
+    assert_too_large(client.kv().txn(txn::when(Vec::new(), ops)).await);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_transaction_that_reads_its_own_value_too_often_is_refused() {
+    let cluster = start_with_values(0).await;
+    let mut ops = vec![txn::put(&"new".into(), vec![7; 1 << 20].into(), 0)];
+    ops.extend(vec![txn::range(get("new")); 100]);
+    let mut kv = cluster.members[0].client().kv();
+    assert_too_large(kv.txn(txn::when(Vec::new(), ops)).await);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn the_keys_of_a_lease_that_cannot_fit_are_refused() {
+    let cluster = start_with_values(0).await;
+    let (member, client) = (&cluster.members[0], cluster.members[0].client());
+    let lease = grant(&client, 600).await;
+    for number in 0..7 {
+        let key = format!("{number}{}", "k".repeat(1 << 20));
+        let put = txn::put(&key.into(), "".into(), lease);
+        let written = client.kv().txn(txn::when(Vec::new(), vec![put])).await;
+        written.unwrap();
+    }
+    let request = json!({"ID": lease.to_string(), "keys": true});
+    let refusal = call(member, "/v3/lease/timetolive", &request).await;
+    assert_eq!(refusal["message"], TOO_LARGE);
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn watchers_that_take_turns_for_memory_get_every_event() {
+    const VALUES: usize = 6;
+    let cluster = start_with_values(VALUES).await;
+    let mut streams = Vec::new();
+    // More streams than the share has batches. None is read until all are open.
+    for _ in 0..24 {
+        let create = create_request(pb::WatchCreateRequest {
+            key: all().key,
+            range_end: all().range_end,
+            start_revision: 1,
+            ..pb::WatchCreateRequest::default()
+        });
+        let client = cluster.members[0].client();
+        let stream = Stream::open(&client, create).await.unwrap();
+        streams.push((client, stream));
+    }
+    let replays = streams.iter_mut().map(async |(_, stream)| {
+        let mut keys = Vec::new();
+        while keys.len() < VALUES {
+            let events = next_response(stream).await.events;
+            keys.extend(events.into_iter().map(|event| event.kv.unwrap().key));
+        }
+        keys
+    });
+    let expected: Vec<_> = (0..VALUES).map(|number| format!("k/{number}")).collect();
+    for keys in futures_util::future::join_all(replays).await {
+        assert_eq!(keys, expected);
+    }
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn a_deletion_whose_pairs_cannot_fit_deletes_nothing() {
     let cluster = start_with_values(20).await;
     let mut kv = cluster.members[0].client().kv();

@@ -103,6 +103,15 @@ pub(super) fn respond<T>(message: T, reservation: Option<Reservation>) -> Respon
     response
 }
 
+/// Builds the response of a call that has written nothing, or refuses it for lack of memory.
+pub(super) fn respond_to_read<T: Message>(
+    core: &Core,
+    message: T,
+) -> Result<Response<T>, RpcError> {
+    let reservation = core.try_charge_response(message.encoded_len())?;
+    Ok(respond(message, reservation))
+}
+
 /// Whether a read-only transaction may take long to start: its comparisons are evaluated in one step.
 fn is_heavy(core: &Core, request: &pb::TxnRequest) -> bool {
     core.stale_state().txn_cost(request, cost::LIGHT) >= cost::LIGHT

@@ -15,6 +15,7 @@ use futures_util::{Stream, StreamExt, stream};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::handlers::handlers;
+use super::kv::respond_to_read;
 
 /// Maximum number of renewals in a batch.
 const BATCH_MAX: usize = 128;
@@ -134,10 +135,11 @@ handlers!({
                 },
             };
             drop(state);
-            Ok(Response::new(pb::LeaseTimeToLiveResponse {
+            let response = pb::LeaseTimeToLiveResponse {
                 header: Some(header::at(core, revision)),
                 ..response
-            }))
+            };
+            Ok(respond_to_read(core, response)?)
         }
 
         async fn lease_leases(
@@ -153,10 +155,11 @@ handlers!({
             for id in &ids {
                 self.rpc.check_lease(&caller, Access::Read, *id)?;
             }
-            Ok(Response::new(pb::LeaseLeasesResponse {
+            let response = pb::LeaseLeasesResponse {
                 header: Some(header::now(core)),
                 leases: ids.into_iter().map(|id| pb::LeaseStatus { id }).collect(),
-            }))
+            };
+            Ok(respond_to_read(core, response)?)
         }
     }
 });

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use baton_proto::log::{Caller, V2Action, V2Change, V2Event, V2Node};
 use baton_recipes_core::priority::Priority;
 use baton_state_machine::v2::Listing;
+use batond_base::payload;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::field_limits;
 use batond_replication::core::admission::pair_cost;
@@ -13,10 +14,11 @@ use batond_replication::core::proposal::Converted;
 use batond_replication::core::{ProposeError, ReadBarrier};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
-use http::header::{CONTENT_TYPE, HeaderName, HeaderValue};
+use http::header::{CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue};
 use http::{Method, StatusCode, request as head};
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
+use prost::Message;
 
 use super::error::{self, LoginError, Refusal, request_error};
 use super::form::Form;
@@ -136,8 +138,8 @@ impl V2 {
                 let listed = self.list(barrier, key, is_recursive).await;
                 self.counts.add(V2Action::Get, listed.is_ok());
                 let (nodes, index) = listed?;
-                let text = json::listing(&nodes, now(&self.core));
-                Ok(self.with_headers(StatusCode::OK, index, full_response(text)))
+                let response = self.listing_response(&nodes).await?;
+                Ok(self.with_headers(StatusCode::OK, index, response))
             }
             Request::Watch {
                 is_recursive,
@@ -201,6 +203,22 @@ impl V2 {
             }
             tokio::task::yield_now().await;
         }
+    }
+
+    /// Encodes a listing, or refuses it for lack of memory.
+    async fn listing_response(&self, nodes: &[(usize, V2Node)]) -> Result<HttpResponse, Refusal> {
+        let bytes: usize = nodes.iter().map(|(_, node)| node.encoded_len()).sum();
+        let charged = payload::as_json(async { self.core.try_charge_response(bytes) });
+        let reservation = charged.await.map_err(raft_error)?;
+        let text = json::listing(nodes, now(&self.core));
+        let length = text.len();
+        let mut response = full_response(text);
+        if let Some(reservation) = reservation {
+            // The body that holds the reservation does not know its length.
+            response.headers_mut().insert(CONTENT_LENGTH, length.into());
+            response.extensions_mut().insert(reservation);
+        }
+        Ok(response)
     }
 
     pub(super) async fn change(

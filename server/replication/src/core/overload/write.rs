@@ -43,11 +43,12 @@ impl Core {
         // Counting takes time too, and a costlier write fills a narrow window anyway.
         let cost = self.stale_state().cost(op, 4 * cost::LIGHT);
         let (bytes, work) = (op.encoded_len() as u64, QueueWork::of(op));
+        let is_heavy = cost >= cost::LIGHT || State::reads_history(op);
         let response_bytes = match State::reads_of(op) {
             0 => None,
-            reads if reads <= FEW_READS && cost < cost::LIGHT => None,
+            reads if reads <= FEW_READS && !is_heavy => None,
             _ => {
-                if cost >= cost::LIGHT {
+                if is_heavy {
                     core_thread::leave().await;
                 }
                 self.large_response_bytes(op)

@@ -60,10 +60,7 @@ macro_rules! listing {
         let work = std::pin::pin!($handler($coordinator, &$caller, $request.into_inner()));
         let result = batond_base::payload::as_listing(work).await;
         let response = result.map_err(|error| $subject.explain(error, &$caller.user))?;
-        let bytes = prost::Message::encoded_len(&response);
-        let reservation = $coordinator.core().try_charge_response(bytes);
-        let reservation = reservation.map_err(batond_coordination::rpc::error::RpcError::from)?;
-        Ok(crate::api::grpc::kv::respond(response, reservation))
+        crate::api::grpc::kv::respond_to_read($coordinator.core(), response).map_err(Status::from)
     }};
 }
 

@@ -6,7 +6,10 @@ use batond_coordination::Coordinator;
 use batond_coordination::job_queue::{Queue, manage, poll, select, visibility};
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::metadata;
+use prost::Message;
 use tonic::{Request, Response};
+
+use crate::api::grpc::kv::respond_to_read;
 
 pub(super) async fn push(
     coordinator: &Coordinator,
@@ -37,7 +40,7 @@ pub(super) async fn next(
     let end = poll_end(coordinator, &request);
     tokio::select! {
         biased;
-        jobs = poll::next(coordinator, caller, request.into_inner()) => jobs,
+        jobs = poll::next(coordinator, caller, request.into_inner()) => Ok(charged(coordinator, jobs?)),
         error = end => Err(error),
     }
 }
@@ -50,7 +53,7 @@ pub(super) async fn take(
     let end = poll_end(coordinator, &request);
     tokio::select! {
         biased;
-        jobs = poll::take(coordinator, caller, request.into_inner()) => jobs,
+        jobs = poll::take(coordinator, caller, request.into_inner()) => Ok(charged(coordinator, jobs?)),
         error = end => Err(error),
     }
 }
@@ -76,9 +79,18 @@ pub(super) async fn wait(
     let end = poll_end(coordinator, &request);
     tokio::select! {
         biased;
-        job = manage::wait_for_job(coordinator, &caller, request.into_inner()) => job.map(Response::new),
+        job = manage::wait_for_job(coordinator, &caller, request.into_inner()) => respond_to_read(coordinator.core(), job?),
         error = end => Err(error),
     }
+}
+
+/// Charges the response to a claim, which has taken effect and so cannot be refused.
+fn charged<T: Message>(coordinator: &Coordinator, mut response: Response<T>) -> Response<T> {
+    let bytes = response.get_ref().encoded_len();
+    if let Some(reservation) = coordinator.core().charge_response(bytes) {
+        response.extensions_mut().insert(reservation);
+    }
+    response
 }
 
 /// Resolves with the error that must end a long poll.

@@ -120,7 +120,7 @@ dispatch::service! {
     unary resume_queue(ResumeQueue) -> pb::ResumeQueueResponse = manage::resume;
     unary purge_queue(PurgeQueue) -> pb::PurgeQueueResponse = manage::purge;
     listing list_jobs(ListJobs) -> pb::ListJobsResponse = manage::list_jobs;
-    unary get_job(GetJob) -> pb::JobInfo = manage::get_job;
+    listing get_job(GetJob) -> pb::JobInfo = manage::get_job;
     raw wait_for_job(WaitForJob) -> pb::JobInfo = job_queue::wait;
     unary cancel_jobs(CancelJobs) -> pb::CancelJobsResponse = manage::cancel;
     unary run_jobs_now(RunJobsNow) -> pb::RunJobsNowResponse = manage::run_now;
@@ -149,7 +149,7 @@ dispatch::service! {
 
     // Run-once tasks
     unary complete_once(CompleteOnce) -> pb::CompleteOnceResponse = run_once::complete;
-    unary get_once(GetOnce) -> pb::GetOnceResponse = run_once::get;
+    listing get_once(GetOnce) -> pb::GetOnceResponse = run_once::get;
     unary forget_once(ForgetOnce) -> pb::ForgetOnceResponse = run_once::forget;
 
     // Schedules
