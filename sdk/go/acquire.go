@@ -3,6 +3,7 @@ package baton
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -24,9 +25,10 @@ var errTimedOut = errors.New("timed out in the wait queue")
 // resource fails with [ErrInvalid].
 type AcquireOption func(*acquisition)
 
-// Timeout limits the wait, after which the acquisition fails with [ErrBusy], or with [ErrUnavailable]
-// if the cluster does not respond within one more second. Unlike a deadline of the context, it does
-// not limit the work of [Client.WithLock]. A timeout of zero or less tries once. Default: no limit.
+// Timeout limits the wait, after which the acquisition asks the cluster once more. It then succeeds,
+// or fails with [ErrBusy], or with [ErrUnavailable] if the cluster does not respond within one more
+// second. Unlike a deadline of the context, it does not limit the work of [Client.WithLock]. A
+// timeout of zero or less tries once. Default: no limit.
 func Timeout(d time.Duration) AcquireOption { return func(a *acquisition) { a.timeout = &d } }
 
 // Shared acquires a lock in shared (read) mode. Default: exclusive.
@@ -65,10 +67,12 @@ type acquisition struct {
 	fields     object
 	timeout    *time.Duration
 	// due is the end of a positive timeout.
-	due       time.Time
-	maxHold   time.Duration
-	invalid   error
-	enclosing enclosure
+	due     time.Time
+	maxHold time.Duration
+	invalid error
+	// releasesInBackground is set by [BackgroundRelease].
+	releasesInBackground bool
+	enclosing            enclosure
 	// queued is set once the server has put the request into the wait queue.
 	queued bool
 }
@@ -210,12 +214,8 @@ func (a *acquisition) explain(err error) error {
 	return err
 }
 
-// session waits for a live session, and for the client's own releases that could get the request
-// refused. Only a request that has been queued waits beyond limit.
+// session waits for a live session. Only a request that has been queued waits beyond limit.
 func (a *acquisition) session(ctx context.Context, limit time.Time) (*session, error) {
-	// A timeout or the caller's own deadline can end in ErrBusy. Other requests just queue.
-	_, isTimed := ctx.Deadline()
-	isRefusable := isTimed || a.isTry() || a.fields["priority"] != nil
 	if !a.queued {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, limit)
@@ -227,15 +227,7 @@ func (a *acquisition) session(ctx context.Context, limit time.Time) (*session, e
 	if loss := a.enclosing.loss(); loss != nil {
 		return nil, loss
 	}
-	s, err := a.c.session(ctx)
-	if err == nil && isRefusable {
-		for _, name := range a.names() {
-			if !a.c.releases.await(ctx, name) {
-				return nil, contextError(ctx)
-			}
-		}
-	}
-	return s, err
+	return a.c.session(ctx)
 }
 
 // attempt acquires with one hold ID.
@@ -244,31 +236,26 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 	if h == nil {
 		return nil, errRejoin
 	}
-	h.c, h.names = a.c, a.names()
+	h.c, h.names, h.releasesInBackground = a.c, a.names(), a.releasesInBackground
 	body := object{"session": s.id, "id": h.id, "parent": parent, "no_wait": a.isTry()}
 	maps.Copy(body, a.fields)
-	var status holdStatus
 	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil}
-	_, err := s.call(sending, req, &status)
+	err := errTimedOut
+	if waiting.Err() == nil {
+		err = a.ask(sending, waiting, h, req)
+	}
+	if err == errTimedOut {
+		err = a.withdraw(sending, waiting, h, req)
+	}
 	if err == nil {
-		// Any further call is a confirmation.
-		req.steady = always
-		if err = a.await(waiting, h, &req, status); err == nil {
-			return h, nil
-		}
+		return h, nil
 	}
 
 	e, alive := detailsOf(err), s.alive()
-	switch {
-	case e.Reason == reasonBusy, e.Reason == reasonStaleHoldID:
+	if e.Reason == reasonBusy || e.Reason == reasonStaleHoldID {
 		h.forget()
-	case err == errTimedOut:
-		return nil, a.withdraw(h, waiting)
-	case e.Kind == nil, e.Kind == ErrUnavailable:
-		// The caller has given up, or the cluster does not respond.
+	} else {
 		_ = h.release(0)
-	default:
-		_ = h.release(a.withdrawalTime())
 	}
 	if e.Reason == reasonStaleHoldID && !h.isNewest() {
 		return nil, errOvertaken
@@ -279,38 +266,60 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 	return nil, err
 }
 
-// withdrawalTime returns how long a failed acquisition may wait for its release.
-func (a *acquisition) withdrawalTime() time.Duration {
-	if a.due.IsZero() {
-		return allowance
+// withdraw lets the server decide a request whose timeout has passed, because the client may not
+// have heard of the grant yet.
+func (a *acquisition) withdraw(sending, waiting context.Context, h *Hold, req request) error {
+	if waiting.Err() == context.Canceled {
+		return contextError(waiting)
 	}
-	return min(allowance, time.Until(a.due.Add(allowance)))
+	// The deadline of the caller's context has the allowance too, but a cancellation does not.
+	deadline, _ := waiting.Deadline()
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(sending), deadline.Add(allowance))
+	defer cancel()
+	defer context.AfterFunc(sending, func() {
+		if sending.Err() == context.Canceled {
+			cancel()
+		}
+	})()
+	req.body["no_wait"] = true
+	switch err := a.ask(ctx, ctx, h, req); {
+	case reasonOf(err) == reasonBusy:
+		message := fmt.Sprintf("%s %q was not acquired in time", a.kind, a.name)
+		return &Error{Kind: ErrBusy, Reason: reasonBusy, Message: message, cause: context.DeadlineExceeded}
+	case err != nil && ctx.Err() == context.Canceled:
+		return contextError(sending)
+	default:
+		return err
+	}
 }
 
-// withdraw releases a waiter whose timeout has passed, and returns the acquisition's error. The
-// resource may have become free without the client hearing of it, unless the cluster still responds.
-func (a *acquisition) withdraw(h *Hold, waiting context.Context) error {
-	deadline, _ := waiting.Deadline()
-	timedOut := uptime() - time.Since(deadline)
-	_ = h.release(a.withdrawalTime())
-	if time.Duration(a.c.t.responded.Load()) < timedOut {
-		return a.c.t.outageError(context.DeadlineExceeded)
+// ask sends an Acquire call with the pending releases that are in its way, and waits for the grant.
+func (a *acquisition) ask(sending, waiting context.Context, h *Hold, req request) error {
+	carrying := req
+	if releases := a.c.releasesOf(h.names); releases != nil {
+		carrying.body = maps.Clone(req.body)
+		carrying.body["releases"] = releases
 	}
-	return waitError(context.DeadlineExceeded, "%s %q was not acquired in time", a.kind, a.name)
+	var status holdStatus
+	if _, err := h.s.call(sending, carrying, &status); err != nil {
+		return err
+	}
+	if status.ID != h.id || status.State == "WAITING" && req.body["no_wait"] == true {
+		return newError(ErrUnavailable, "unexpected response to /v1/session/acquire of hold %d: hold %d is %s", h.id, status.ID, status.State)
+	}
+	return a.await(waiting, h, &req, status)
 }
 
 // await waits for the grant of a hold, whose Acquire call req has returned status.
 func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status holdStatus) error {
-	if status.ID != h.id {
-		return newError(ErrUnavailable, "the response to /v1/session/acquire is for hold %d instead of %d", status.ID, h.id)
-	}
 	h.s.lock()
-	if h.streamed {
-		// A drain can be undone, and the stream's status may be the newer one.
-		status.Draining = h.draining
-	}
 	h.applyLocked(status)
 	h.s.unlock()
+	if status.State == "WAITING" {
+		h.s.waiters.Add(1)
+		defer h.s.waiters.Add(-1)
+		notify(h.s.streamDue)
+	}
 	for isStale := false; ; {
 		h.s.lock()
 		loss, held, exceedsLimit := h.errLocked(), h.held, h.exceedsLimit
@@ -327,7 +336,7 @@ func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status h
 		case held && !isStale:
 			return nil
 		case held && confirmed == nil:
-			// The stream may have missed a forced release during the suspension.
+			// The client may have missed a forced release during the suspension.
 			if _, err := h.s.call(ctx, *req, &status); err != nil {
 				return err
 			}
@@ -341,8 +350,6 @@ func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status h
 			return errRejoin
 		case exceedsLimit:
 			return newError(ErrConflict, "the limit of semaphore %q has been lowered below the requested permits", a.name)
-		case a.isTry():
-			return newError(ErrBusy, "%s %q is not available", a.kind, a.name)
 		}
 		a.queued = true
 		select {

@@ -3,7 +3,6 @@ package baton
 import (
 	"context"
 	"sync/atomic"
-	"time"
 )
 
 // authenticator provides the auth token, and logs in when there is none.
@@ -13,7 +12,6 @@ type authenticator struct {
 	token atomic.Pointer[string]
 	// renewalToken is the most recent token, until the server rejects it for a renewal.
 	renewalToken atomic.Pointer[string]
-	loggingIn    semaphore
 }
 
 // isRenewal reports whether the server accepts the expired token of a live session at path.
@@ -22,7 +20,7 @@ func isRenewal(path string) bool {
 }
 
 func newAuthenticator(o Options) *authenticator {
-	a := &authenticator{user: o.User, password: o.Password, loggingIn: make(semaphore, 1)}
+	a := &authenticator{user: o.User, password: o.Password}
 	if o.User == "" {
 		a.token.Store(&o.Token)
 	}
@@ -30,24 +28,18 @@ func newAuthenticator(o Options) *authenticator {
 }
 
 // current returns the token for call, after one login attempt at r if necessary. Concurrent callers
-// share the login. It uses the lane of call, which then reuses the connection.
-func (a *authenticator) current(ctx context.Context, call request, r *route, timeout time.Duration) (*string, error) {
+// at r share the login. It uses the lane of call, which then reuses the connection.
+func (a *authenticator) current(ctx context.Context, call request, r *route) (*string, error) {
 	if token := a.token.Load(); token != nil {
 		return token, nil
 	}
 	if token := a.renewalToken.Load(); token != nil && isRenewal(call.path) {
 		return token, nil
 	}
-	// A login at a failed endpoint must not hold up the calls that have failed over.
-	ctx, unlink := alsoUntil(ctx, r.ctx)
-	defer unlink()
-	req := request{path: "/v3/auth/authenticate", lane: call.lane}
-	x := newExchange(ctx, r, req, timeout)
-	defer x.close()
-	if err := a.loggingIn.acquire(x.ctx); err != nil {
-		return nil, x.explain(err)
+	if r.preparing.acquire(ctx) != nil {
+		return nil, ctx.Err()
 	}
-	defer a.loggingIn.release()
+	defer r.preparing.release()
 	if token := a.token.Load(); token != nil {
 		return token, nil
 	}
@@ -57,9 +49,7 @@ func (a *authenticator) current(ctx context.Context, call request, r *route, tim
 		return nil, newError(ErrInvalid, "User and Password must be valid UTF-8")
 	}
 	var response struct{ Token string }
-	if err = x.send(req, payload, ""); err == nil {
-		err = x.read(&response)
-	}
+	err = r.fetch(ctx, request{path: "/v3/auth/authenticate", payload: payload, lane: call.lane}, "", &response)
 	if err != nil && reasonOf(err) != reasonAuthNotEnabled {
 		return nil, err
 	}

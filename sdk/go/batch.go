@@ -14,10 +14,10 @@ import (
 const (
 	// batchCallsMax is below the server's limit, so that the client prepares one batch while the server commits another.
 	batchCallsMax = 64
-	// Batches shrink toward batchCallsMin while they take longer than slowBatch. Otherwise the client's own load would make its
-	// attempts at a slow member time out.
+	// Batches shrink toward batchCallsMin while they take longer than slowBatch. Otherwise the client's own load would make it
+	// hedge at a slow member.
 	batchCallsMin = 8
-	slowBatch     = firstAttemptTimeout / 3
+	slowBatch     = hedgeDelayMin / 2
 	// batchedBytesMax is the size of the largest call in a batch. It keeps a batch below nginx's default limit of 1 MiB.
 	batchedBytesMax = 12 << 10
 	// gatherThreshold is the number of requests in flight for a path at which further calls gather.
@@ -31,7 +31,7 @@ const (
 var (
 	batchedPaths = []string{
 		"/v1/counter", "/v1/queue/acknowledge", "/v1/queue/fail", "/v1/queue/push", "/v1/queue/return",
-		"/v1/session/acquire", "/v1/session/release",
+		"/v1/session/acquire",
 	}
 	// batchRefusals has the HTTP statuses with which a proxy refuses a batch, although it may accept the calls.
 	batchRefusals = []int{400, 401, 403, 404, 405, 413, 501}
@@ -39,16 +39,11 @@ var (
 	errNoBatchResult = errors.New("the response to a batch lacks a result")
 )
 
-// batchKind separates steady calls, whose batches stay open after their timeouts.
-type batchKind struct {
-	path   string
-	steady bool
-}
-
 // batcher combines concurrent calls to one path. A batch is one attempt of each of its calls, which retry on their own.
+// It is hedged as a whole.
 type batcher struct {
-	t *transport
-	batchKind
+	t    *transport
+	path string
 	// refused is set for unbatchedPeriod after a refusal.
 	refused atomic.Bool
 
@@ -64,11 +59,12 @@ type batcher struct {
 
 // batchedCall is one attempt of a call in a batch.
 type batchedCall struct {
-	id      string
-	payload []byte
-	timeout time.Duration
-	timer   *callTimer
-	onLate  func(delivery)
+	id         string
+	payload    []byte
+	hedgeDelay time.Duration
+	timer      *callTimer
+	// limit ends when the caller gives up.
+	limit context.Context
 	// decided is set by the batch when it sends the call, or by the caller when it withdraws the call, whichever is first.
 	decided atomic.Bool
 
@@ -78,21 +74,21 @@ type batchedCall struct {
 }
 
 // accepts reports whether a call may be part of a batch. b is nil for a path without batches.
-func (b *batcher) accepts(r *retrier) bool {
-	return b != nil && !b.refused.Load() && !r.req.mayBlock && r.req.fencingToken == 0 && len(r.payload) <= batchedBytesMax
+func (b *batcher) accepts(req request) bool {
+	return b != nil && !b.refused.Load() && !req.mayBlock && !req.cleanup && req.fencingToken == 0 && len(req.payload) <= batchedBytesMax
 }
 
-// attempt sends a call once: alone on the caller's goroutine if the path is not busy, and otherwise in a batch.
-func (b *batcher) attempt(ctx, limit context.Context, r *retrier, timeout time.Duration) delivery {
-	c := b.enqueue(r, timeout)
+// sendInTurn sends a call alone on the caller's goroutine if the path is not busy, and otherwise in a batch.
+func (b *batcher) sendInTurn(ctx, limit context.Context, r *retrier) delivery {
+	c := b.enqueue(limit, r)
 	if c == nil {
 		defer b.endRequest()
-		return r.send(ctx, limit, r.req, r.payload, timeout, r.receive)
+		return r.send(ctx, limit, r.req)
 	}
 	if !await(limit, c.done) {
 		if c.decided.Swap(true) {
 			// The batch goes on for its other calls.
-			return delivery{sends: 1, err: limit.Err()}
+			return delivery{sent: true, err: limit.Err()}
 		}
 		return delivery{err: limit.Err()}
 	}
@@ -100,7 +96,7 @@ func (b *batcher) attempt(ctx, limit context.Context, r *retrier, timeout time.D
 }
 
 // enqueue returns nil if the caller must send the call itself, and then call endRequest.
-func (b *batcher) enqueue(r *retrier, timeout time.Duration) *batchedCall {
+func (b *batcher) enqueue(limit context.Context, r *retrier) *batchedCall {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.queue) == 0 {
@@ -111,7 +107,7 @@ func (b *batcher) enqueue(r *retrier, timeout time.Duration) *batchedCall {
 		b.due = make(chan struct{}, 1)
 		go b.gather(b.due)
 	}
-	c := &batchedCall{id: r.req.id, payload: r.payload, timeout: timeout, timer: &r.timer, onLate: r.req.onLate}
+	c := &batchedCall{id: r.req.id, payload: r.req.payload, hedgeDelay: r.req.hedgeDelay, timer: &r.timer, limit: limit}
 	c.done = make(chan struct{})
 	c.timer.enterQueue()
 	if b.queue = append(b.queue, c); len(b.queue) >= b.size || b.inFlight < gatherThreshold {
@@ -187,32 +183,23 @@ func (b *batcher) take() (calls []*batchedCall) {
 
 // send makes one request, and returns the calls that were not withdrawn, with their results.
 func (b *batcher) send(calls []*batchedCall) []*batchedCall {
-	var timeout time.Duration
-	for _, c := range calls {
-		timeout = max(timeout, c.timeout)
+	req := request{path: b.path + "/batch", payload: encodeBatch(calls), hedgeDelay: calls[0].hedgeDelay, isBatch: true}
+	limits := make([]context.Context, len(calls))
+	for i, c := range calls {
+		limits[i] = c.limit
 	}
-	payload := encodeBatch(calls)
+	ctx, cancel := untilAll(b.t.ctx, limits)
+	defer cancel()
 	// A call that ends while the batch is connecting has had no effect, so it must not be sent.
-	dropWithdrawn := func() {
+	req.onConnect = sync.OnceFunc(func() {
 		count := len(calls)
 		if calls = slices.DeleteFunc(calls, func(c *batchedCall) bool { return c.decided.Swap(true) }); len(calls) < count {
 			// The Content-Length is already fixed.
-			copy(payload, bytes.Repeat([]byte(" "), len(payload)))
-			copy(payload, encodeBatch(calls))
+			copy(req.payload, bytes.Repeat([]byte(" "), len(req.payload)))
+			copy(req.payload, encodeBatch(calls))
 		}
-	}
-	req := request{path: b.path + "/batch", onConnect: dropWithdrawn}
-	if b.steady {
-		// The batch may connect only after its timeout, when its calls have moved on.
-		dropWithdrawn()
-		req.onConnect = nil
-		req.onLate = func(d delivery) {
-			for i, each := range b.split(d, len(calls)) {
-				calls[i].onLate(each)
-			}
-		}
-	}
-	d := b.t.send(b.t.ctx, b.t.ctx, req, payload, timeout, (*exchange).readAll)
+	})
+	d := b.t.send(ctx, ctx, req)
 	for i, each := range b.split(d, len(calls)) {
 		calls[i].delivery = each
 	}
@@ -221,7 +208,7 @@ func (b *batcher) send(calls []*batchedCall) []*batchedCall {
 
 // split turns the result of a batch into those of its calls.
 func (b *batcher) split(d delivery, calls int) []delivery {
-	if d.unbatched = slices.Contains(batchRefusals, d.status); d.unbatched && !b.refused.Swap(true) {
+	if d.unbatched && !b.refused.Swap(true) {
 		time.AfterFunc(unbatchedPeriod, func() { b.refused.Store(false) })
 	}
 	var response struct {

@@ -57,13 +57,6 @@ func (o *callOrder) run(ctx context.Context, names []string, push *groupPush, ti
 	return err
 }
 
-// await waits for the calls that have the name now. It reports false if ctx ends first.
-func (o *callOrder) await(ctx context.Context, name string) bool {
-	t := o.join([]string{name}, nil)
-	defer o.leave(t, nil)
-	return await(ctx, t.ready)
-}
-
 func (o *callOrder) join(names []string, push *groupPush) *turn {
 	t := &turn{places: map[string]*list.Element{}, ready: make(chan struct{}), push: push}
 	o.mu.Lock()

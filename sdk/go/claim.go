@@ -129,7 +129,9 @@ func (s *session) returnStrays() {
 			s.unlock()
 			if !registered {
 				// The call is refused if a worker has finished the job in the meantime.
-				_ = s.deliver(s.ctx, id.outcomeRequest("return", object{}), nil)
+				req := id.outcomeRequest("return", object{})
+				req.cleanup = true
+				_ = s.deliver(s.ctx, req, nil)
 			}
 		}
 	}

@@ -1,18 +1,19 @@
 package baton
 
 import (
-	"cmp"
 	"context"
 	"errors"
+	"maps"
+	"slices"
 	"time"
 )
 
 // cleanupTimeout limits the last calls of a closing client. If they fail, the session expires instead.
 const cleanupTimeout = 5 * time.Second
 
-// deliver retries a steady call until ctx ends, unless the server rejects it for good.
+// deliver retries a call until ctx ends, unless the server rejects it for good.
 func (s *session) deliver(ctx context.Context, req request, out any) error {
-	req.persistent, req.steady = true, always
+	req.persistent = true
 	for retries := 0; ctx.Err() == nil; retries++ {
 		_, err := s.t.call(ctx, req, out)
 		if s.endIfExpired(err); isFinal(err) {
@@ -23,14 +24,16 @@ func (s *session) deliver(ctx context.Context, req request, out any) error {
 	return context.Cause(ctx)
 }
 
-// cleanUp delivers a call in the background, even after the session is lost, and then calls done.
+// cleanUp delivers a call in the background, even after the session is lost.
 // A new Raft leader extends every lease, so whatever is left behind blocks others for another TTL.
-func (s *session) cleanUp(req request, done func()) {
+func (s *session) cleanUp(req request) {
+	req.cleanup = true
+	done := make(chan struct{})
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.cleanups[&req] = true
+	s.cleanups[done] = true
 	s.background.start(func() {
-		defer done()
+		defer close(done)
 		// A live session keeps what it has not released, so it also retries after a refusal.
 		for failures := 0; ; failures++ {
 			err := s.deliver(s.lease, req, nil)
@@ -44,7 +47,7 @@ func (s *session) cleanUp(req request, done func()) {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.cleanups, &req)
+		delete(s.cleanups, done)
 	})
 }
 
@@ -60,7 +63,9 @@ func (s *session) closeIfUnusedLocked() {
 	if s.users == 0 && s.ctx.Err() != nil && !errors.Is(context.Cause(s.ctx), ErrClosed) {
 		s.background.start(func() {
 			defer s.endLease()
-			_ = s.deliver(s.lease, s.closeRequest(), nil)
+			req := s.closeRequest()
+			req.cleanup = true
+			_ = s.deliver(s.lease, req, nil)
 		})
 	}
 }
@@ -83,14 +88,15 @@ func (s *session) close() error {
 // abandon ends the session without closing it, and releases the holds that are not running.
 func (s *session) abandon(running map[*ownership]*activity) error {
 	s.lock()
-	var calls []request
-	for req := range s.cleanups {
-		calls = append(calls, *req)
-	}
 	for _, h := range s.holds {
 		if running[&h.ownership] == nil {
-			calls = append(calls, h.releaseRequest())
+			h.beginReleaseLocked()
 		}
+	}
+	undelivered := slices.Collect(maps.Keys(s.cleanups))
+	for _, h := range s.pending {
+		h.awaited = true
+		undelivered = append(undelivered, h.released)
 	}
 	s.endLocked(closedLoss())
 	s.unlock()
@@ -98,20 +104,12 @@ func (s *session) abandon(running map[*ownership]*activity) error {
 		o.lose(closedLoss())
 	}
 
-	ctx, cancel := context.WithTimeout(context.Background(), cleanupTimeout)
+	ctx, cancel := context.WithTimeout(s.lease, cleanupTimeout)
 	defer cancel()
-	results := make(chan error)
-	for _, call := range calls {
-		go func() {
-			_, err := s.t.call(ctx, call, nil)
-			results <- err
-		}()
-	}
-	var failure error
-	for range calls {
-		if err := <-results; reasonOf(err) != reasonSessionExpired {
-			failure = cmp.Or(failure, err)
+	for _, done := range undelivered {
+		if !await(ctx, done) && s.lease.Err() == nil {
+			return s.t.outageError(ctx.Err())
 		}
 	}
-	return failure
+	return nil
 }

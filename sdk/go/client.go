@@ -26,8 +26,6 @@ type Client struct {
 	// workers has the running job workers.
 	workers   sync.Map
 	pushOrder callOrder
-	// releases has the releasing holds of all sessions, under each of their names.
-	releases callOrder
 	// background has the sessions' goroutines.
 	background taskGroup
 	closeOnce  sync.Once
@@ -36,6 +34,8 @@ type Client struct {
 	closed  bool
 	current *session
 	opening *opening
+	// sessions has the current session, and the earlier ones that may have pending releases.
+	sessions []*session
 }
 
 // opening is an OpenSession call, which all callers share.
@@ -201,6 +201,8 @@ func (c *Client) open(pending *opening) {
 		pending.err = newError(ErrUnavailable, "opening a session took longer than its TTL of %v; raise the TTL", s.ttl)
 	default:
 		c.current = s
+		// Readers keep using the old slice without the mutex.
+		c.sessions = slices.DeleteFunc(append(slices.Clone(c.sessions), s), func(s *session) bool { return s.lease.Err() != nil })
 	}
 }
 

@@ -3,96 +3,51 @@ package baton
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"net"
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 )
 
 // fallbackDelay is how long a connection attempt runs alone before the next address is tried too, as in [net.Dialer].
 const fallbackDelay = 300 * time.Millisecond
 
-// dialer connects to one endpoint, and avoids those of its addresses that have failed.
+// dialer opens the connections of a route.
 type dialer struct {
-	timeout time.Duration
-	// compare orders addresses by the client's preference.
-	compare func(a, b string) int
-
-	mu sync.Mutex
-	// failed has the time of the last failure of each current address, or 0.
-	failed map[string]instant
-	// latest is the address of the newest connection.
-	latest string
+	all      *endpoints
+	resolver *resolver
+	// latest is the address of the newest connection, which the next one tries first.
+	latest atomic.Value
 }
 
-// markFailed makes new connections try an address last. An attempt that has hung in the TLS handshake or in a login does
-// not know its address, so "" stands for that of the newest connection.
-func (d *dialer) markFailed(address string) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	address = cmp.Or(address, d.latest)
-	if _, known := d.failed[address]; known {
-		d.failed[address] = now()
-	}
-}
+func (d *dialer) address() string { return d.latest.Load().(string) }
 
-func (d *dialer) hasSeveralAddresses() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return len(d.failed) > 1
-}
-
-func (d *dialer) hasFailures() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, failed := range d.failed {
-		if failed != 0 {
-			return true
-		}
-	}
-	return false
-}
-
-func (d *dialer) latestAddress() string {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.latest
-}
-
-// resolve returns the addresses that have never failed, and then the others, starting with the oldest failure.
-func (d *dialer) resolve(ctx context.Context, hostPort string) ([]string, error) {
-	host, port, err := net.SplitHostPort(hostPort)
+// dialTLS reads the TLS files for each connection, so that a rotation needs no restart.
+func (d *dialer) dialTLS(ctx context.Context, network, hostPort string) (net.Conn, error) {
+	config, err := connectionTLS(d.all.options, d.resolver.host)
 	if err != nil {
 		return nil, err
 	}
-	ips, err := net.DefaultResolver.LookupIPAddr(ctx, host)
+	conn, err := d.dial(ctx, network, hostPort)
 	if err != nil {
 		return nil, err
 	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	addresses, failed := make([]string, len(ips)), map[string]instant{}
-	// The resolver lists first the address family that this host can reach.
-	familyRank := map[string]int{}
-	for i, ip := range ips {
-		addresses[i] = net.JoinHostPort(ip.String(), port)
-		failed[addresses[i]] = d.failed[addresses[i]]
-		if (ip.IP.To4() == nil) != (ips[0].IP.To4() == nil) {
-			familyRank[addresses[i]] = 1
-		}
+	ctx, cancel := context.WithTimeout(ctx, d.all.options.DialTimeout)
+	defer cancel()
+	secured := tls.Client(conn, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, err
 	}
-	d.failed = failed
-	slices.SortStableFunc(addresses, func(a, b string) int {
-		return cmp.Or(cmp.Compare(failed[a], failed[b]), familyRank[a]-familyRank[b], d.compare(a, b))
-	})
-	return addresses, nil
+	return secured, nil
 }
 
 // dial returns the first connection that succeeds.
-func (d *dialer) dial(ctx context.Context, network, hostPort string) (net.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+func (d *dialer) dial(ctx context.Context, network, _ string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, d.all.options.DialTimeout)
 	defer cancel()
-	addresses, err := d.resolve(ctx, hostPort)
+	d.all.resolveAll()
+	addresses, err := d.resolver.resolve(ctx, d.address())
 	if err != nil {
 		return nil, err
 	}
@@ -124,7 +79,7 @@ func (d *dialer) dial(ctx context.Context, network, hostPort string) (net.Conn, 
 		case <-fallback:
 		case r := <-results:
 			if r.err == nil {
-				d.connected(addresses[r.index], addresses[:r.index])
+				d.latest.Store(addresses[r.index])
 				return r.conn, nil
 			}
 			err = cmp.Or(err, r.err)
@@ -132,14 +87,4 @@ func (d *dialer) dial(ctx context.Context, network, hostPort string) (net.Conn, 
 		}
 	}
 	return nil, err
-}
-
-// connected records a connection, and the addresses that were tried before it in vain.
-func (d *dialer) connected(address string, skipped []string) {
-	for _, each := range skipped {
-		d.markFailed(each)
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.latest = address
 }

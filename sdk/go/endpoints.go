@@ -3,7 +3,6 @@ package baton
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"hash/maphash"
@@ -14,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -31,61 +31,64 @@ const (
 	shortCallsMax = 8
 	// defaultPort applies with any scheme, as in batonctl.
 	defaultPort = "2379"
-	// A slow handshake after a failover means that many clients are reconnecting. Deferred streams then wait
-	// this many times as long.
-	congestionFactor   = 20
-	congestionDelayMax = 5 * time.Second
 )
 
 var errFailedOver = errors.New("the client has failed over to another endpoint")
 
 type endpoint struct {
-	url     string
-	dialer  dialer
-	pools   [laneCount]*http.Transport
-	failure error // the last one, or nil after a success; guarded by endpoints.mu
-	// checkingFloor makes concurrent calls share a check. Each endpoint has its own, so that a hung
-	// one does not delay the calls that have failed over.
-	checkingFloor semaphore
+	url      string
+	index    int
+	resolver *resolver
+	// The mutex of endpoints guards these fields.
+	failure error  // the last one, or nil after a success
+	start   string // the address that the next route tries first
 }
 
-func (e *endpoint) closeIdle() {
-	for _, pool := range e.pools {
-		pool.CloseIdleConnections()
-	}
-}
-
-// route is one period of using an endpoint. Its context ends when the client fails over.
+// route is a set of connections to an endpoint. The client has one at a time, and each hedge has its own.
 type route struct {
 	*endpoint
-	index  int
+	dialer dialer
+	pools  [laneCount]*http.Transport
+	// preparing makes concurrent calls share a floor check or a login, without holding up their hedges.
+	preparing semaphore
+	// heard is the uptime at the latest response of Baton.
+	heard atomic.Int64
+
+	// ctx ends when the client fails over from the route.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
 	// active also ends at a failback, which moves only the session's stream. Other streams stay, so that views remain current.
 	active context.Context
 	retire context.CancelCauseFunc
-	// unproven ends once the endpoint has served a call in this period, or with the period.
-	unproven context.Context
-	prove    context.CancelFunc
-	// settled is when deferred streams may open. It is set before unproven ends.
-	settled         instant
-	followsFailover bool
+}
+
+// closeIfLeft closes the connections of a route that gets no further calls. net/http also closes
+// the busy ones once they are idle.
+func (r *route) closeIfLeft() {
+	if r.active.Err() != nil {
+		for _, pool := range r.pools {
+			pool.CloseIdleConnections()
+		}
+	}
 }
 
 // endpoints stays on one endpoint until it fails, and then moves to the next.
 type endpoints struct {
-	tls         *tls.Config
-	dialTimeout time.Duration
-	compare     func(a, b string) int
+	// all is in order of preference.
+	all     []*endpoint
+	options Options
+	// resolveAll looks up every name at the first dial, so that no failover waits for DNS.
+	resolveAll func()
+	endLookups context.CancelFunc
 
-	mu sync.Mutex
-	// all is in order of preference. Its length is constant.
-	all   []*endpoint
-	route *route
+	mu     sync.Mutex
+	route  *route
+	closed bool
 }
 
 func newEndpoints(o Options) (*endpoints, error) {
-	e := &endpoints{tls: o.TLS.Clone(), dialTimeout: o.DialTimeout, compare: newPreference(o.EndpointOrder)}
+	o.TLS = o.TLS.Clone()
+	e, compare := &endpoints{options: o}, newPreference(o.EndpointOrder)
 	for _, text := range o.Endpoints {
 		if text = strings.TrimSpace(text); text == "" {
 			continue
@@ -94,13 +97,23 @@ func newEndpoints(o Options) (*endpoints, error) {
 		if err != nil {
 			return nil, err
 		}
-		e.all = append(e.all, e.newEndpoint(base))
+		e.all = append(e.all, &endpoint{url: base})
 	}
 	if len(e.all) == 0 {
 		return nil, newError(ErrInvalid, "Endpoints %q must contain at least one host:port", o.Endpoints)
 	}
-	slices.SortStableFunc(e.all, func(a, b *endpoint) int { return e.compare(a.url, b.url) })
-	e.moveTo(0)
+	slices.SortStableFunc(e.all, func(a, b *endpoint) int { return compare(a.url, b.url) })
+	var lookups context.Context
+	lookups, e.endLookups = context.WithCancel(context.Background())
+	for i, member := range e.all {
+		member.index, member.resolver = i, newResolver(lookups, member.url, compare)
+	}
+	e.resolveAll = sync.OnceFunc(func() {
+		for _, member := range e.all {
+			member.resolver.refresh()
+		}
+	})
+	e.route = e.newRoute(e.all[0], "")
 	return e, nil
 }
 
@@ -113,21 +126,23 @@ func newPreference(order EndpointOrder) func(a, b string) int {
 	return func(a, b string) int { return cmp.Compare(maphash.String(seed, a), maphash.String(seed, b)) }
 }
 
-func (e *endpoints) newEndpoint(base string) *endpoint {
-	member := &endpoint{url: base, dialer: dialer{timeout: e.dialTimeout, compare: e.compare}}
-	member.checkingFloor = make(semaphore, 1)
+// newRoute returns a route whose connections try address first, or else the preferred one.
+func (e *endpoints) newRoute(to *endpoint, address string) *route {
+	r := &route{endpoint: to, dialer: dialer{all: e, resolver: to.resolver}, preparing: make(semaphore, 1)}
+	r.dialer.latest.Store(address)
+	r.ctx, r.cancel = context.WithCancelCause(context.Background())
+	r.active, r.retire = context.WithCancelCause(r.ctx)
 	for lane, idle := range [laneCount]int{laneShort: shortCallsMax, laneRenewal: 1, laneLong: 2} {
 		// A custom dialer also disables HTTP/2, under which all calls would share one connection.
-		member.pools[lane] = &http.Transport{
-			DialContext:         member.dialer.dial,
-			TLSClientConfig:     e.tls.Clone(),
-			TLSHandshakeTimeout: e.dialTimeout,
+		r.pools[lane] = &http.Transport{
+			DialContext:         r.dialer.dial,
+			DialTLSContext:      r.dialer.dialTLS,
 			MaxIdleConnsPerHost: idle,
 			IdleConnTimeout:     time.Minute,
 			DisableCompression:  true,
 		}
 	}
-	return member
+	return r
 }
 
 // parseEndpoint returns the endpoint as scheme://host:port.
@@ -173,110 +188,75 @@ func parseEndpoint(text string, secure bool) (string, error) {
 	return base, nil
 }
 
-func (e *endpoints) moveTo(index int) {
-	ctx, cancel := context.WithCancelCause(context.Background())
-	e.setRoute(&route{endpoint: e.all[index], index: index, ctx: ctx, cancel: cancel, followsFailover: e.route != nil})
-}
-
-func (e *endpoints) setRoute(r *route) {
-	r.active, r.retire = context.WithCancelCause(r.ctx)
-	r.unproven, r.prove = context.WithCancel(r.active)
-	e.route = r
-}
-
-// freshPreferred returns a copy of the preferred endpoint, without connections or failures.
-func (e *endpoints) freshPreferred() *endpoint { return e.newEndpoint(e.snapshot()[0].url) }
-
-// moveBack moves to a result of freshPreferred, unless a call has already left from. It reports whether it moved.
-func (e *endpoints) moveBack(from *route, to *endpoint) bool {
-	e.mu.Lock()
-	moves, replaced := e.route == from, e.all[0]
-	if moves {
-		e.all[0] = to
-		// The streams that stay behind still end at the next failover.
-		e.setRoute(&route{endpoint: to, ctx: from.ctx, cancel: from.cancel})
-		e.route.prove()
-	}
-	e.mu.Unlock()
-	if moves {
-		from.retire(errFailedOver)
-		// net/http also closes the busy connections once they are idle.
-		from.closeIdle()
-		replaced.closeIdle()
-	}
-	return moves
-}
-
-func (e *endpoints) snapshot() []*endpoint {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return slices.Clone(e.all)
-}
-
 func (e *endpoints) current() *route {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.route
 }
 
-// canFailOver reports whether there is more than one endpoint or address.
-func (e *endpoints) canFailOver() bool {
-	return len(e.all) > 1 || e.current().dialer.hasSeveralAddresses()
-}
-
-// awaitServing waits until the current endpoint has served a call and has settled. It reports false if ctx ends, or if the
-// timeout passes before such a call.
-func (e *endpoints) awaitServing(ctx context.Context, timeout time.Duration) bool {
-	limit := time.After(timeout)
-	for {
-		r := e.current()
-		select {
-		case <-ctx.Done():
-			return false
-		case <-limit:
-			return false
-		case <-r.unproven.Done():
-		}
-		if r.ctx.Err() == nil && sleep(ctx, r.settled.remaining()) && r.ctx.Err() == nil {
-			return true
-		}
-	}
-}
-
-// fail marks the address of the failed connection and moves to the next endpoint, unless another call has already left r.
-// It reports whether it moved.
-func (e *endpoints) fail(r *route, address string, failure error) bool {
+// after returns a new route that is a number of steps away from another. Each step leads to the
+// next endpoint, and each full round also to the endpoints' next addresses.
+func (e *endpoints) after(from *route, steps int) *route {
+	to := e.all[(from.index+steps)%len(e.all)]
 	e.mu.Lock()
-	moves := e.route == r
-	if moves {
-		r.failure = failure
-		r.dialer.markFailed(address)
-		e.moveTo((r.index + 1) % len(e.all))
-	}
+	address := to.start
 	e.mu.Unlock()
+	if to == from.endpoint {
+		address = from.dialer.address()
+	}
+	return e.newRoute(to, to.resolver.after(address, steps/len(e.all)))
+}
+
+// move replaces the client's route, unless that is no longer from. It reports whether it moved.
+func (e *endpoints) move(from, to *route) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	moves := e.route == from && !e.closed
 	if moves {
-		r.cancel(errFailedOver)
-		r.closeIdle()
+		e.route = to
 	}
 	return moves
 }
 
-// record stores the outcome of an attempt that gives no reason to fail over.
+// fail moves to the route of a hedge, or to the next endpoint if to is nil. It returns the new
+// route, or nil if another call has already left from.
+func (e *endpoints) fail(from, to *route, failure error) *route {
+	if to == nil {
+		to = e.after(from, 1)
+	}
+	if !e.move(from, to) {
+		return nil
+	}
+	e.mu.Lock()
+	from.failure, from.start = failure, from.resolver.after(from.dialer.address(), 1)
+	e.mu.Unlock()
+	from.cancel(errFailedOver)
+	from.closeIfLeft()
+	return to
+}
+
+// abandon closes the connections of a route, unless it is the client's.
+func (e *endpoints) abandon(r *route) {
+	if r != e.current() {
+		r.retire(errFailedOver)
+		r.closeIfLeft()
+	}
+}
+
+func (e *endpoints) close() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.closed = true
+	e.endLookups()
+	e.route.retire(errFailedOver)
+	e.route.closeIfLeft()
+}
+
+// record stores the outcome of an attempt.
 func (e *endpoints) record(r *route, failure error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r.failure = failure
-}
-
-// succeed records a served call, which waited for its connection for the given time.
-func (e *endpoints) succeed(r *route, connecting time.Duration) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	r.failure = nil
-	if r.followsFailover && r.unproven.Err() == nil {
-		r.settled = now().add(min(congestionFactor*connecting, congestionDelayMax))
-	}
-	r.prove()
 }
 
 // describe names each endpoint with its last failure.
@@ -285,7 +265,7 @@ func (e *endpoints) describe() string {
 	defer e.mu.Unlock()
 	parts := make([]string, len(e.all))
 	for i, member := range e.all {
-		parts[i] = member.url + ": no response yet"
+		parts[i] = member.url + ": no response"
 		if member.failure != nil {
 			parts[i] = fmt.Sprintf("%s: %v", member.url, member.failure)
 		}

@@ -2,6 +2,7 @@ package baton
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -9,37 +10,44 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptrace"
+	"slices"
 	"strconv"
 	"strings"
-	"sync/atomic"
 	"time"
 )
 
 var errNoResponse = errors.New("no response in time")
 
-// request describes a call. All of its attempts send the same body and ID.
+// request describes a call. All of its attempts send the same ID.
 type request struct {
 	path string
 	body object
-	lane lane
+	// payload is the encoded body.
+	payload []byte
+	lane    lane
 	// id deduplicates a write. Empty for reads and for calls that are idempotent by themselves.
 	id string
 	// fencingToken satisfies write guards.
 	fencingToken int64
 	// wait is how long the server may delay the response.
 	wait time.Duration
-	// waitsOnce makes retries omit wait_ms, because the response extends a deadline that is approaching.
-	waitsOnce bool
-	// attemptTimeout replaces firstAttemptTimeout.
-	attemptTimeout time.Duration
-	// steady, if set, is asked before each attempt whether to call becomeSteady.
-	steady func() bool
-	// onLate, if set, keeps an attempt open after its timeout, and receives its result.
-	onLate func(delivery)
+	// refresh, if set, updates the request before each attempt but the first. It must replace the body, not modify it.
+	refresh func(*request)
+	// hedgeDelay is the result of hedgeDelayOf for this attempt.
+	hedgeDelay time.Duration
+	// hedgeDelayMax is set for a call that extends a deadline. Such a call announces its hedge delay.
+	hedgeDelayMax time.Duration
+	// firstHedgeDelay postpones the first hedge.
+	firstHedgeDelay time.Duration
+	// cleanup marks a call that nobody waits for.
+	cleanup bool
 	// persistent exempts the call from Options.Timeout.
 	persistent bool
 	stream     bool
-	// needsLeader makes a member without a leader fail the call at once.
+	// isSessionStream limits the call to one attempt without hedges, which a failback also ends.
+	isSessionStream bool
+	isBatch         bool
+	// needsLeader makes a member without a leader fail the call at once, as it does a stream.
 	needsLeader bool
 	// optional ends the call after a failure, unless an attempt may have taken effect.
 	optional bool
@@ -51,95 +59,131 @@ type request struct {
 	onConnect func()
 	// onBreak, if set, receives the failure of each stream that had opened.
 	onBreak func(error)
-	// deferral is how long each attempt waits for the endpoint to serve another call first.
-	deferral time.Duration
-	// served is whether the cluster has served this client a call under /v1/. After that, a bare 404 comes from a proxy.
+	// served is whether the cluster has passed the floor check. After that, a bare 404 comes from a proxy.
 	served bool
 }
 
 // isNative reports whether the call is Baton's own rather than etcd's.
 func (r request) isNative() bool { return strings.HasPrefix(r.path, "/v1/") }
 
-// exchange is one HTTP request and its response.
-type exchange struct {
+// retried returns the request for the call's next attempt.
+func (r request) retried() request {
+	if r.refresh != nil {
+		r.refresh(&r)
+		// The application's part of the body has been encoded before.
+		r.payload, _ = encode(r.body)
+	}
+	return r
+}
+
+// mayMove reports whether a failed attempt may move the client. A proxy can refuse or cut a stream,
+// and still serve all other calls.
+func (r request) mayMove(d delivery) bool {
+	return !r.cleanup && (!r.stream || d.status == 0 || reasonOf(d.err) != "")
+}
+
+// delivery is the result of an attempt and its hedges.
+type delivery struct {
+	// route is nil if the call ended while it waited for other calls.
 	route *route
+	// token is nil if the attempt failed before or during the login.
+	token *string
 	// started is a clock reading from before the request was sent.
 	started instant
-	// sends counts how often the request may have reached the server. net/http resends it if a pooled connection breaks.
-	sends   atomic.Int32
-	address atomic.Value // see peer
-	// connecting is how long the exchange waited for its connection.
-	connecting time.Duration
 	// status is the HTTP status, or 0 without a response.
 	status int
-	// content is the body of a unary response.
+	// content is the body of a unary response, or the first message of a stream, whose rest is in stream.
 	content []byte
-
-	ctx     context.Context
-	timeout time.Duration
-	timer   *time.Timer // aborts the exchange, or notifies overdue if that is set
-	overdue chan struct{}
-	cleanup func()
-	body    io.ReadCloser
-	decoder *json.Decoder
+	stream  *response
+	// sent means that the request may have reached the server, and resent that another copy of it may have taken effect.
+	sent, resent bool
+	// overdue means that the attempt was hedged.
+	overdue bool
+	// unbatched means that the call must be retried alone.
+	unbatched bool
+	err       error
 }
 
-// newExchange starts the timeout. A failover also aborts the exchange if it is in the long lane, and a failback if
-// it is deferred.
-func newExchange(ctx context.Context, r *route, req request, timeout time.Duration) *exchange {
+func (d delivery) isFinal() bool { return d.unbatched || isFinal(d.err) }
+
+// inDoubt reports whether the request may have taken effect, or may still do so.
+func (d delivery) inDoubt() bool {
+	e := detailsOf(d.err)
+	return d.resent || d.sent && (e.Reason == "" && !isTLSRejection(d.err) || e.Kind == ErrOutcomeUnknown || e.Reason == reasonAlreadyApplied)
+}
+
+// absorb discards another attempt of the same call.
+func (d delivery) absorb(other delivery) delivery {
+	other.stream.close()
+	d.resent = d.resent || other.inDoubt()
+	return d
+}
+
+// exchange sends one request, and ends with limit. A stream that has opened lives until ctx ends.
+// A failover also ends a stream or a long poll, which would otherwise keep waiting at a hung member.
+func (r *route) exchange(ctx, limit context.Context, req request, token *string) delivery {
+	defer r.closeIfLeft()
 	unlink := func() {}
-	if req.deferral > 0 {
+	if !req.stream {
+		ctx = limit
+	}
+	if req.isSessionStream {
 		ctx, unlink = alsoUntil(ctx, r.active)
-	} else if req.lane == laneLong && req.onLate == nil {
+	} else if req.stream || req.lane == laneLong && req.wait > 0 {
 		ctx, unlink = alsoUntil(ctx, r.ctx)
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	x := &exchange{route: r, started: now(), ctx: ctx, timeout: timeout}
-	onTimeout := func() { cancel(errNoResponse) }
-	if req.onLate != nil {
-		x.overdue = make(chan struct{}, 1)
-		onTimeout = func() { notify(x.overdue) }
+	x := &response{unlink: unlink}
+	x.ctx, x.cancel = context.WithCancelCause(ctx)
+	if req.stream {
+		defer context.AfterFunc(limit, func() { x.cancel(nil) })()
 	}
-	x.timer = time.AfterFunc(timeout, onTimeout)
-	x.cleanup = func() {
-		cancel(nil)
-		unlink()
+
+	d := delivery{route: r, token: token, started: now()}
+	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
+		if !d.sent && req.onConnect != nil {
+			req.onConnect()
+		}
+		if !d.sent && !got.WasIdle {
+			// Nothing has been sent yet, so a slow handshake need not shorten a renewal's safe time.
+			d.started = now()
+		}
+		// net/http resends the request if a pooled connection breaks.
+		d.sent, d.resent = true, d.sent
+	}}
+	received, err := r.roundTrip(httptrace.WithClientTrace(x.ctx, trace), req, *token)
+	if err == nil {
+		x.body, d.status = received.Body, received.StatusCode
+		d.content, err = x.first(req, d.status)
 	}
-	return x
+	d.err, d.unbatched = x.explain(err), req.isBatch && slices.Contains(batchRefusals, d.status)
+	if err == nil || reasonOf(err) != "" {
+		r.heard.Store(int64(uptime()))
+	}
+	if err == nil && req.stream {
+		d.stream = x
+	} else {
+		x.close()
+	}
+	return d
 }
 
-// peer returns the address of the connection, or "" while there is none.
-func (x *exchange) peer() string {
-	address, _ := x.address.Load().(string)
-	return address
+// fetch makes one unary request, and decodes its response into out.
+func (r *route) fetch(ctx context.Context, req request, token string, out any) error {
+	d := r.exchange(ctx, ctx, req, &token)
+	if d.err != nil {
+		return d.err
+	}
+	return decodeResponse(d.content, out)
 }
 
-// send returns once the response has begun with the status 200.
-func (x *exchange) send(req request, payload []byte, token string) error {
-	url := x.route.url + req.path
+func (r *route) roundTrip(ctx context.Context, req request, token string) (*http.Response, error) {
+	url := r.url + req.path
 	if req.isNative() {
 		url += "?fieldValidation=Strict"
 	}
-	trace := &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
-		isFirst := x.sends.Add(1) == 1
-		if isFirst && req.onConnect != nil {
-			req.onConnect()
-		}
-		x.address.Store(got.Conn.RemoteAddr().String())
-		x.connecting = -x.started.remaining()
-		if isFirst && !got.WasIdle {
-			// Nothing has been sent yet, so a slow handshake need not shorten a renewal's safe time.
-			x.started = now()
-		}
-		if !got.WasIdle {
-			// A member that has just completed a handshake is not hung, and abandoning it would cost another handshake.
-			// Nor is one that has just responded, which frees a connection for a dialing request.
-			x.timer.Reset(x.timeout)
-		}
-	}}
-	out, err := http.NewRequestWithContext(httptrace.WithClientTrace(x.ctx, trace), http.MethodPost, url, bytes.NewReader(payload))
+	out, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(req.payload))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	out.Header.Set("Content-Type", "application/json")
 	// This empty header is not sent. It lets net/http retry if the peer has closed a pooled connection.
@@ -153,42 +197,36 @@ func (x *exchange) send(req request, payload []byte, token string) error {
 	if req.fencingToken != 0 {
 		out.Header.Set("Grpc-Metadata-Baton-Fencing-Token", strconv.FormatInt(req.fencingToken, 10))
 	}
-	if req.attemptTimeout != 0 {
-		out.Header.Set("Grpc-Metadata-Baton-Attempt-Timeout", strconv.FormatInt(req.attemptTimeout.Milliseconds(), 10)+"m")
+	if req.hedgeDelayMax != 0 {
+		out.Header.Set("Grpc-Metadata-Baton-Attempt-Timeout", strconv.FormatInt(req.hedgeDelay.Milliseconds(), 10)+"m")
 	}
-	if req.needsLeader {
+	if req.needsLeader || req.stream {
 		out.Header.Set("Grpc-Metadata-Hasleader", "true")
 	}
-	response, err := x.route.pools[req.lane].RoundTrip(out)
-	if err != nil {
-		return x.explain(err)
-	}
-	x.body, x.status = response.Body, response.StatusCode
-	if response.StatusCode != http.StatusOK {
+	return r.pools[req.lane].RoundTrip(out)
+}
+
+// response reads the body of an HTTP response.
+type response struct {
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	unlink  func()
+	body    io.ReadCloser
+	decoder *json.Decoder
+}
+
+// first returns a unary response, or the first message of a stream.
+func (x *response) first(req request, status int) ([]byte, error) {
+	if status != http.StatusOK {
 		const errorBodyMax = 64 << 10
 		body, err := io.ReadAll(io.LimitReader(x.body, errorBodyMax))
-		if err != nil {
-			return x.explain(err)
-		}
-		return parseFailure(req, response.StatusCode, body)
+		return nil, cmp.Or(err, parseFailure(req, status, body))
 	}
-	return nil
-}
-
-// readAll receives a unary response.
-func (x *exchange) readAll() (err error) {
-	if x.content, err = io.ReadAll(x.body); err != nil {
-		return x.explain(err)
+	if !req.stream {
+		return io.ReadAll(x.body)
 	}
-	return nil
-}
-
-// read decodes a unary response into out, which may be nil.
-func (x *exchange) read(out any) error {
-	if err := x.readAll(); err != nil {
-		return err
-	}
-	return decodeResponse(x.content, out)
+	x.decoder = json.NewDecoder(x.body)
+	return x.next()
 }
 
 func decodeResponse(body []byte, out any) error {
@@ -204,43 +242,41 @@ func decodeResponse(body []byte, out any) error {
 	return nil
 }
 
-// next decodes the next message of a stream into out. It returns [io.EOF] at the end of the stream.
-func (x *exchange) next(out any) error {
-	if x.decoder == nil {
-		x.decoder = json.NewDecoder(x.body)
-	}
+// next returns the next message of a stream, or [io.EOF] at its end.
+func (x *response) next() ([]byte, error) {
 	var line struct {
 		Result json.RawMessage
 		Error  *wireError
 	}
 	if err := x.decoder.Decode(&line); err != nil {
-		return x.explain(err)
+		return nil, err
 	}
 	if line.Error != nil {
-		return line.Error.toError()
+		return nil, line.Error.toError()
 	}
-	if err := json.Unmarshal(line.Result, out); err != nil {
-		return fmt.Errorf("malformed stream message: %w", err)
-	}
-	return nil
+	return line.Result, nil
 }
 
-// explain replaces the IO error of an aborted exchange with the reason for the abort. The result is never an [*Error],
+// explain replaces the IO error of an aborted exchange with the reason for the abort. That is never an [*Error],
 // which would pass for a response.
-func (x *exchange) explain(err error) error {
-	switch cause := context.Cause(x.ctx); cause {
-	case nil:
+func (x *response) explain(err error) error {
+	switch cause := context.Cause(x.ctx); {
+	case cause == nil, err == nil, reasonOf(err) != "" && err != cause:
 		return err
-	case errNoResponse, errFailedOver:
+	case cause == errNoResponse, cause == errFailedOver:
 		return cause
 	}
 	return x.ctx.Err()
 }
 
-func (x *exchange) close() {
-	x.timer.Stop()
+// close does nothing if x is nil.
+func (x *response) close() {
+	if x == nil {
+		return
+	}
 	if x.body != nil {
 		x.body.Close()
 	}
-	x.cleanup()
+	x.cancel(nil)
+	x.unlink()
 }

@@ -9,10 +9,10 @@ import (
 // FailBack attempts a failback without its delay.
 func (c *Client) FailBack() bool { return c.t.failBack() }
 
-// Patient keeps a new client from retrying a call that is only slow, as on a busy machine. A test
+// Patient keeps a new client from hedging a call that is only slow, as on a busy machine. A test
 // needs it to count requests, or to expect a definite outcome from a large request.
 func (c *Client) Patient() *Client {
-	c.t.attemptTimeout, c.t.timeout = time.Minute, time.Minute
+	c.t.hedgeDelay, c.t.timeout = time.Minute, 2*time.Minute
 	return c
 }
 

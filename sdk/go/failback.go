@@ -1,6 +1,7 @@
 package baton
 
 import (
+	"context"
 	"math/rand/v2"
 	"time"
 )
@@ -21,33 +22,27 @@ func (t *transport) scheduleFailback(r *route) {
 // failBack reconnects to the preferred endpoint if it serves. Otherwise a rolling restart would leave its last member idle. It
 // reports whether the client has reached the endpoint's preferred address.
 func (t *transport) failBack() bool {
-	from, to := t.endpoints.current(), t.endpoints.freshPreferred()
-	// The probe of a name falls back to its other addresses, which may include the current one.
-	if !t.probe(to) || to.dialer.hasFailures() && to.dialer.latestAddress() == from.dialer.latestAddress() || !t.endpoints.moveBack(from, to) {
-		to.closeIdle()
+	from, to := t.endpoints.current(), t.endpoints.newRoute(t.endpoints.all[0], "")
+	defer t.endpoints.abandon(from)
+	defer t.endpoints.abandon(to)
+	if !t.probe(to) {
 		return false
 	}
-	if t.ctx.Err() != nil {
-		// close may have missed the new endpoint.
-		to.closeIdle()
-	}
-	return !to.dialer.hasFailures()
+	// The probe of a name falls back to its other addresses, which may include the current one.
+	isPreferred := to.dialer.address() == to.resolver.after("", 0)
+	return (isPreferred || to.dialer.address() != from.dialer.address()) && t.endpoints.move(from, to) && isPreferred
 }
 
 // probe reports whether an endpoint serves a linearizable read. Its connection remains for the renewals.
-func (t *transport) probe(e *endpoint) bool {
+func (t *transport) probe(r *route) bool {
 	var token string
 	if current := t.auth.token.Load(); current != nil {
 		token = *current
 	}
 	req := request{path: "/v3/kv/range", lane: laneRenewal, needsLeader: true}
-	payload, _ := encode(object{"key": []byte("health"), "count_only": true})
-	x := newExchange(t.ctx, &route{endpoint: e}, req, firstAttemptTimeout)
-	defer x.close()
-	err := x.send(req, payload, token)
-	if err == nil {
-		err = x.read(nil)
-	}
+	req.payload, _ = encode(object{"key": []byte("health"), "count_only": true})
+	ctx, cancel := context.WithTimeout(t.ctx, hedgeDelayMin+hedgeJitter)
+	defer cancel()
 	// A refusal such as a missing permission comes from a working member.
-	return err == nil || !isRetriable(err)
+	return isFinal(r.fetch(ctx, req, token, nil))
 }

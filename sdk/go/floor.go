@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"time"
 )
 
 // The oldest cluster that this client supports.
@@ -19,35 +18,28 @@ var errNoVersion = errors.New("the response to " + capabilitiesPath + " has no v
 
 // checkFloor fails unless the cluster is new enough for call, because an older member can ignore a
 // field such as the filter of a purge. Until a check has passed, it makes one attempt to fetch the
-// capabilities from r, and returns the address that it connected to.
+// capabilities from r.
 //
 // The fetch is a step of the call's attempt, so it shares the call's deadline, retries and
 // connection, but cannot put the call's outcome in doubt.
-func (t *transport) checkFloor(
-	ctx context.Context, call request, r *route, timeout time.Duration,
-) (address string, _ error) {
+func (t *transport) checkFloor(ctx context.Context, call request, r *route) error {
 	if t.meetsFloor.Load() || !call.isNative() || call.path == capabilitiesPath {
-		return "", nil
+		return nil
 	}
-	req := request{path: capabilitiesPath, lane: call.lane, served: t.served.Load()}
-	x := newExchange(ctx, r, req, timeout)
-	defer x.close()
-	if err := r.checkingFloor.acquire(x.ctx); err != nil {
-		return "", x.explain(err)
+	if r.preparing.acquire(ctx) != nil {
+		return ctx.Err()
 	}
-	defer r.checkingFloor.release()
+	defer r.preparing.release()
 	if t.meetsFloor.Load() {
-		return "", nil
+		return nil
 	}
 	var response struct {
 		Version        string
 		ClusterVersion string `json:"cluster_version"`
 		Level          uint32 `json:"feature_level"`
 	}
-	err := x.send(req, []byte("{}"), "")
-	if err == nil {
-		err = x.read(&response)
-	}
+	req := request{path: capabilitiesPath, payload: []byte("{}"), lane: call.lane}
+	err := r.fetch(ctx, req, "", &response)
 	switch {
 	case err != nil:
 	case response.Version == "":
@@ -57,8 +49,7 @@ func (t *transport) checkFloor(
 			"this client needs Baton %s or later, but the cluster runs %s: upgrade all members first",
 			floorVersion, cmp.Or(response.ClusterVersion, response.Version))
 	default:
-		t.served.Store(true)
 		t.meetsFloor.Store(true)
 	}
-	return x.peer(), err
+	return err
 }

@@ -24,8 +24,8 @@ type Hold struct {
 	releaseRequested chan struct{}
 	releaseOnce      sync.Once
 	releaseErr       error
-	// released is set once the release needs no more retries.
-	released atomic.Bool
+	// releasesInBackground is set by [BackgroundRelease].
+	releasesInBackground bool
 	// endActivity lets Close proceed without the hold. It is nil for the SDK's own holds.
 	endActivity func()
 	// stopLimit is nil without a maximum hold time.
@@ -34,17 +34,21 @@ type Hold struct {
 
 	// The session's mutex guards these fields. The token and the key do not change after the grant.
 	held, exceedsLimit, draining bool
-	streamed                     bool // whether WatchSession has reported the hold
 	token                        int64
 	key                          []byte
 	releaseReason                *string
-	withheld                     *Error // a loss that was streamed during a surrender
+	withheld                     *Error // a loss that was reported during a surrender
 	// grantedBy is the Acquire call, once it has given the application the hold. A registration
 	// has none, because it excludes nothing and needs no suspension.
 	grantedBy *request
-
-	// warning is the latest one from the wait queue. Only the watch task uses it.
+	// warning is the latest one from the wait queue.
 	warning string
+	// released is nil until the release is pending, and is closed once the cluster has confirmed it.
+	released chan struct{}
+	// lostBefore is the loss that the confirmation has reported.
+	lostBefore *wireLoss
+	// awaited is set while a caller waits for the confirmation.
+	awaited bool
 }
 
 // Kind returns "lock", "election" or "semaphore".
@@ -113,14 +117,16 @@ func (h *Hold) ReleaseReason() string {
 //
 // Release also works with a context that has ended, so it is safe to defer. It waits for the cluster until a future
 // deadline of ctx or [Options.Timeout], or for 1 s if ctx has ended, and then leaves the release to a
-// background retry.
+// background retry. With [BackgroundRelease], it does not wait.
 func (h *Hold) Release(ctx context.Context) error { return h.releaseAs(ctx, OutcomeOK, nil) }
 
 // releaseAs releases the hold, and gives the hooks the outcome of its work unless it was lost.
 func (h *Hold) releaseAs(ctx context.Context, outcome Outcome, result error) error {
 	h.releaseOnce.Do(func() {
 		timeout := h.s.t.timeout
-		if ctx.Err() != nil {
+		if h.releasesInBackground {
+			timeout = 0
+		} else if ctx.Err() != nil {
 			timeout = allowance
 		} else if deadline, ok := ctx.Deadline(); ok && time.Until(deadline) > 0 {
 			timeout = time.Until(deadline)

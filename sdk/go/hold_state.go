@@ -3,7 +3,6 @@ package baton
 import (
 	"cmp"
 	"context"
-	"time"
 )
 
 // holdPhase is a state of the table "Hold" in docs/session-protocol.md.
@@ -14,14 +13,11 @@ const (
 	holdHeld
 	holdSuspended
 	holdLost
-	holdReleasing
-	holdReleased
+	holdReleasing // or released
 )
 
 func (h *Hold) phaseLocked() holdPhase {
 	switch {
-	case h.released.Load():
-		return holdReleased
 	case h.finished:
 		return holdReleasing
 	case h.ended != nil:
@@ -133,17 +129,13 @@ func (s *session) endSuspension(loss *Error) {
 	if !sleepUntil(s.ctx, now().add(max(s.grace, s.stopMargin))) {
 		return
 	}
-	var overdue []*Hold
 	s.lock()
+	defer s.unlock()
 	for _, h := range s.holds {
 		if h.suspension != nil && h.suspension.loss == loss {
 			h.loseLocked(lostError(LossRenewalFailed, "the hold was not resumed within the grace period"))
-			overdue = append(overdue, h)
+			h.beginReleaseLocked()
 		}
-	}
-	s.unlock()
-	for _, h := range overdue {
-		s.cleanUp(h.releaseRequest(), h.beginRelease())
 	}
 }
 
@@ -176,54 +168,6 @@ func (h *Hold) confirm(ctx context.Context, suspended *suspension) {
 	h.s.unlock()
 	if resumed {
 		h.observe(h.scope)
-	}
-}
-
-// release waits for the cluster for at most timeout, and not at all while the session is suspended
-// or lost.
-func (h *Hold) release(timeout time.Duration) error {
-	// This comes first, because finish wakes goroutines that may acquire the same name.
-	done := h.beginRelease()
-	loss := h.finish(lostError(LossReleased, "the hold has been released"))
-	defer h.forget()
-	h.s.mu.Lock()
-	surrendered, period := h.surrendered, h.s.period
-	h.s.mu.Unlock()
-	ctx, cancel := context.WithTimeout(period, timeout)
-	defer cancel()
-	var response struct{ Lost *wireLoss }
-	_, err := h.s.call(ctx, h.releaseRequest(), &response)
-	if err == nil {
-		done()
-	} else {
-		h.s.cleanUp(h.releaseRequest(), done)
-	}
-	switch {
-	case loss != nil, surrendered:
-		return loss
-	case reasonOf(err) == reasonSessionExpired:
-		// The session was revoked before its deadline, possibly during the work.
-		loss = context.Cause(h.s.ctx)
-	case err == nil && response.Lost != nil:
-		loss = response.Lost.toError()
-	default:
-		return nil
-	}
-	// Nested holds can outlive this one.
-	h.forfeit(loss)
-	return loss
-}
-
-func (h *Hold) releaseRequest() request {
-	return request{path: "/v1/session/release", body: object{"session": h.s.id, "id": h.id}}
-}
-
-// beginRelease makes later acquisitions of the hold's names wait until done is called.
-func (h *Hold) beginRelease() (done func()) {
-	turn := h.c.releases.join(h.names, nil)
-	return func() {
-		h.released.Store(true)
-		h.c.releases.leave(turn, nil)
 	}
 }
 

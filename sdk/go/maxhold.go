@@ -33,7 +33,9 @@ func (h *Hold) limitTo(limit time.Duration) {
 		s.t.log.Warn("baton: a hold exceeded its maximum hold time, and is released after the stop margin", h.kind, h.name)
 		// The ownership remains, so that nested work keeps failing until the application ends the hold.
 		if sleepUntil(ctx, now().add(s.stopMargin)) {
-			s.cleanUp(h.releaseRequest(), h.beginRelease())
+			s.lock()
+			defer s.unlock()
+			h.beginReleaseLocked()
 		}
 	})
 }

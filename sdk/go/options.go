@@ -46,17 +46,18 @@ type Options struct {
 	// Timeout limits a call and its retries, but not the wait for a resource or behind calls that are being served
 	// (COMMAND_TIMEOUT). Default: 10 s.
 	Timeout time.Duration
-	// DialTimeout limits connecting and the TLS handshake (DIAL_TIMEOUT). The client also leaves an endpoint that does
-	// not respond in 1.5 s, and allows more time if all endpoints are slow. Default: Timeout.
+	// DialTimeout limits connecting and the TLS handshake (DIAL_TIMEOUT). The client also tries the next endpoint
+	// after 1 to 1.5 s without a response. Default: Timeout.
 	DialTimeout time.Duration
 	// CloseTimeout limits how long [Client.Close] waits for running work (only BATON_CLOSE_TIMEOUT). A negative value, or 0
 	// in the variable, disables the wait. Default: 30 s.
 	CloseTimeout time.Duration
 
-	// CACert is the path of a PEM bundle for verifying the servers (CACERT). Default: the system's roots.
+	// CACert is the path of a PEM bundle for verifying the servers (CACERT): root CAs, intermediate CAs or the
+	// members' own certificates. Default: the system's roots.
 	CACert string
-	// Cert and Key are the paths of the PEM client certificate and its key (CERT, KEY). They are reread for each new
-	// connection, so a renewed certificate needs no restart.
+	// Cert and Key are the paths of the PEM client certificate and its key (CERT, KEY). All three files are
+	// reread for each new connection, so a rotation needs no restart.
 	Cert, Key string
 	// InsecureSkipTLSVerify disables the verification of server certificates (INSECURE_SKIP_TLS_VERIFY).
 	InsecureSkipTLSVerify bool

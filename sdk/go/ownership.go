@@ -171,9 +171,13 @@ func (o *ownership) errLocked() error {
 }
 
 // finish marks the end of the work, and returns the loss or dismissal if there was one before.
-func (o *ownership) finish(end *Error) (loss error) {
+func (o *ownership) finish(end *Error) error {
 	o.lock()
 	defer o.s.unlock()
+	return o.finishLocked(end)
+}
+
+func (o *ownership) finishLocked(end *Error) (loss error) {
 	if o.suspension != nil {
 		o.loseLocked(o.suspension.loss)
 	}

@@ -3,14 +3,12 @@ package baton
 import (
 	"context"
 	"errors"
+	"math/rand/v2"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 )
-
-// watchDeferral limits how long the session's stream waits for a renewal after a failover. If all clients of a failed member
-// reopened their streams at once, the TLS handshakes would make their renewals time out.
-const watchDeferral = 3 * time.Second
 
 // sessionPhase is a state of the table "Session" in docs/session-protocol.md.
 type sessionPhase int
@@ -42,12 +40,17 @@ type session struct {
 	lease    context.Context
 	endLease context.CancelFunc
 
-	straysFound chan struct{}
+	// These channels wake the session's tasks.
+	straysFound, releaseDue, streamDue chan struct{}
+	// waiters counts the holds that are waiting, and renewals the successful renewals.
+	waiters, renewals atomic.Int64
 
 	mu               sync.Mutex
 	deadline, atRisk instant
 	// seen is the highest revision of the session's fencing tokens and renewals.
 	seen int64
+	// cursor is that of the latest renewal.
+	cursor string
 	// period is a child of ctx that also ends with a suspension. When the cluster confirms the
 	// session, a new period begins and confirmed is closed.
 	period    context.Context
@@ -64,8 +67,10 @@ type session struct {
 	strays []claimID
 	// users counts the holds and claims that the application has not finished with.
 	users int
-	// cleanups has the calls that have yet to be delivered.
-	cleanups map[*request]bool
+	// pending has the holds whose release the cluster has not confirmed, oldest first.
+	pending []*Hold
+	// cleanups has a channel for each undelivered call of cleanUp, which is closed when the call ends.
+	cleanups map[chan struct{}]bool
 }
 
 // renewal is the message RenewSessionResponse.
@@ -73,10 +78,9 @@ type renewal struct {
 	Safe        int64  `json:"safe_ms"`
 	Incarnation uint64 `json:"cluster_incarnation,string"`
 	Revision    int64  `json:",string"`
+	Cursor      string
+	sessionUpdate
 }
-
-// renewalTimeout is short enough for several attempts before the deadline.
-func renewalTimeout(ttl time.Duration) time.Duration { return min(ttl/5, firstAttemptTimeout) }
 
 func (c *Client) openSession() (*session, error) {
 	t := c.t
@@ -101,7 +105,9 @@ func (c *Client) openSession() (*session, error) {
 		id:          strconv.FormatInt(response.Session, 10),
 		hexID:       strconv.FormatInt(response.Session, 16),
 		ttl:         fromMillis(response.TTL),
-		cleanups:    map[*request]bool{},
+		cleanups:    map[chan struct{}]bool{},
+		releaseDue:  make(chan struct{}, 1),
+		streamDue:   make(chan struct{}, 1),
 		straysFound: make(chan struct{}, 1),
 		polls:       map[chan struct{}]bool{},
 		holds:       map[uint64]*Hold{},
@@ -117,6 +123,7 @@ func (c *Client) openSession() (*session, error) {
 	s.supervise("renewal", func() { s.renew(sent) }, 0)
 	s.supervise("deadline", s.enforceDeadline, 0)
 	s.supervise("watch", s.watch, 0)
+	s.supervise("release", s.sendReleases, 0)
 	s.supervise("stray job", s.returnStrays, 0)
 	return s, nil
 }
@@ -227,7 +234,7 @@ func (s *session) endLocked(loss *Error) {
 	s.cancel(loss)
 	s.reportLocked()
 	// Anything but a claim has to expire once its loss is signalled.
-	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.cleanups) == 0 {
+	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.pending)+len(s.cleanups) == 0 {
 		s.background.start(s.renewForHandlers)
 	}
 	for _, h := range s.holds {
@@ -255,38 +262,32 @@ func (s *session) endIfExpired(err error) {
 	}
 }
 
-// keepTrying repeats a background task until the session ends. It logs the first failure of each series.
-func (s *session) keepTrying(failure string, task func() error) {
-	for failures := 0; s.alive(); {
-		err := task()
-		if err == nil {
-			failures = 0
-			continue
-		}
-		if failures == 0 && s.alive() {
-			s.t.log.Warn(failure, "session", s.hexID, "error", err)
-		}
-		sleep(s.ctx, min(backoff(failures), s.ttl/10))
-		failures++
-	}
-}
-
 // seeLocked records a revision for the renewals, so that a cluster can notice that it has lost writes.
 func (s *session) seeLocked(revision int64) { s.seen = max(s.seen, revision) }
 
-// renewOnce sends a renewal, and ends the session if the cluster no longer has it or was restored.
-func (s *session) renewOnce(ctx context.Context, timeout time.Duration) (sent instant, safe time.Duration, err error) {
+// describeRenewal fills in a renewal from the session's current state.
+func (s *session) describeRenewal(req *request) {
 	s.mu.Lock()
-	seen := strconv.FormatInt(s.seen, 10)
-	s.mu.Unlock()
-	req := request{
-		path:           "/v1/session/renew",
-		body:           object{"session": s.id, "seen_revision": seen, "cluster_incarnation": strconv.FormatUint(s.incarnation, 10)},
-		lane:           laneRenewal,
-		attemptTimeout: timeout,
-		persistent:     true,
-		steady:         always,
+	defer s.mu.Unlock()
+	req.body = object{
+		"session": s.id, "cursor": s.cursor,
+		"seen_revision": strconv.FormatInt(s.seen, 10), "cluster_incarnation": strconv.FormatUint(s.incarnation, 10),
 	}
+	if ids, _ := s.pendingLocked(); ids != nil {
+		req.body["releases"] = ids
+	}
+	// The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for
+	// something is in a hurry to leave a hung member.
+	req.firstHedgeDelay = 0
+	if s.waiters.Load() == 0 && s.t.polls.Load() == 0 {
+		req.firstHedgeDelay = time.Duration(float64(s.deadline.remaining()) * (0.45 + 0.2*rand.Float64()))
+	}
+}
+
+// renewOnce sends a renewal, and ends the session if the cluster no longer has it or was restored.
+func (s *session) renewOnce(ctx context.Context) (sent instant, _ renewal, err error) {
+	req := request{path: "/v1/session/renew", lane: laneRenewal, hedgeDelayMax: s.ttl / 5, persistent: true, refresh: s.describeRenewal}
+	s.describeRenewal(&req)
 	var response renewal
 	sent, err = s.t.call(ctx, req, &response)
 	s.endIfExpired(err)
@@ -299,35 +300,32 @@ func (s *session) renewOnce(ctx context.Context, timeout time.Duration) (sent in
 	if err == nil {
 		s.mu.Lock()
 		s.seeLocked(response.Revision)
+		s.cursor = response.Cursor
 		s.mu.Unlock()
 	}
-	return sent, fromMillis(response.Safe), err
+	return sent, response, err
 }
 
 func (s *session) renew(sent instant) {
-	defer s.t.roundTrip.Store(0)
-	timeout := renewalTimeout(s.ttl)
-	s.keepTrying("baton: cannot renew the session", func() error {
-		// After a pause beyond the deadline, a renewal would only delay the successors.
-		if !sleepUntil(s.ctx, sent.add(s.renewalInterval)) || !s.alive() {
-			return nil
-		}
-		renewed, safe, err := s.renewOnce(s.ctx, timeout)
+	// After a pause beyond the deadline, a renewal would only delay the successors.
+	for failures := 0; sleepUntil(s.ctx, sent.add(s.renewalInterval)) && s.alive(); {
+		renewed, response, err := s.renewOnce(s.ctx)
 		if err != nil {
-			return err
+			if failures == 0 && s.alive() {
+				s.t.log.Warn("baton: cannot renew the session", "session", s.hexID, "error", err)
+			}
+			sleep(s.ctx, min(backoff(failures), s.ttl/10))
+			failures++
+			continue
 		}
-		sent, timeout = renewed, renewalTimeout(s.ttl)
-		took := -sent.remaining()
-		s.t.roundTrip.Store(int64(took))
-		if took > timeout {
-			// Otherwise each renewal on a slow cluster would fail over, which closes the watch.
-			timeout *= 2
-		}
+		sent, failures = renewed, 0
 		s.lock()
-		defer s.unlock()
-		s.extendLocked(sent, safe)
-		return nil
-	})
+		s.extendLocked(sent, fromMillis(response.Safe))
+		s.unlock()
+		s.renewals.Add(1)
+		notify(s.streamDue)
+		s.apply(response.sessionUpdate)
+	}
 }
 
 // renewForHandlers keeps a session that is presumed lost on the server while handlers run, so that their outcomes count.
@@ -335,7 +333,7 @@ func (s *session) renewForHandlers() {
 	for s.t.ctx.Err() == nil && s.hasHandlers() {
 		due := now().add(s.ttl / 3)
 		ctx, cancel := context.WithTimeout(s.t.ctx, s.ttl/3)
-		_, _, err := s.renewOnce(ctx, renewalTimeout(s.ttl))
+		_, _, err := s.renewOnce(ctx)
 		cancel()
 		if detailsOf(err).Code == LossSessionExpired {
 			return
@@ -384,47 +382,4 @@ func (s *session) enforceDeadline() {
 	if loss := context.Cause(s.ctx); !errors.Is(loss, ErrClosed) {
 		s.t.log.Warn("baton: the session has ended, and its holds are lost", "session", s.hexID, "error", loss)
 	}
-}
-
-type sessionUpdate struct {
-	Holds  []holdStatus
-	Claims *claimList
-}
-
-func (s *session) watch() {
-	keepalive := min(s.ttl/3, keepaliveInterval)
-	req := request{path: "/v1/session/watch", body: object{"session": s.id}, deferral: watchDeferral, persistent: true}
-	s.keepTrying("baton: cannot watch the session", func() error {
-		for update, err := range stream[sessionUpdate](s.ctx, s.t, req, keepalive) {
-			if err != nil {
-				s.endIfExpired(err)
-				return err
-			}
-			for _, h := range s.apply(update) {
-				s.t.log.Warn("baton: "+h.warning, h.kind, h.name)
-			}
-		}
-		return nil
-	})
-}
-
-// apply returns the waiters that have a new warning, which the caller logs without the mutex.
-func (s *session) apply(update sessionUpdate) (warned []*Hold) {
-	s.lock()
-	defer s.unlock()
-	for _, status := range update.Holds {
-		if h := s.holds[status.ID]; h != nil {
-			h.streamed = true
-			h.applyLocked(status)
-			if status.State == "WAITING" && status.Warning != h.warning {
-				if h.warning = status.Warning; h.warning != "" {
-					warned = append(warned, h)
-				}
-			}
-		}
-	}
-	if update.Claims != nil {
-		s.reconcileClaimsLocked(*update.Claims)
-	}
-	return warned
 }

@@ -3,6 +3,7 @@ package baton
 import (
 	"cmp"
 	"context"
+	"maps"
 	"sync"
 )
 
@@ -134,8 +135,12 @@ func (t *shardTerm) enforceDeadline() {
 func (t *shardTerm) sync() error {
 	wait := min(t.s.ttl/3, longPoll)
 	body := object{"group": t.w.g.name, "session": t.s.id, "worker": t.w.worker.ID, "wait_ms": millis(wait)}
-	req := request{path: "/v1/shards/sync", body: body, lane: laneLong, wait: wait, waitsOnce: true,
-		attemptTimeout: renewalTimeout(t.s.ttl), persistent: true}
+	req := request{path: "/v1/shards/sync", body: body, lane: laneLong, wait: wait, hedgeDelayMax: t.s.ttl / 5, persistent: true}
+	// The response extends a deadline that is approaching, so only the first attempt waits.
+	req.refresh = func(r *request) {
+		r.body, r.wait = maps.Clone(r.body), 0
+		delete(r.body, "wait_ms")
+	}
 	for failures := 0; ; {
 		var response shardSyncResponse
 		sent, err := t.s.call(t.syncing, req, &response)
@@ -238,6 +243,6 @@ func (t *shardTerm) sendRelease(shard *Shard, failure string) {
 	if t.s.deliver(shard.period, req, nil) != nil {
 		// An outage is not the worker's failure, and must not make the server delay the shard.
 		delete(req.body, "error")
-		t.s.cleanUp(req, func() {})
+		t.s.cleanUp(req)
 	}
 }

@@ -19,7 +19,7 @@ func silenceLimit(keepalive time.Duration) time.Duration { return 2*keepalive + 
 // stream yields the messages of a server stream, and reopens it after a failure. The last item has an error, unless the
 // consumer stops first. Once a message has arrived, the stream outlasts any outage.
 func stream[M any](ctx context.Context, t *transport, req request, keepalive time.Duration) iter.Seq2[M, error] {
-	req.lane, req.stream, req.needsLeader = laneLong, true, true
+	req.lane, req.stream = laneLong, true
 	return func(yield func(M, error) bool) {
 		ctx, cancel := alsoUntil(ctx, t.ctx)
 		defer cancel()
@@ -27,29 +27,20 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 		var none M
 		for {
 			var first M
-			x, err := t.retry(ctx, req, nil, func(x *exchange) error {
-				first = none
-				return x.next(&first)
-			})
+			d, err := t.retry(ctx, req, &first)
 			if err != nil {
 				yield(none, err)
 				return
 			}
 			req.persistent = true
-			err = consume(x, first, silenceLimit(keepalive), yield)
+			err = consume(d.stream, first, silenceLimit(keepalive), yield)
 			if err != nil && req.onBreak != nil {
 				req.onBreak(err)
 			}
-			switch reason := reasonOf(err); {
-			case err == nil:
+			if err == nil {
 				return
-			case ctx.Err() != nil, reason == reasonUnauthenticated, reason == reasonOverloaded:
-				// The endpoint is not at fault, and the next call handles each of these.
-			case isRetriable(err) && reason == "" && err != errNoResponse:
-				// A proxy may end every response after some time. If the member is down, the next call fails over.
-			case isRetriable(err):
-				t.failOver(x.route, x.peer(), err)
-			default:
+			}
+			if !t.streamBroke(d.route, err) {
 				yield(none, err)
 				return
 			}
@@ -58,22 +49,34 @@ func stream[M any](ctx context.Context, t *transport, req request, keepalive tim
 	}
 }
 
+// streamBroke handles the failure of an open stream, and reports whether to reopen it. Only Baton's
+// own word moves the client: a proxy may end or stall any response, and the next attempt finds out
+// whether the member is down.
+func (t *transport) streamBroke(r *route, err error) bool {
+	if isRetriable(err) && reasonOf(err) != "" && !asksToStay(err) {
+		t.failOver(r, nil, err)
+	}
+	return isRetriable(err) || reasonOf(err) == reasonUnauthenticated
+}
+
 // consume yields the messages of one response until it fails. It returns nil if the consumer has stopped.
-func consume[M any](x *exchange, message M, silence time.Duration, yield func(M, error) bool) error {
+func consume[M any](x *response, message M, silence time.Duration, yield func(M, error) bool) error {
 	defer x.close()
-	for {
-		// A slow consumer is not a silent server.
-		x.timer.Stop()
-		if !yield(message, nil) {
-			return nil
-		}
-		x.timer.Reset(silence)
+	// A slow consumer is not a silent server.
+	for yield(message, nil) {
+		timer := time.AfterFunc(silence, func() { x.cancel(errNoResponse) })
+		content, err := x.next()
+		timer.Stop()
 		var next M
-		if err := x.next(&next); err != nil {
-			return err
+		if err == nil {
+			err = decodeResponse(content, &next)
+		}
+		if err != nil {
+			return x.explain(err)
 		}
 		message = next
 	}
+	return nil
 }
 
 // awaitMessage reads a stream until done accepts a message. A wait that reaches the deadline of ctx fails with [ErrBusy].

@@ -127,3 +127,15 @@ func alsoUntil(ctx, other context.Context) (context.Context, context.CancelFunc)
 		cancel(nil)
 	}
 }
+
+// untilAll returns a child of ctx that also ends once all the others have.
+func untilAll(ctx context.Context, others []context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for _, other := range others {
+			await(ctx, other.Done())
+		}
+	}()
+	return ctx, cancel
+}

@@ -1,12 +1,12 @@
 package baton
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"net"
 	"os"
-	"sync/atomic"
 )
 
 // loadTLS builds the TLS configuration from the files that the options name.
@@ -28,19 +28,24 @@ func loadTLS(o Options) (*tls.Config, error) {
 	if o.Cert == "" || o.Key == "" {
 		return nil, newError(ErrInvalid, "Cert is %q and Key is %q, but they must be set together", o.Cert, o.Key)
 	}
-	first, err := tls.LoadX509KeyPair(o.Cert, o.Key)
+	pair, err := tls.LoadX509KeyPair(o.Cert, o.Key)
 	if err != nil {
 		return nil, newError(ErrInvalid, "cannot load Cert %q with Key %q: %v", o.Cert, o.Key, err)
 	}
-	var latest atomic.Pointer[tls.Certificate]
-	latest.Store(&first)
-	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-		// The two files do not match while they are being replaced. The previous pair then stays in use.
-		if renewed, err := tls.LoadX509KeyPair(o.Cert, o.Key); err == nil {
-			latest.Store(&renewed)
-		}
-		return latest.Load(), nil
+	// Unlike Certificates, this also sends a certificate whose CA the server does not list, so that the server says why it fails.
+	config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+	return config, nil
+}
+
+// connectionTLS returns the TLS configuration of a new connection.
+func connectionTLS(o Options, host string) (config *tls.Config, err error) {
+	if o.TLS != nil && !o.hasTLSOptions() {
+		config = o.TLS.Clone()
+	} else if config, err = loadTLS(o); err != nil {
+		// A file may be half-written, so only this attempt fails. An [*Error] would end the call.
+		return nil, errors.New(detailsOf(err).Message)
 	}
+	config.ServerName = cmp.Or(config.ServerName, host)
 	return config, nil
 }
 

@@ -6,20 +6,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"log/slog"
-	"maps"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
 )
 
-const (
-	// firstAttemptTimeout is the cost of a silent endpoint. It doubles whenever all endpoints have been too slow.
-	firstAttemptTimeout = 1500 * time.Millisecond
-	attemptTimeoutMin   = 200 * time.Millisecond
-	// longPoll is the longest wait of one request. By default, Envoy ends a response after 15 s.
-	longPoll = 10 * time.Second
-)
+// longPoll is the longest wait of one request. By default, Envoy ends a response after 15 s.
+const longPoll = 10 * time.Second
 
 // transport sends calls, with retries, failover and login.
 type transport struct {
@@ -29,13 +22,11 @@ type transport struct {
 	log        *slog.Logger
 	shortCalls semaphore
 	meetsFloor atomic.Bool  // set once checkFloor has passed
-	served     atomic.Bool  // see request.served
-	renewals   atomic.Int32 // calls in progress in laneRenewal
+	polls      atomic.Int32 // unary calls in progress in laneLong
 	responded  atomic.Int64 // the uptime at the latest final response in laneShort
-	roundTrip  atomic.Int64 // how long the latest renewal took, or 0 without a session
-	batchers   map[batchKind]*batcher
-	// attemptTimeout replaces firstAttemptTimeout in tests.
-	attemptTimeout time.Duration
+	batchers   map[string]*batcher
+	// hedgeDelay replaces the random delay in tests.
+	hedgeDelay time.Duration
 
 	ctx    context.Context // ends when the transport is closed
 	cancel context.CancelCauseFunc
@@ -52,12 +43,10 @@ func newTransport(o Options) (*transport, error) {
 		timeout:    o.Timeout,
 		log:        slog.New(guardedHandler{o.Logger.Handler()}),
 		shortCalls: make(semaphore, shortCallsMax),
-		batchers:   map[batchKind]*batcher{},
+		batchers:   map[string]*batcher{},
 	}
 	for _, path := range batchedPaths {
-		for _, kind := range []batchKind{{path, false}, {path, true}} {
-			t.batchers[kind] = &batcher{t: t, batchKind: kind, size: batchCallsMax}
-		}
+		t.batchers[path] = &batcher{t: t, path: path, size: batchCallsMax}
 	}
 	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	return t, nil
@@ -66,9 +55,7 @@ func newTransport(o Options) (*transport, error) {
 // close aborts all calls and closes all connections.
 func (t *transport) close() {
 	t.cancel(closedError())
-	for _, member := range t.endpoints.snapshot() {
-		member.closeIdle()
-	}
+	t.endpoints.close()
 }
 
 // read sends a call that is safe to repeat.
@@ -89,132 +76,79 @@ func newRequestID() string { return rand.Text() }
 func (t *transport) call(ctx context.Context, req request, out any) (instant, error) {
 	ctx, cancel := alsoUntil(ctx, t.ctx)
 	defer cancel()
-	x, err := t.retry(ctx, req, out, (*exchange).readAll)
-	if err != nil {
-		return 0, err
+	if req.lane == laneLong {
+		t.polls.Add(1)
+		defer t.polls.Add(-1)
 	}
-	return x.started, nil
+	d, err := t.retry(ctx, req, out)
+	return d.started, err
 }
 
 // retrier is the state of one call across its attempts.
 type retrier struct {
 	*transport
-	req     request
-	payload []byte
-	receive func(*exchange) error
-	out     any
-	timer   callTimer
+	req   request
+	timer callTimer
 
 	failures map[int]error // the last one of each endpoint, by index
 	last     error
-	// The numbers of failovers, timeouts, backoffs and rejected tokens so far.
-	failovers, timeouts, backoffs, logins int
-	inDoubt                               bool
-	// late is the first final response to an overdue attempt.
-	late atomic.Pointer[delivery]
+	// The numbers of failovers, backoffs and rejected tokens so far.
+	failovers, backoffs, logins int
+	inDoubt                     bool
 }
 
-// retry repeats a request until receive accepts the response, and decodes a unary one into out.
-// The caller closes the returned exchange of a stream, which lives until ctx ends.
-func (t *transport) retry(ctx context.Context, req request, out any, receive func(*exchange) error) (*exchange, error) {
-	payload, err := encode(req.body)
-	if err != nil {
-		return nil, err
+// retry repeats a request until it gets a final response, and decodes that, or the first message of
+// a stream, into out. The caller closes the returned stream, which lives until ctx ends.
+func (t *transport) retry(ctx context.Context, req request, out any) (_ delivery, err error) {
+	if req.payload, err = encode(req.body); err != nil {
+		return delivery{}, err
 	}
-	r := retrier{transport: t, req: req, payload: payload, receive: receive, out: out}
+	r := retrier{transport: t, req: req}
 	r.timer.responded = &t.responded
-	if req.lane == laneRenewal {
-		t.renewals.Add(1)
-		defer t.renewals.Add(-1)
-	}
 	// limit ends the retries. It is separate from ctx, because an open stream outlives it.
-	limit, left := ctx, time.Duration(math.MaxInt64)
+	limit := ctx
 	if !req.persistent {
 		var stop func()
-		left = t.timeout + req.wait
-		limit, stop = r.timer.start(ctx, left)
+		limit, stop = r.timer.start(ctx, t.timeout+req.wait)
 		defer stop()
 	}
-	if deadline, ok := ctx.Deadline(); ok {
-		left = min(left, time.Until(deadline))
-	}
-	base := cmp.Or(req.attemptTimeout, t.attemptTimeout, firstAttemptTimeout)
-	if left/2 < base && t.endpoints.canFailOver() {
-		// Otherwise, calls with short deadlines would never leave a silent endpoint.
-		// On a slow cluster, they would leave every endpoint, which keeps the watch closed.
-		base = min(base, max(left/2, attemptTimeoutMin, 2*time.Duration(t.roundTrip.Load())))
-	}
-	for limit.Err() == nil {
-		if req.deferral > 0 && !t.endpoints.awaitServing(limit, req.deferral) && t.renewals.Load() > 0 {
-			continue
+	for ; limit.Err() == nil; r.req = r.req.retried() {
+		r.req.hedgeDelay = t.hedgeDelayOf(ctx, r.req)
+		d := r.sendInTurn(ctx, limit)
+		if d.err = r.assess(d, out); d.err == nil {
+			return d, nil
 		}
-		if r.req.onLate == nil && req.steady != nil && req.steady() {
-			limit = r.becomeSteady(limit)
-		}
-		timeout := base << min(r.timeouts/len(t.endpoints.all), 3)
-		if req.attemptTimeout == 0 && time.Duration(t.roundTrip.Load()) > firstAttemptTimeout {
-			// Otherwise every call would fail over, which keeps the watch closed.
-			timeout = max(timeout, 2*firstAttemptTimeout)
-		}
-		d := r.attempt(ctx, limit, timeout)
-		err := r.assess(d)
+		d.stream.close()
 		if d.unbatched {
 			continue
 		}
-		if err == nil {
-			return d.x, nil
-		}
-		if limit.Err() != nil && isRetriable(err) {
-			break
-		}
-		pause, err := r.handle(d.route, d.address, err)
-		if err != nil {
-			return nil, err
-		}
-		if req.optional && !r.inDoubt {
-			break
-		}
-		if r.req.waitsOnce && r.req.wait > 0 {
-			body := maps.Clone(req.body)
-			delete(body, "wait_ms")
-			r.req.wait = 0
-			if r.payload, err = encode(body); err != nil {
-				return nil, err
+		if limit.Err() != nil && isRetriable(d.err) {
+			if d.overdue {
+				r.last = errNoResponse
 			}
+			break
 		}
-		if pause && d.err != errOverdue {
-			sleep(limit, min(backoff(r.backoffs), base/2))
+		pause, err := r.handle(d)
+		if err != nil {
+			return delivery{}, err
+		}
+		if req.isSessionStream || req.optional && !r.inDoubt {
+			break
+		}
+		if pause {
+			sleep(limit, min(backoff(r.backoffs), r.req.hedgeDelay/2))
 			r.backoffs++
 		}
 	}
-	if d := r.late.Load(); d != nil {
-		return d.x, r.assess(*d)
-	}
-	return nil, r.giveUp(contextError(ctx))
+	return delivery{}, r.giveUp(contextError(ctx))
 }
 
-// delivery is the result of one attempt.
-type delivery struct {
-	// route is nil if the call ended while it waited for other calls.
-	route *route
-	// token is nil if the attempt failed before or during the login, or is overdue.
-	token *string
-	// x is nil if no request was completed. The calls of a batch share it.
-	x *exchange
-	// These fields are those of the exchange, if there was one.
-	address       string
-	sends, status int
-	content       []byte
-	// unbatched means that the call must be retried alone.
-	unbatched bool
-	err       error
-}
-
-// attempt waits for the call's turn, and sends it once.
-func (r *retrier) attempt(ctx, limit context.Context, timeout time.Duration) delivery {
+// sendInTurn waits for a batch or a connection slot, and sends the call. Hedges need no slot, and
+// the call keeps its own, so a slow cluster gets no more calls at a time than a fast one.
+func (r *retrier) sendInTurn(ctx, limit context.Context) delivery {
 	if r.req.lane == laneShort && !r.req.urgent {
-		if b := r.batchers[batchKind{r.req.path, r.req.onLate != nil}]; b.accepts(r) {
-			return b.attempt(ctx, limit, r, timeout)
+		if b := r.batchers[r.req.path]; b.accepts(r.req) {
+			return b.sendInTurn(ctx, limit, r)
 		}
 		r.timer.enterQueue()
 		if r.shortCalls.acquire(limit) != nil {
@@ -223,64 +157,36 @@ func (r *retrier) attempt(ctx, limit context.Context, timeout time.Duration) del
 		defer r.shortCalls.release()
 		r.timer.leaveQueue()
 	}
-	return r.send(ctx, limit, r.req, r.payload, timeout, r.receive)
+	return r.send(ctx, limit, r.req)
 }
 
-// send checks the floor and logs in if necessary, and sends one request to the current endpoint.
-func (t *transport) send(ctx, limit context.Context, req request, payload []byte, timeout time.Duration, receive func(*exchange) error) delivery {
-	route := t.endpoints.current()
-	if address, err := t.checkFloor(limit, req, route, timeout); err != nil {
-		return delivery{route: route, address: address, err: err}
+// attempt checks the floor and logs in if necessary, and sends one request.
+func (t *transport) attempt(ctx, limit context.Context, to *route, req request) delivery {
+	if err := t.checkFloor(limit, req, to); err != nil {
+		return delivery{route: to, err: err}
 	}
-	token, err := t.auth.current(limit, req, route, timeout)
+	token, err := t.auth.current(limit, req, to)
 	if err != nil {
-		return delivery{route: route, err: err}
+		return delivery{route: to, err: err}
 	}
-	x := newExchange(ctx, route, req, timeout+req.wait)
-	req.served = t.served.Load()
-	complete := func() delivery {
-		stop := context.AfterFunc(limit, x.cleanup)
-		err := x.send(req, payload, *token)
-		if err == nil {
-			err = receive(x)
-		}
-		stop()
-		if err != nil || !req.stream {
-			x.close()
-		}
-		return delivery{route: route, token: token, x: x, address: x.peer(), sends: int(x.sends.Load()),
-			status: x.status, content: x.content, err: err}
-	}
-	if req.onLate != nil {
-		return x.leaveOpen(complete, req.onLate)
-	}
-	return complete()
+	req.served = t.meetsFloor.Load()
+	return to.exchange(ctx, limit, req, token)
 }
 
 // assess decodes the response to an attempt, records what it shows, and returns its error.
-func (r *retrier) assess(d delivery) error {
-	if d.err == nil && !r.req.stream {
-		d.err = decodeResponse(d.content, r.out)
+func (r *retrier) assess(d delivery, out any) error {
+	if d.err == nil {
+		d.err = decodeResponse(d.content, out)
 	}
 	if r.req.lane == laneShort && isFinal(d.err) && !d.unbatched {
 		r.responded.Store(int64(uptime()))
 	}
 	if d.err == nil {
-		r.endpoints.succeed(d.route, d.x.connecting)
-		if r.req.isNative() {
-			r.served.Store(true)
-		}
+		r.endpoints.record(d.route, nil)
+		return nil
 	}
-	if d.err == nil || d.sends == 0 {
-		return d.err
-	}
-	r.inDoubt = r.inDoubt || d.sends > 1
-	switch e := detailsOf(d.err); {
-	case e.Reason == "":
-		r.inDoubt = r.inDoubt || !isTLSRejection(d.err)
-	case e.Kind == ErrOutcomeUnknown, e.Reason == reasonAlreadyApplied:
-		r.inDoubt = true
-	case e.Reason == reasonUnauthenticated && r.auth.discard(r.req.path, d.token):
+	r.inDoubt = r.inDoubt || d.inDoubt()
+	if d.sent && reasonOf(d.err) == reasonUnauthenticated && r.auth.discard(r.req.path, d.token) {
 		return errTokenRejected
 	}
 	return d.err
@@ -301,8 +207,14 @@ func isRetriable(err error) bool {
 // isFinal reports whether an attempt has succeeded, or was refused for good.
 func isFinal(err error) bool { return err == nil || !isRetriable(err) }
 
+// asksToStay reports whether a failure comes from a working member, at which the call is retried.
+func asksToStay(err error) bool {
+	return reasonOf(err) == reasonOverloaded || reasonOf(err) == reasonSuperseded
+}
+
 // handle reacts to a failed attempt. It returns whether to back off before the next one, or the error that ends the call.
-func (r *retrier) handle(route *route, address string, err error) (pause bool, final error) {
+func (r *retrier) handle(d delivery) (pause bool, final error) {
+	route, err := d.route, d.err
 	if !isRetriable(err) {
 		e := detailsOf(err)
 		e.inDoubt = r.inDoubt
@@ -312,19 +224,17 @@ func (r *retrier) handle(route *route, address string, err error) (pause bool, f
 		return false, &e
 	}
 	r.last = err
-	if reason := reasonOf(err); reason == reasonOverloaded || reason == reasonSuperseded {
-		r.endpoints.record(route, err)
+	r.endpoints.record(route, err)
+	if asksToStay(err) {
 		return true, nil
 	}
 	if err == errTokenRejected {
-		r.endpoints.record(route, err)
 		r.logins++
 		return r.logins > 1, nil
 	}
-	if err == errNoResponse {
-		r.timeouts++
+	if r.req.mayMove(d) {
+		r.failOver(route, nil, err)
 	}
-	r.failOver(route, address, err)
 	if r.failures == nil {
 		r.failures = map[int]error{}
 	}
@@ -333,10 +243,11 @@ func (r *retrier) handle(route *route, address string, err error) (pause bool, f
 	return r.failovers%len(r.endpoints.all) == 0, r.hopeless()
 }
 
-func (t *transport) failOver(route *route, address string, err error) {
-	if t.endpoints.fail(route, address, err) {
-		t.scheduleFailback(t.endpoints.current())
-		t.log.Debug("baton: endpoint failed", "endpoint", route.url, "error", err)
+// failOver leaves from, unless the client already has. If to is nil, it moves to the next endpoint.
+func (t *transport) failOver(from, to *route, failure error) {
+	if to = t.endpoints.fail(from, to, failure); to != nil {
+		t.scheduleFailback(to)
+		t.log.Debug("baton: endpoint failed", "endpoint", from.url, "error", failure)
 	}
 }
 

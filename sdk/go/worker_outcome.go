@@ -139,7 +139,7 @@ func (a *attempt) send(verb string, body object) error {
 func (w *worker) deliver(ctx context.Context, req request) error {
 	ctx, cancel := w.deliveryContext(ctx)
 	defer cancel()
-	req.persistent, req.steady = true, func() bool { return w.c.states.current() != StateConnected }
+	req.persistent, req.cleanup = true, w.c.states.current() != StateConnected
 	for retries := 0; ; retries++ {
 		_, err := w.c.t.call(ctx, req, nil)
 		switch {

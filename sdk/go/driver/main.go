@@ -34,6 +34,7 @@ type command struct {
 	Try, Blind, Linger, Replace, Echo              bool
 	Timeout                                        *int `json:"timeout_ms"`
 	Stall                                          int  `json:"stall_ms"`
+	BackgroundRelease                              bool `json:"background_release"`
 	Grace                                          int  `json:"grace_ms"`
 }
 
@@ -157,6 +158,9 @@ func (d *driver) execute(ctx context.Context, c command, done event) error {
 		}
 		if c.Shared {
 			options = append(options, baton.Shared())
+		}
+		if c.BackgroundRelease {
+			options = append(options, baton.BackgroundRelease())
 		}
 		return d.client.WithLock(ctx, c.Name, holdWork, options...)
 	case "acquire":
