@@ -7,6 +7,7 @@ use bytes::Bytes;
 use prost::encoding::decode_varint;
 
 use crate::Rev;
+use crate::visits::Counted;
 
 /// One change of one key, without its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -279,6 +280,7 @@ impl Run {
             };
             Some(last)
         })
+        .counted()
     }
 }
 

@@ -32,6 +32,7 @@ pub(crate) use self::tenants::Tenants;
 use crate::key_range::KeyRange;
 use crate::memory;
 use crate::sorted::{Item, Slot, Sorted};
+use crate::visits::Counted;
 
 /// A directory entry: the big-endian create revision, then the key without its directory. There can be millions, so typical
 /// names are stored inline.
@@ -397,9 +398,14 @@ pub(crate) struct Covering<'a> {
 }
 
 impl<'a> Covering<'a> {
+    fn each(&self) -> impl Iterator<Item = (&'a [u8], &'a Directory)> + use<'a> {
+        let within = self.within.clone().counted();
+        within.map(|(path, directory)| (&**path, directory))
+    }
+
     /// Number of non-empty directories, capped at `limit`.
     pub fn directories(&self, limit: usize) -> usize {
-        self.within.clone().take(limit).count()
+        self.each().take(limit).count()
     }
 
     /// Returns the oldest `limit` keys of each directory with a create revision in `min..=max`, unordered.
@@ -412,7 +418,7 @@ impl<'a> Covering<'a> {
     /// Of keys with the same revision, the lowest count as the newest.
     pub fn last_created(&self, min: i64, max: i64, limit: usize) -> Vec<Vec<u8>> {
         let mut found = Vec::new();
-        for (path, directory) in self.within.clone() {
+        for (path, directory) in self.each() {
             let created = |min, max| directory.created(path, self.prefix, min, max);
             let newest = created(min, max).rev().take(limit);
             let Some(cut) = newest.map(|it| it.create_revision).min() else {
@@ -429,7 +435,7 @@ impl<'a> Covering<'a> {
     /// counts as one.
     pub fn permits_before(&self, revision: i64) -> u64 {
         let extra: i64 = if self.prefix.is_empty() {
-            let directories = self.within.clone().map(|(_, directory)| directory);
+            let directories = self.each().map(|(_, directory)| directory);
             directories
                 .map(|it| it.extra_permits.before(revision))
                 .sum()
@@ -445,7 +451,7 @@ impl<'a> Covering<'a> {
         if !self.prefix.is_empty() {
             return self.created(0, revision - 1).flatten().count();
         }
-        let directories = self.within.clone();
+        let directories = self.each();
         let ranks =
             directories.map(|(_, it)| it.keys.count_between(Slot::START, it.start(revision)));
         ranks.sum()
@@ -453,7 +459,7 @@ impl<'a> Covering<'a> {
 
     /// Returns the last revision known to have deleted a key older than the oldest key, which was created at `oldest`.
     pub fn advanced_at(&self, oldest: i64) -> Option<i64> {
-        let directories = self.within.clone().map(|(_, directory)| directory);
+        let directories = self.each().map(|(_, directory)| directory);
         let first = directories.filter(|directory| directory.oldest() == Some(oldest));
         first.map(|directory| directory.advanced_at).max()
     }
@@ -465,8 +471,7 @@ impl<'a> Covering<'a> {
         max: i64,
     ) -> impl Iterator<Item = impl DoubleEndedIterator<Item = Listed<'a>> + use<'a>> + use<'a> {
         let prefix = self.prefix;
-        self.within
-            .clone()
+        self.each()
             .map(move |(path, directory)| directory.created(path, prefix, min, max))
     }
 }

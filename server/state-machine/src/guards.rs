@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::prefixes::prefixes_of;
+use crate::visits::Counted;
 use crate::{KeyRange, RowChange, rows};
 
 /// All guards.
@@ -33,7 +34,7 @@ impl Guards {
     }
 
     pub fn all(&self) -> impl Iterator<Item = (&Bytes, &Bytes)> {
-        self.locks.iter()
+        self.locks.iter().counted()
     }
 
     pub fn bytes(&self) -> u64 {

@@ -11,6 +11,7 @@ use bytes::Bytes;
 
 use crate::applied::Changes;
 use crate::rows;
+use crate::visits::Counted;
 
 /// The hold history.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -37,8 +38,8 @@ impl Holds {
 
     pub fn after(&self, after: u64) -> impl Iterator<Item = (u64, &StoredHold)> {
         let numbers = after.saturating_add(1)..;
-        let mut finished = self.finished.range(numbers.clone()).peekable();
-        let active = self.active_locks.range(numbers);
+        let mut finished = self.finished.range(numbers.clone()).counted().peekable();
+        let active = self.active_locks.range(numbers).counted();
         let mut active = active
             .filter_map(|(_, lock)| self.active.get(lock))
             .map(|(number, hold)| (*number, hold))

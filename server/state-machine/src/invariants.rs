@@ -56,7 +56,7 @@ impl State {
         }
         for (id, lease) in self.leases.from(i64::MIN) {
             let keys = attached.remove(&id).unwrap_or_default();
-            if keys != lease.keys {
+            if keys != *lease.keys {
                 return Err(format!(
                     "lease {id} lists keys {:?}, but the attached keys are {keys:?}",
                     lease.keys

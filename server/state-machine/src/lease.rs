@@ -1,10 +1,13 @@
 //! The replicated lease table and the keys attached to each lease. Deadlines are kept by the leader's lessor.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::borrow::Borrow;
+use std::collections::{BTreeMap, BTreeSet, btree_set};
+use std::ops::{Deref, RangeBounds};
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use crate::visits::{Counted, Counting};
 use crate::{RowChange, memory, rows};
 
 /// A lease.
@@ -15,7 +18,45 @@ pub struct Lease {
     /// The TTL in milliseconds if whole seconds cannot express it, otherwise 0.
     ttl_ms: u32,
     /// The attached keys. They are sorted, so that all members delete them in the same order.
-    pub keys: BTreeSet<Bytes>,
+    pub keys: LeaseKeys,
+}
+
+/// A set of keys whose iterators are [`Counted`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeaseKeys(pub(crate) BTreeSet<Bytes>);
+
+impl LeaseKeys {
+    /// Iterates over all keys.
+    pub fn iter(&self) -> Counting<btree_set::Iter<'_, Bytes>> {
+        self.0.iter().counted()
+    }
+
+    /// Iterates over the keys within `bounds`.
+    pub fn range<K, R>(&self, bounds: R) -> Counting<btree_set::Range<'_, Bytes>>
+    where
+        K: Ord + ?Sized,
+        R: RangeBounds<K>,
+        Bytes: Borrow<K>,
+    {
+        self.0.range(bounds).counted()
+    }
+}
+
+impl<'a> IntoIterator for &'a LeaseKeys {
+    type Item = &'a Bytes;
+    type IntoIter = Counting<btree_set::Iter<'a, Bytes>>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.iter()
+    }
+}
+
+impl Deref for LeaseKeys {
+    type Target = BTreeSet<Bytes>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.0
+    }
 }
 
 impl Lease {
@@ -61,7 +102,8 @@ impl LeaseTable {
     }
 
     pub fn from(&self, id: i64) -> impl Iterator<Item = (i64, &Lease)> {
-        self.leases.range(id..).map(|(id, lease)| (*id, lease))
+        let leases = self.leases.range(id..).counted();
+        leases.map(|(id, lease)| (*id, lease))
     }
 
     pub fn len(&self) -> usize {
@@ -86,7 +128,7 @@ impl LeaseTable {
             Lease {
                 ttl,
                 ttl_ms,
-                keys: BTreeSet::new(),
+                keys: LeaseKeys::default(),
             },
         );
         self.bytes += row.bytes();
@@ -123,7 +165,7 @@ impl LeaseTable {
         match self.leases.get_mut(&id) {
             Some(lease) => {
                 let memory = memory::of_attachment(&key);
-                if lease.keys.insert(key) {
+                if lease.keys.0.insert(key) {
                     self.key_memory += memory;
                 }
                 true
@@ -135,7 +177,7 @@ impl LeaseTable {
     /// Detaches a key, where the lease still exists.
     pub fn detach(&mut self, id: i64, key: &[u8]) {
         if let Some(lease) = self.leases.get_mut(&id)
-            && lease.keys.remove(key)
+            && lease.keys.0.remove(key)
         {
             self.key_memory -= memory::of_attachment(key);
         }

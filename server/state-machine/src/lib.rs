@@ -54,6 +54,7 @@ mod txn;
 mod txn_scan;
 pub mod v2;
 mod values;
+pub mod visits;
 mod wait_queue;
 
 pub use applied::{
@@ -74,7 +75,7 @@ pub use history_size::{CompactionPoint, HistorySize, HistorySurvey};
 pub use index::Size;
 pub use initial_state::InitialState;
 pub use key_range::KeyRange;
-pub use lease::Lease;
+pub use lease::{Lease, LeaseKeys};
 pub use load::{LoadError, Loading};
 pub use partial_history::OlderHistory;
 pub use queue::QueueStepOutcome;

@@ -193,7 +193,7 @@ impl State {
         changes.rows.push(rows::removed_lease(id));
         changes.effects.push(Effect::LeaseRevoked { id });
         let mut next = NextRevision::begin(self, changes);
-        for key in lease.keys {
+        for key in lease.keys.0 {
             next.delete_key(key);
         }
         debug_assert!(

@@ -7,6 +7,8 @@
 
 use smallvec::SmallVec;
 
+use crate::visits::{self, Counted};
+
 /// Maximum number of items in a block. Shifting half of them costs less than the search.
 const BLOCK: usize = 256;
 
@@ -182,6 +184,7 @@ impl<T: Item> Sorted<T> {
 
     /// Returns the slot of the item with this key, or the insertion point as the error.
     pub fn search(&self, key: &[u8]) -> Result<Slot, Slot> {
+        visits::count();
         let after = match T::IS_INDIRECT {
             true => self.marks.partition_point(|mark| mark.from[..] <= *key),
             false => self.blocks.partition_point(|b| b[0].key() <= key),
@@ -330,7 +333,7 @@ impl<T: Item> Sorted<T> {
     }
 
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = &T> {
-        self.blocks.iter().flatten()
+        self.blocks.iter().flatten().counted()
     }
 
     /// Iterates over the items in `from..to`.
@@ -341,7 +344,7 @@ impl<T: Item> Sorted<T> {
         blocks.iter().enumerate().flat_map(move |(number, block)| {
             let start = if number == 0 { from.at } else { 0 };
             let end = if number == last { to.at } else { block.len() };
-            &block[start..end]
+            block[start..end].iter().counted()
         })
     }
 
@@ -353,7 +356,7 @@ impl<T: Item> Sorted<T> {
             .enumerate()
             .flat_map(move |(number, block)| {
                 let start = if number == 0 { from.at } else { 0 };
-                &mut block[start..]
+                block[start..].iter_mut().counted()
             })
     }
 }

@@ -5,6 +5,7 @@ use std::io;
 use std::ops::Bound;
 use std::sync::Arc;
 
+use baton_state_machine::visits::Counted;
 use baton_state_machine::{RowChange, Table};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -250,7 +251,7 @@ impl Snapshot for MemSnapshot {
             bound => bound,
         };
         let mut bytes = 0;
-        let rows = self.0.range((from, Bound::Unbounded));
+        let rows = self.0.range((from, Bound::Unbounded)).counted();
         Ok(rows
             .take_while(|((of, _), _)| *of == table)
             .take(limit)
@@ -264,8 +265,9 @@ impl Snapshot for MemSnapshot {
     }
 
     fn each(&self, table: Table, row: &mut EachRow<'_>) -> io::Result<()> {
-        let mut rows = self.0.iter().filter(|((of, _), _)| *of == table);
-        rows.try_for_each(|((_, key), value)| row(key, value))
+        let rows = self.0.iter().filter(|((of, _), _)| *of == table);
+        rows.counted()
+            .try_for_each(|((_, key), value)| row(key, value))
     }
 
     fn read(

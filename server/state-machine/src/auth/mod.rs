@@ -15,6 +15,7 @@ pub use grants::{Access, HOLD_TOMBSTONES_LEVEL, Permissions, RECIPE_RULES_LEVEL}
 pub(crate) use grants::{Role, is_range};
 
 use crate::applied::Changes;
+use crate::visits::Counted;
 use crate::{ApplyError, Effect, Response, rows};
 
 /// Name of the superuser and of its role.
@@ -264,7 +265,7 @@ impl Auth {
         }
         self.roles.remove(name).ok_or(ApplyError::RoleNotFound)?;
         changes.rows.push(rows::removed_role(name));
-        for user in self.users.values_mut() {
+        for user in self.users.values_mut().counted() {
             if let Ok(at) = user.roles.binary_search(name) {
                 user.roles.remove(at);
                 changes.rows.push(rows::user(user));

@@ -11,6 +11,7 @@ use baton_recipes_core::job_queue::{Keys, PREFIX, Tags, id};
 use super::sets::Sets;
 use super::tenants::Tenants;
 use crate::memory;
+use crate::visits::Counted;
 
 /// The role of an indexed key, with its job's ID where the index needs that.
 enum Role<'a> {
@@ -88,7 +89,7 @@ impl QueueIndex {
         let due = firsts.flat_map(move |first| {
             from(first.0).take_while(move |it| it.0 == first.0 && it.1 <= now)
         });
-        due.map(|(.., tail)| &**tail)
+        due.counted().map(|(.., tail)| &**tail)
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::visits::Counted;
+
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Set {
     /// Number of unfinished parts, including dead ones.
@@ -36,12 +38,13 @@ impl Sets {
     }
 
     pub fn all(&self) -> impl Iterator<Item = &Set> {
-        self.by_tag.values()
+        self.by_tag.values().counted()
     }
 
     /// Returns the tags of the sets that have dead parts, with the number of those parts.
     pub fn with_dead_parts(&self) -> impl Iterator<Item = (u64, u64)> {
-        let counts = self.by_tag.iter().map(|(tag, set)| (*tag, set.dead));
+        let sets = self.by_tag.iter().counted();
+        let counts = sets.map(|(tag, set)| (*tag, set.dead));
         counts.filter(|(_, dead)| *dead > 0)
     }
 

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::sync::Arc;
 
+use crate::visits::Counted;
+
 /// The keys that a job has.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Job {
@@ -92,21 +94,23 @@ impl Tenants {
     pub fn all(&self) -> impl Iterator<Item = (u64, Counts)> {
         self.counts
             .iter()
+            .counted()
             .map(|(tenant, counts)| (*tenant, *counts))
     }
 
     /// Returns the IDs of a tenant's available and claimed jobs.
     pub fn ids(&self, tenant: u64) -> impl Iterator<Item = &str> {
-        let jobs = self.jobs.range((tenant, Arc::default())..);
+        let jobs = self.jobs.range((tenant, Arc::default())..).counted();
         jobs.map_while(move |((owner, id), _)| (*owner == tenant).then_some(&**id))
     }
 
     /// Returns the priority, create revision and ID of a tenant's available jobs, in that order.
     pub fn available(&self, tenant: u64) -> impl Iterator<Item = (u32, i64, &str)> {
         let jobs = self.available.range((tenant, 0, 0, Arc::default())..);
-        jobs.map_while(move |(owner, priority, created, id)| {
-            (*owner == tenant).then_some((*priority, *created, &**id))
-        })
+        jobs.counted()
+            .map_while(move |(owner, priority, created, id)| {
+                (*owner == tenant).then_some((*priority, *created, &**id))
+            })
     }
 
     /// Returns the priorities at which some tenant has its first available job.
@@ -119,6 +123,8 @@ impl Tenants {
     pub fn ring(&self, priority: u32, first: u64) -> impl Iterator<Item = (u64, u64)> {
         let ahead = self.rings.range((priority, first)..=(priority, u64::MAX));
         let tenants = ahead.chain(self.rings.range((priority, 0)..(priority, first)));
-        tenants.map(|((_, tenant), claimed)| (*tenant, *claimed))
+        tenants
+            .counted()
+            .map(|((_, tenant), claimed)| (*tenant, *claimed))
     }
 }

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use baton_recipes_core::job_queue::{Candidate, Dir, Keys, Tags, id, split_key};
 
 use crate::index::{Index, merged};
+use crate::visits::Counted;
 use crate::{Event, EventKind, KeyRange};
 
 /// Number of claimed jobs at the head of a queue from which a cursor pays off.
@@ -87,7 +88,8 @@ fn entries<'a>(
         .queues
         .get(keys)
         .without_tenant
-        .range(start.unwrap_or_default()..);
+        .range(start.unwrap_or_default()..)
+        .counted();
     let others =
         others.filter_map(|(_, created, id)| Position::new(Dir::Item, id.to_string(), *created));
     merged(plain, others, Position::lt)

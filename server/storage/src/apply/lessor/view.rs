@@ -70,7 +70,7 @@ impl Writer {
 fn copy_leases(state: &State) -> BTreeMap<i64, Lease> {
     let leases = state.leases_from(i64::MIN).map(|(id, lease)| {
         let keys = match state.auth().is_enabled() {
-            true => lease.keys.clone(),
+            true => BTreeSet::clone(&lease.keys),
             false => BTreeSet::new(),
         };
         (id, Lease::new(lease.time_to_live(), keys))
