@@ -4,6 +4,7 @@ mod commit_stalls;
 mod congestion;
 mod costs;
 mod feature_levels;
+mod growth;
 mod health;
 mod holds;
 mod idle_keys;
