@@ -1,6 +1,7 @@
 //! Simulation tests of `baton.v1.Baton/Hold` under delayed responses, compaction and cancelled calls.
 
 mod renewal_reports;
+mod sessions;
 
 use std::cell::Cell;
 use std::time::Duration;

@@ -2,6 +2,7 @@
 
 use baton_proto::authpb::{Permission, permission};
 use baton_proto::etcdserverpb as etcd;
+use baton_proto::v1::ReleaseHoldRequest;
 use baton_proto::v1::error::Reason;
 
 use super::fixture::{
@@ -124,4 +125,23 @@ async fn a_revoked_permission_ends_the_stream_and_the_renewals_but_not_the_hold(
     assert_eq!(reason(session.renew().await), Reason::PermissionDenied);
     // The client may rely on the hold until its deadline.
     assert_eq!(server.count(range("k/a/", "k/a0")).await, 1);
+}
+
+#[tokio::test]
+async fn an_acquisition_ignores_the_listed_releases_of_another_team() {
+    let server = AuthServer::start(&[]).await;
+    grant_sessions(&server, "both", &[]).await;
+    grant_sessions(&server, "reader", &["theirs"]).await;
+    let session = open(&server).await;
+    let token = authenticate(&server.client.channel(), "reader").await;
+    let stranger = Session::open_with(&server.client, Some(&token), LONG_TTL_MS);
+    let stranger = stranger.await.expect("a session");
+    let mut request = no_wait(lock(1, "theirs/a"));
+    request.releases.push(ReleaseHoldRequest {
+        session: session.id,
+        id: 0,
+        ids: vec![1],
+    });
+    stranger.holds(request).await;
+    session.holds(lock(1, "k/a")).await;
 }
