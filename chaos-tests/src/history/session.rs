@@ -47,6 +47,8 @@ pub enum SessionEvent {
     Evicting(u64),
     /// The operator's release was acknowledged.
     Evicted(u64),
+    /// The hold's Acquire has `no_wait`.
+    Trying(u64),
     /// The client is about to release a hold.
     Releasing(u64),
     /// ReleaseHold was acknowledged, or Acquire ended the ID with `BUSY` or `STALE_HOLD_ID`.

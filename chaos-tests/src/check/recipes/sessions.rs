@@ -37,6 +37,7 @@ struct Session {
 #[derive(Default)]
 struct Hold {
     acquiring: Option<Nanos>,
+    is_try: bool,
     releasing: Option<Nanos>,
     evicting: Option<Nanos>,
     evicted: Option<Nanos>,
@@ -124,6 +125,7 @@ impl Session {
             SessionEvent::Closing => note(&mut self.closing),
             SessionEvent::Expired => note(&mut self.expired),
             SessionEvent::Acquiring(id) => note(&mut self.hold(id).acquiring),
+            SessionEvent::Trying(id) => self.hold(id).is_try = true,
             SessionEvent::Releasing(id) => note(&mut self.hold(id).releasing),
             SessionEvent::Evicting(id) => note(&mut self.hold(id).evicting),
             SessionEvent::Evicted(id) => note(&mut self.hold(id).evicted),
@@ -256,6 +258,10 @@ impl Hold {
     }
 
     fn lost_early(&self, session: &Session) -> Finding {
+        // A member withdraws a try that would wait, but never one that an Acquire has reported.
+        if self.is_try && self.responses.is_empty() {
+            return None;
+        }
         let safe_until = earliest([Some(session.safe_until()), self.evicting]);
         let deleted = self.first_deletion();
         let deleted = deleted.filter(|at| *at < earliest([self.releasing]));

@@ -55,6 +55,8 @@ pub(super) async fn unless_granted(
             }
             // The semaphore's limit was lowered after the grant.
             (State::Waiting, true) => return hold.granted().await,
+            // Another attempt has withdrawn the hold since the read.
+            (State::Lost, _) if core.stale_state().create_revision(&key).is_none() => continue,
             _ => return Ok(status),
         };
         verdict.compare.push(if_modified(&key, record.mod_revision));

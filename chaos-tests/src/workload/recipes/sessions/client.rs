@@ -243,6 +243,9 @@ impl Session {
         let register = |holds: &mut BTreeMap<_, _>| drop(holds.insert(id, Default::default()));
         self.holds.send_modify(register);
         self.journal.action(SessionEvent::Acquiring(id));
+        if request.no_wait {
+            self.journal.action(SessionEvent::Trying(id));
+        }
         let request = pb::AcquireRequest {
             session: self.journal.session,
             id,
