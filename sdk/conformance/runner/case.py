@@ -12,6 +12,8 @@ Body = Callable[[Trial], Awaitable[None]]
 @dataclass(frozen=True)
 class Case:
     scenario: int
+    title: str
+    claim: str
     body: Body
     quick: bool
     seconds: int
@@ -19,11 +21,7 @@ class Case:
 
     @property
     def name(self) -> str:
-        return f"{self.scenario:02}-{self.body.__name__.replace('_', '-')}"
-
-    @property
-    def claim(self) -> str:
-        return (self.body.__doc__ or "").splitlines()[0]
+        return f"{self.scenario:02}-{self.title}"
 
 
 CASES: list[Case] = []
@@ -37,7 +35,8 @@ def case(scenario: int, *, quick: bool = False, seconds: int = 0, cluster: Clust
     """
 
     def register(body: Body) -> Body:
-        CASES.append(Case(scenario, body, quick, seconds, cluster))
+        title, claim = body.__name__.replace("_", "-"), (body.__doc__ or "").splitlines()[0]
+        CASES.append(Case(scenario, title, claim, body, quick, seconds, cluster))
         return body
 
     return register

@@ -14,8 +14,6 @@ from pathlib import Path
 from .waiting import Failure, until
 
 HOST = "127.0.0.1"
-#: A name that resolves only in a driver's private hosts file.
-HOST_NAME = "baton.test"
 
 _PR_SET_PDEATHSIG = 1
 _prctl = ctypes.CDLL(None).prctl

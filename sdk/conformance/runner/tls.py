@@ -3,7 +3,11 @@
 import ssl
 from pathlib import Path
 
-from .system import HOST, HOST_NAME, execute
+from .system import HOST, execute
+
+
+def _signed_by(issuer: Path) -> tuple[str | Path, ...]:
+    return "-CA", issuer, "-CAkey", issuer.with_suffix(".key")
 
 
 class Certificates:
@@ -12,22 +16,29 @@ class Certificates:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self.ca = directory / "ca.crt"
+        self.intermediate = directory / "intermediate.crt"
         self.server = directory / "server.crt"
         self.server_key = directory / "server.key"
+        self._chain = directory / "chain.crt"
         self.client = directory / "client.crt"
         self.client_key = directory / "client.key"
 
-    async def create(self) -> None:
+    async def create(self, names: str = f"DNS:localhost,IP:{HOST}", *, has_intermediate: bool = False) -> None:
+        """With `has_intermediate`, an intermediate CA signs the server's certificate."""
         self._directory.mkdir()
         await self._issue("ca", "-addext", "keyUsage=keyCertSign")
-        for name, usage in (("server", "serverAuth,clientAuth"), ("client", "clientAuth")):
+        if has_intermediate:
+            await self._issue("intermediate", *_signed_by(self.ca), "-addext", "keyUsage=keyCertSign")
+        server_ca = self.intermediate if has_intermediate else self.ca
+        for name, issuer, usage in (("server", server_ca, "serverAuth,clientAuth"), ("client", self.ca, "clientAuth")):
             await self._issue(
                 name,
-                *("-CA", self.ca, "-CAkey", self.ca.with_suffix(".key")),
+                *_signed_by(issuer),
                 *("-addext", "basicConstraints=CA:FALSE"),
-                *("-addext", f"subjectAltName=DNS:localhost,DNS:{HOST_NAME},IP:{HOST}"),
+                *("-addext", f"subjectAltName={names}"),
                 *("-addext", f"extendedKeyUsage={usage}"),
             )
+        self._chain.write_bytes(self.server.read_bytes() + (server_ca.read_bytes() if has_intermediate else b""))
 
     async def _issue(self, name: str, *options: str | Path) -> None:
         command = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
@@ -42,7 +53,7 @@ class Certificates:
 
     def server_context(self) -> ssl.SSLContext:
         context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=self.ca)
-        context.load_cert_chain(self.server, self.server_key)
+        context.load_cert_chain(self._chain, self.server_key)
         context.verify_mode = ssl.CERT_REQUIRED
         context.set_alpn_protocols(["h2", "http/1.1"])
         return context

@@ -3,6 +3,7 @@
 from ..case import CASES
 from . import (
     connecting,
+    connections,
     elections,
     jobs,
     locks,
@@ -15,6 +16,7 @@ from . import (
     rollback,
     shards,
     shutdown,
+    slowness,
     suspension,
     time_skew,
     watches,
@@ -23,6 +25,7 @@ from . import (
 __all__ = [
     "ALL_CASES",
     "connecting",
+    "connections",
     "elections",
     "jobs",
     "locks",
@@ -35,6 +38,7 @@ __all__ = [
     "rollback",
     "shards",
     "shutdown",
+    "slowness",
     "suspension",
     "time_skew",
     "watches",

@@ -189,11 +189,12 @@ async def unnoticed_expiry(t: Trial) -> None:
     await work.leave("Lost")
 
 
-@case(13, quick=True, seconds=4)
+@case(13, quick=True, seconds=10)
 async def forced_release(t: Trial) -> None:
     """After a forced release, the holder is told and its fenced write is refused. Reconnecting does not take the lock again."""
     name, key = t.name("lock"), DATA_PREFIX + t.name("key")
-    driver, proxy = await t.proxied()
+    # After the reset, only a renewal tells a holder of its loss.
+    driver, proxy = await t.proxied(ttl=t.ttl)
     for disconnected in (False, True):
         work = await driver.hold(name)
         await work.send("put", key=key, value="held").ends_with(None)

@@ -1,6 +1,7 @@
 """Scenarios 5, 6, 10 and 14: failures that must not affect the application."""
 
 import asyncio
+import re
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from functools import partial
@@ -72,7 +73,7 @@ async def _restart(t: Trial, how: str, downtime: float, member: int) -> None:
 
 @case(5, quick=True, seconds=8)
 async def renewal_awaits_leader(t: Trial) -> None:
-    """A renewal announces its attempt timeout, and is retried on the same connection after OVERLOADED."""
+    """A renewal announces its hedge delay, and is retried on the same connection after OVERLOADED."""
     if t.language.grpc:
         t.notes.append("renews on a keepalive stream")
         return
@@ -84,7 +85,8 @@ async def renewal_awaits_leader(t: Trial) -> None:
         return proxy.retry_timeout != ""
 
     await until("a retry on the connection of the refused renewal", has_retried)
-    expect(proxy.retry_timeout == "1500m", f"the renewal announced a timeout of {proxy.retry_timeout} instead of 1500m")
+    is_in_time = re.fullmatch(r"\d+m", proxy.retry_timeout) and int(proxy.retry_timeout[:-1]) < 1000 * t.ttl
+    expect(is_in_time, f"the renewal announced {proxy.retry_timeout}, which is not a number of milliseconds below the TTL")
     await work.leave()
 
 

@@ -1,4 +1,4 @@
-"""Scenarios 31 to 34: recovery from an outage, a cluster reset, a hung address and a name collision."""
+"""Scenarios 31, 32 and 34: recovery from an outage, a cluster reset and a name collision."""
 
 import asyncio
 import base64
@@ -6,8 +6,6 @@ from functools import partial
 
 from ..case import case
 from ..cluster import DATA_PREFIX, ClusterOptions
-from ..proxy import Proxy
-from ..system import HOST, HOST_NAME, free_port
 from ..trial import LONG_TTL, Trial
 from ..waiting import expect, now
 
@@ -154,32 +152,6 @@ async def cluster_reset(t: Trial) -> None:
         proxy.cut_off()
         await t.together("reset the cluster", t.cluster.reset)
         await publish(state, padding)
-
-
-@case(33, seconds=15)
-async def address_hangs(t: Trial) -> None:
-    """If one address of a name accepts connections but hangs, the client moves to another and keeps its hold."""
-    port = free_port()
-    # The certificate does not cover these addresses, so TLS must verify the name.
-    proxies = [Proxy(target, host=f"127.0.0.{2 + member}", port=port) for member, target in enumerate(t.cluster.ports)]
-    for proxy in proxies:
-        t.cleanup.callback(proxy.close)
-        await proxy.listen()
-    hosts = t.directory / "hosts"
-    hosts.write_text(f"{HOST} localhost\n" + "".join(f"{proxy.host} {HOST_NAME}\n" for proxy in proxies))
-    private = ["unshare", "--map-root-user", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(hosts)]
-    env = {"BATON_ENDPOINTS": t.cluster.urls([port]).replace(HOST, HOST_NAME), "RESOLV_MULTI": "on"}
-    async with t.group.cpus.reserve():
-        driver = await t.spawn(ttl=t.ttl, env=env, wrapper=private)
-        work = await driver.hold(t.name("lock"))
-    first = min(proxies, key=lambda proxy: proxy.first_accepted or float("inf"))
-    expect(first.first_accepted, "the client used none of the name's addresses")
-    t.log(f"{first.host} hangs")
-    first.cut_off()
-    await asyncio.sleep(t.ttl)
-    await work.expect_safe("one TTL after an address had begun to hang")
-    await (await driver.hold(t.name("lock", "free"))).leave()
-    await work.leave()
 
 
 @case(34, seconds=3)
