@@ -20,6 +20,8 @@ class Language:
     interrupts: bool = False
     #: The runtime reads the clock through the C library, where libfaketime intercepts it.
     libc_clock: bool = True
+    #: At a timeout, the client reports Busy if it has had to wait, without asking the cluster.
+    infers_busy: bool = False
 
 
 LANGUAGES = (
@@ -28,7 +30,7 @@ LANGUAGES = (
     Language("go", SDK / "go/driver/run", libc_clock=False),
     Language("typescript", SDK / "typescript/driver/run", dynamic=True, event_loop=True),
     Language("java", SDK / "java/driver/run", interrupts=True),
-    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True),
+    Language("rust", SDK / "conformance/rust/run", event_loop=True, grpc=True, infers_busy=True),
 )
 
 #: Holds a lock for as long as a connection lasts. The runner's tests use it to show that the scenarios detect an unsafe client.

@@ -13,11 +13,13 @@ from .delays import SLACK
 #: Seconds by which an acquisition may exceed its timeout.
 _ALLOWANCE = 1.0
 #: Seconds by which a timer may fire early, because of rounding.
-_TIMER_ERROR = 0.02
+TIMER_ERROR = 0.02
 #: The runner holds this lock throughout.
 _TAKEN = "lock.taken"
 #: No client takes this lock in exclusive mode.
 _SHARED = "lock.shared"
+#: The prefix of locks that one loop takes repeatedly. Only its own pending releases can be in its way, which `busy` judges.
+_OWN = "lock.own."
 _POLLERS = 8
 #: Seconds in which a free resource is acquired beside the pollers. It covers the reopening of a session's stream.
 _PROGRESS_LIMIT = 5
@@ -31,7 +33,7 @@ def _ended(command: Command) -> float:
     return command.result.received
 
 
-def _evidence(command: Command) -> list[tuple[float, str]]:
+def evidence(command: Command) -> list[tuple[float, str]]:
     outcome = "a grant" if command.works else command.result
     return [(command.sent, f"{command} is sent: {command.fields}"), (_ended(command), f"it returns {outcome}")]
 
@@ -39,10 +41,10 @@ def _evidence(command: Command) -> list[tuple[float, str]]:
 def _judge_duration(client: Client, command: Command, since: float, limit: float) -> None:
     elapsed, tolerance = _ended(command) - since, SLACK + client.delays.between(since, _ended(command))
     problem = f"{command} returned after {elapsed:.2f} s; the limit is {limit:.2f} s, and the tolerance {tolerance:.2f} s"
-    require(elapsed <= limit + tolerance, Claim.TIMEOUT, problem, _evidence(command))
+    require(elapsed <= limit + tolerance, Claim.TIMEOUT, problem, evidence(command))
 
 
-def _is_busy(command: Command) -> bool:
+def is_busy(command: Command) -> bool:
     return command.result is not None and command.result.error == "Busy"
 
 
@@ -52,7 +54,7 @@ async def await_acquisition(client: Client, command: Command) -> None:
     if "timeout_ms" in command.fields:
         _judge_duration(client, command, command.sent, command.fields["timeout_ms"] / 1000 + _ALLOWANCE)
     if client.cut_off_since is not None and client.cut_off_since < command.sent:
-        require(not _is_busy(command), Claim.BUSY, f"{command} reported Busy without reaching a quorum", _evidence(command))
+        require(not is_busy(command), Claim.BUSY, f"{command} reported Busy without reaching a quorum", evidence(command))
 
 
 def excuses(command: Command) -> list[str]:
@@ -60,7 +62,7 @@ def excuses(command: Command) -> list[str]:
     if not command.fields.keys() & {"try", "timeout_ms"}:
         return []
     limit = command.fields.get("timeout_ms", 0) / 1000 + _ALLOWANCE
-    return ["Busy", "Unavailable"] if _ended(command) - command.sent >= limit - _TIMER_ERROR else ["Busy"]
+    return ["Busy", "Unavailable"] if _ended(command) - command.sent >= limit - TIMER_ERROR else ["Busy"]
 
 
 class Probes:
@@ -82,23 +84,26 @@ class Probes:
             self._loops.append(app.spawn(self._probe(client, rng, is_try=is_try), client))
 
     def _unused(self, kind: str) -> str:
-        """Returns a new name, because the release of an earlier attempt may still be under way."""
         return f"{kind}.free.{next(self._numbers)}"
 
     async def _probe(self, client: Client, rng: random.Random, *, is_try: bool) -> None:
+        own = f"{_OWN}{client.driver.name}.{is_try}"
         while not client.is_closing and not self._app.is_draining:
             if not is_try and rng.random() < 0.3:
                 await self._cancel(client, rng.uniform(0.05, 0.3))
             else:
-                name = rng.choice((_TAKEN, _SHARED, self._unused("lock")))
+                name = rng.choice((_TAKEN, _SHARED, self._unused("lock"), own))
                 limit: dict[str, object] = {"try": True} if is_try else {"timeout_ms": rng.choice((1, 200))}
+                if name == own:
+                    await self._lock(client, name, background_release=True, **limit)
                 await self._lock(client, name, shared=name == _SHARED, **limit)
             await asyncio.sleep(rng.uniform(0, 2))
 
     async def _lock(self, client: Client, name: str, **fields: object) -> None:
         command = client.driver.send("lock", name=name, **fields)
         await await_acquisition(client, command)
-        require(name == _TAKEN or not _is_busy(command), Claim.BUSY, f"{command} found a free lock busy", _evidence(command))
+        may_be_busy = name == _TAKEN or name.startswith(_OWN)
+        require(may_be_busy or not is_busy(command), Claim.BUSY, f"{command} found a free lock busy", evidence(command))
         for work in command.works:
             work.finish()
         await command.done()

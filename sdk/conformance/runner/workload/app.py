@@ -30,7 +30,7 @@ class Client:
     driver: Driver
     #: Whether signalled work waits for the verdict, instead of stopping.
     resumes: bool = False
-    #: Its paths to the members, in a run with partitions.
+    #: Its paths to the members, in a run with partitions or behind a buffering proxy.
     proxies: list[Proxy] = field(default_factory=list)
     #: The start of the outage or partition that it is in.
     cut_off_since: float | None = None

@@ -23,7 +23,7 @@ class Claim(enum.StrEnum):
     EXCLUSION = "Holders do not overlap, and their tokens grow."
     RELEASE = "A hold or a wait that has ended blocks no other client."
     TIMEOUT = "An acquisition returns within its timeout plus the allowance, and at once if it is cancelled."
-    BUSY = "Busy means that the cluster said so."
+    BUSY = "Busy means that another holder or waiter was in the way."
     RECOVERY = "Service resumes when the cluster does."
     ACQUISITION = "Every acquisition makes progress, whatever else its client does."
     SUSPENSION = "Work is signalled before its successor starts, and its hold is invalid until the cluster confirms it."

@@ -55,7 +55,9 @@ class Holds:
         while not client.is_closing and not self._app.is_draining:
             index = rng.randrange(len(_LOCKS))
             limit = rng.choice(({}, {}, {"try": True}, {"timeout_ms": rng.randint(1, 10)}, {"timeout_ms": rng.randint(1, 200)}))
-            command = client.driver.send("lock", name=_LOCKS[index], nests=not limit, **limit)
+            command = client.driver.send(
+                "lock", name=_LOCKS[index], nests=not limit, background_release=rng.random() < 0.3, **limit
+            )
             await self._hold(client, command, () if limit else _LOCKS[index + 1 :], rng)
             self._judge_lock(client, command, *excuses(command))
             await asyncio.sleep(rng.uniform(0, 1))

@@ -11,6 +11,7 @@ from ..trial import Trial
 from . import faults
 from .acquisitions import Probes
 from .app import App, Client
+from .busy import BusyJudge
 from .claims import Claim, require
 from .holds import Holds
 from .jobs import Jobs, result_key
@@ -23,6 +24,8 @@ from .watches import Watches, judge_puts
 _CLOSES = 2
 #: The grace periods of the clients, in seconds: none, one that ends during an outage, and one that outlasts it.
 _GRACE_PERIODS = (0, 2, 30, 30, 30)
+#: The share of clients that a run with crashes puts behind a buffering proxy.
+_BUFFERED_SHARE = 0.3
 
 
 class Run:
@@ -30,7 +33,7 @@ class Run:
         self._app = App(trial, settings)
         self._languages = languages
         self._jobs, self._holds, self._watches = Jobs(self._app), Holds(self._app), Watches(self._app)
-        self._probes = Probes(self._app)
+        self._probes, self._busy = Probes(self._app), BusyJudge(self._app)
 
     async def perform(self) -> str:
         """Raises the first violation, or returns a summary."""
@@ -50,6 +53,7 @@ class Run:
         for client in await asyncio.gather(*map(self._start_client, self._languages)):
             self._join(client)
         app.spawn(app.supervise())
+        app.spawn(self._busy.keep_sampling())
         await jobs.push_backlog()
         await jobs.begin()
         if app.settings.faults == Faults.NONE:
@@ -60,6 +64,9 @@ class Run:
             busy_phase.append(Outages(app, self._holds).inflict())
         await asyncio.wait([app.spawn(each) for each in busy_phase])
         app.is_draining = True
+        # Without their streams, the wait queues would drain by one grant per renewal.
+        for proxy in (proxy for client in app.clients for proxy in client.proxies):
+            proxy.flush_streams()
         await asyncio.wait(disturbances)
         await jobs.drain()
         await jobs.fill_slots()
@@ -84,11 +91,17 @@ class Run:
         env = {"BATON_ENDPOINT_ORDER": "random"}
         if not settings.is_strict and (grace := rng.choice(_GRACE_PERIODS)):
             env["BATON_SESSION_GRACE"] = f"{grace}s"
-        proxies = [trial.closed_port(member=member) for member in MEMBERS if settings.faults == Faults.OUTAGES]
+        is_buffered = settings.faults == Faults.CRASHES and not language.grpc and rng.random() < _BUFFERED_SHARE
+        has_proxies = is_buffered or settings.faults == Faults.OUTAGES
+        proxies = [trial.closed_port(member=member, terminate_tls=is_buffered) for member in MEMBERS if has_proxies]
         for proxy in proxies:
+            if is_buffered and not self._app.is_draining:
+                proxy.buffer_streams()
             await proxy.listen()
         driver = await trial.spawn(ttl=settings.ttl, via=[proxy.port for proxy in proxies], env=env, language=language)
         trial.log(f"{driver.name} has the settings {env}")
+        if is_buffered:
+            trial.log(f"fault: {driver.name} is behind a buffering proxy")
         return Client(language, driver, rng.random() < 0.8, proxies)
 
     def _join(self, client: Client) -> None:
@@ -150,6 +163,7 @@ class Run:
             for client in self._app.clients:
                 await self._probes.acquire_beside_try_locks(client)
         await self._probes.await_idle()
+        await self._busy.judge()
         history = await self._watches.history()
         await self._watches.judge(history)
         await asyncio.gather(*map(self._close_inside_block, self._app.open_clients))

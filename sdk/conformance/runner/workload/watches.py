@@ -9,13 +9,14 @@ from dataclasses import dataclass
 from itertools import pairwise, zip_longest
 from typing import NamedTuple
 
+from ..api import Json
 from ..cluster import DATA_PREFIX
 from ..driver import Command
 from ..history import Span
 from .app import App, Client
 from .claims import Claim, require
 
-_END_KEY = f"{DATA_PREFIX}end"
+_END = "end"
 
 
 class Change(NamedTuple):
@@ -38,8 +39,22 @@ def _encode(text: str) -> str:
     return base64.b64encode(text.encode()).decode()
 
 
-def _decode(text: str) -> str:
+def decode(text: str) -> str:
     return base64.b64decode(text).decode()
+
+
+async def read_events(app: App, prefix: str) -> list[Json]:
+    """Writes a last key under `prefix`, and returns all events of the prefix up to that write."""
+    api, last, events = app.trial.api, _encode(prefix + _END), []
+    revision = (await api.call("/v3/kv/put", {"key": last}))["header"]["revision"]
+    keys = {"key": _encode(prefix), "range_end": _encode(prefix[:-1] + chr(ord(prefix[-1]) + 1)), "start_revision": 1}
+    async with contextlib.aclosing(api.stream("/v3/watch", {"create_request": keys})) as stream:
+        async for message in stream:
+            for event in message.get("events", ()):
+                events.append(event)
+                if event["kv"]["mod_revision"] == revision:
+                    return events
+    raise OSError("the runner's own watch has failed")
 
 
 def _changes(watch: Command) -> list[Change]:
@@ -64,16 +79,8 @@ class Watches:
 
     async def history(self) -> list[Change]:
         """Marks the end of the run, and returns all changes until then."""
-        api, changes = self._app.trial.api, []
-        await api.call("/v3/kv/put", {"key": _encode(_END_KEY)})
-        keys = {"key": _encode(DATA_PREFIX), "range_end": _encode(f"{DATA_PREFIX[:-1]}0"), "start_revision": 1}
-        async with contextlib.aclosing(api.stream("/v3/watch", {"create_request": keys})) as stream:
-            async for message in stream:
-                for kv in (event["kv"] for event in message.get("events", ())):
-                    changes.append(Change(int(kv["mod_revision"]), _decode(kv["key"]), _decode(kv.get("value", ""))))
-                    if changes[-1].key == _END_KEY:
-                        return changes
-        raise OSError("the runner's own watch has failed")
+        kvs = (event["kv"] for event in await read_events(self._app, DATA_PREFIX))
+        return [Change(int(kv["mod_revision"]), decode(kv["key"]), decode(kv.get("value", ""))) for kv in kvs]
 
     async def judge(self, history: Sequence[Change]) -> None:
         for client, watch in self._watches.items():
@@ -86,7 +93,7 @@ class Watches:
 
     async def _await_end(self, watch: Command) -> None:
         def has_ended() -> object:
-            return watch.result or any(change.key == _END_KEY for change in _changes(watch)[-1:])
+            return watch.result or any(change.key == DATA_PREFIX + _END for change in _changes(watch)[-1:])
 
         await self._app.until(f"{watch} to reach the last change", has_ended, Claim.WATCH)
         require(not watch.result, Claim.WATCH, f"{watch} ended with {watch.result}")

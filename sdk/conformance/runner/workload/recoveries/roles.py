@@ -53,7 +53,10 @@ class Role:
         # Rust's block form has no try-lock, and a timeout of 0 is too short for a slow cluster.
         limit = {"timeout_ms": 1000 * self._timeouts.command} if self.client.language.grpc else {"try": True}
         while True:
-            command = self.client.driver.send("lock", name=self._private("outer"), nests=True, **limit)
+            in_background = self._rng.random() < 0.5
+            command = self.client.driver.send(
+                "lock", name=self._private("outer"), nests=True, background_release=in_background, **limit
+            )
             await self._await_start(command)
             for work in command.works:
                 await self._perform(work)
