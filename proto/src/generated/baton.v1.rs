@@ -838,7 +838,7 @@ pub mod problem {
         ScheduleFailing = 13,
         /// A schedule is overdue, or cannot run.
         ScheduleOverdue = 14,
-        /// A member replies, but cannot sync, store or apply entries in time.
+        /// A member replies, but cannot sync, store, commit or apply entries in time.
         MemberUnhealthy = 15,
         /// A member's clock differs from the cluster time by more than a second.
         ClockSkew = 16,
@@ -1160,7 +1160,7 @@ pub struct DescribeLockRequest {
     /// Pagination cursor: `next` of the previous page. Empty for the first page.
     #[prost(string, tag = "4")]
     pub after: ::prost::alloc::string::String,
-    /// Maximum number of entries to return. Default: 100. Maximum: 1000.
+    /// Maximum number of entries to return. Default: 100. Maximum: 1000 on the first page, and 500 on later ones.
     #[prost(uint32, tag = "5")]
     pub most: u32,
     /// Name of the resource. Required.
@@ -3478,8 +3478,8 @@ pub struct RenewSessionResponse {
     /// A revision that the cluster has reached, for `seen_revision`. It is lower on a lagging member.
     #[prost(int64, tag = "3")]
     pub revision: i64,
-    /// Holds whose status may have changed since the request's `cursor`, as in `WatchSessionResponse`. The first renewals at a member
-    /// report all holds.
+    /// Holds whose status may have changed since the request's `cursor`, as in `WatchSessionResponse`. At most 1,000; later renewals
+    /// report the rest. The first renewal at a member may report nothing, and the next ones report all holds.
     #[prost(message, repeated, tag = "4")]
     pub holds: ::prost::alloc::vec::Vec<HoldStatus>,
     /// The jobs that the session claims. May be unset.
@@ -5057,7 +5057,8 @@ pub mod baton_client {
         /// reports that as a problem and describes this member's last known state.
         ///
         /// This call, GetWaitGraph, ListLocks, ListServices and ListGroups share a scan of all keys that have a lease. If that scan covers
-        /// more than 1000 entries and takes more than 100 ms, a member reuses it for ten times as long, up to 30 s.
+        /// more than 1000 entries and takes more than 100 ms, a member reuses it for ten times as long, up to 30 s. A ListLocks in
+        /// name order without `filter` or `elections_only` scans only for names, and reuses a scan that takes more than 10 ms.
         ///
         /// POST /v1/overview
         pub async fn get_overview(
@@ -7487,7 +7488,8 @@ pub mod baton_server {
         /// reports that as a problem and describes this member's last known state.
         ///
         /// This call, GetWaitGraph, ListLocks, ListServices and ListGroups share a scan of all keys that have a lease. If that scan covers
-        /// more than 1000 entries and takes more than 100 ms, a member reuses it for ten times as long, up to 30 s.
+        /// more than 1000 entries and takes more than 100 ms, a member reuses it for ten times as long, up to 30 s. A ListLocks in
+        /// name order without `filter` or `elections_only` scans only for names, and reuses a scan that takes more than 10 ms.
         ///
         /// POST /v1/overview
         async fn get_overview(
