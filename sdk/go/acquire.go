@@ -3,7 +3,6 @@ package baton
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -12,11 +11,8 @@ import (
 // allowance is the time beyond its timeout that an acquisition has for the cluster's responses.
 const allowance = time.Second
 
-// errRejoin means that the acquisition needs a new hold ID or a new session.
+// errRejoin means that the acquisition needs a live session.
 var errRejoin = errors.New("rejoin the wait queue")
-
-// errOvertaken means that a hold with a higher ID has ended first, so the acquisition needs a new ID.
-var errOvertaken = errors.New("overtaken by a later hold")
 
 // errTimedOut means that the timeout has passed in the wait queue.
 var errTimedOut = errors.New("timed out in the wait queue")
@@ -191,9 +187,6 @@ func (a *acquisition) acquire(ctx, scope context.Context) (*Hold, error) {
 		switch {
 		case err == nil:
 			return h, nil
-		case err == errOvertaken:
-			// The cluster is serving this session, however long the call has waited behind others.
-			limit = time.Now().Add(a.c.t.timeout)
 		case err == errRejoin:
 		case !a.queued || !errors.Is(err, ErrUnavailable):
 			return nil, a.explain(err)
@@ -241,7 +234,7 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 	maps.Copy(body, a.fields)
 	req := request{path: "/v1/session/acquire", body: body, mayBlock: a.fields["priority"] != nil}
 	err := errTimedOut
-	if waiting.Err() == nil {
+	if waiting.Err() != context.DeadlineExceeded {
 		err = a.ask(sending, waiting, h, req)
 	}
 	if err == errTimedOut {
@@ -251,16 +244,17 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 		return h, nil
 	}
 
-	e, alive := detailsOf(err), s.alive()
-	if e.Reason == reasonBusy || e.Reason == reasonStaleHoldID {
+	switch reasonOf(err) {
+	case reasonStaleHoldID:
+		// Later holds have overtaken this one, or another attempt of the call has got BUSY.
 		h.forget()
-	} else {
+		return a.attempt(s, sending, waiting, scope)
+	case reasonBusy:
+		h.forget()
+	default:
 		_ = h.release(0)
 	}
-	if e.Reason == reasonStaleHoldID && !h.isNewest() {
-		return nil, errOvertaken
-	}
-	if e.Reason == reasonStaleHoldID || !alive || err == errRejoin {
+	if !s.alive() && reasonOf(err) != reasonBusy {
 		return nil, errRejoin
 	}
 	return nil, err
@@ -269,28 +263,20 @@ func (a *acquisition) attempt(s *session, sending, waiting, scope context.Contex
 // withdraw lets the server decide a request whose timeout has passed, because the client may not
 // have heard of the grant yet.
 func (a *acquisition) withdraw(sending, waiting context.Context, h *Hold, req request) error {
-	if waiting.Err() == context.Canceled {
-		return contextError(waiting)
-	}
-	// The deadline of the caller's context has the allowance too, but a cancellation does not.
+	// The deadline of the caller's context has the allowance too.
 	deadline, _ := waiting.Deadline()
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(sending), deadline.Add(allowance))
 	defer cancel()
-	defer context.AfterFunc(sending, func() {
-		if sending.Err() == context.Canceled {
-			cancel()
-		}
-	})()
-	req.body["no_wait"] = true
-	switch err := a.ask(ctx, ctx, h, req); {
-	case reasonOf(err) == reasonBusy:
-		message := fmt.Sprintf("%s %q was not acquired in time", a.kind, a.name)
-		return &Error{Kind: ErrBusy, Reason: reasonBusy, Message: message, cause: context.DeadlineExceeded}
-	case err != nil && ctx.Err() == context.Canceled:
-		return contextError(sending)
-	default:
-		return err
+	if end, _ := sending.Deadline(); !end.Before(deadline.Add(allowance)) {
+		ctx = sending
 	}
+	req.body["no_wait"] = true
+	err := a.ask(ctx, ctx, h, req)
+	if e := detailsOf(err); e.Reason == reasonBusy {
+		e.cause = context.DeadlineExceeded
+		return &e
+	}
+	return err
 }
 
 // ask sends an Acquire call with the pending releases that are in its way, and waits for the grant.

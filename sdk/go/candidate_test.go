@@ -79,22 +79,12 @@ func TestACandidateKeepsItsSuccessorOutDuringTheStopMargin(t *testing.T) {
 	equal(t, time.Since(began) >= limit+margin, true)
 }
 
-func TestACampaignWithAPriorityWaitsForAnUnconfirmedRelease(t *testing.T) {
+func TestACampaignWithAPriorityCarriesAnUnconfirmedRelease(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
 	e := p.client(t, baton.Options{}).Patient().Election("e")
 	h := must(e.Campaign(ctx, "me", baton.CandidatePriority(1)))(t)
-	p.set("/v1/session/release", badGateway)
-	for _, call := range []func(context.Context){
-		func(ctx context.Context) { ok(t, h.Release(ctx)) },
-		func(ctx context.Context) { _, _ = e.Campaign(ctx, "me", baton.CandidatePriority(1)) },
-	} {
-		brief, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
-		call(brief)
-		cancel()
-	}
-	equal(t, p.count("/v1/session/acquire"), 1)
-	p.set("/v1/session/release", nil)
+	releaseInVain(t, p, h)
 	must(e.Campaign(ctx, "me", baton.CandidatePriority(1)))(t)
 }
 

@@ -3,7 +3,6 @@ package baton
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 )
@@ -11,44 +10,37 @@ import (
 // cleanupTimeout limits the last calls of a closing client. If they fail, the session expires instead.
 const cleanupTimeout = 5 * time.Second
 
-// deliver retries a call until ctx ends, unless the server rejects it for good.
+// deliver retries a call until ctx ends, even if the session ends first.
 func (s *session) deliver(ctx context.Context, req request, out any) error {
 	req.persistent = true
-	for retries := 0; ctx.Err() == nil; retries++ {
-		_, err := s.t.call(ctx, req, out)
-		if s.endIfExpired(err); isFinal(err) {
-			return err
-		}
-		sleep(ctx, backoff(retries))
-	}
-	return context.Cause(ctx)
+	_, err := s.t.call(ctx, req, out)
+	s.endIfExpired(err)
+	return err
 }
 
-// cleanUp delivers a call in the background, even after the session is lost.
-// A new Raft leader extends every lease, so whatever is left behind blocks others for another TTL.
+// cleanUp delivers a call in the background, even after the session is lost. A new Raft leader
+// extends every lease, so whatever is left behind blocks others for another TTL.
 func (s *session) cleanUp(req request) {
 	req.cleanup = true
-	done := make(chan struct{})
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.cleanups[done] = true
+	s.cleanups.Add(1)
 	s.background.start(func() {
-		defer close(done)
-		// A live session keeps what it has not released, so it also retries after a refusal.
-		for failures := 0; ; failures++ {
-			err := s.deliver(s.lease, req, nil)
-			if err == nil || !s.alive() {
-				break
-			}
-			if failures == 0 {
-				s.t.log.Warn("baton: cannot release; retrying", "session", s.hexID, "error", err)
-			}
-			sleep(s.ctx, backoff(failures))
-		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		delete(s.cleanups, done)
+		defer s.cleanups.Add(-1)
+		s.insist(s.lease, "baton: cannot clean up; retrying", func() error { return s.deliver(s.lease, req, nil) })
 	})
+}
+
+// insist repeats a call until it succeeds or ctx ends, even after a refusal, which it logs once.
+func (s *session) insist(ctx context.Context, failure string, call func() error) {
+	for failures := 0; ctx.Err() == nil; failures++ {
+		err := call()
+		if err == nil {
+			return
+		}
+		if failures == 0 && s.alive() {
+			s.t.log.Warn(failure, "session", s.hexID, "error", err)
+		}
+		sleep(ctx, min(backoff(failures), s.ttl/10))
+	}
 }
 
 // leaveLocked ends one use of the session.
@@ -93,11 +85,7 @@ func (s *session) abandon(running map[*ownership]*activity) error {
 			h.beginReleaseLocked()
 		}
 	}
-	undelivered := slices.Collect(maps.Keys(s.cleanups))
-	for _, h := range s.pending {
-		h.awaited = true
-		undelivered = append(undelivered, h.released)
-	}
+	pending := slices.Clone(s.pending)
 	s.endLocked(closedLoss())
 	s.unlock()
 	for o := range running {
@@ -106,8 +94,8 @@ func (s *session) abandon(running map[*ownership]*activity) error {
 
 	ctx, cancel := context.WithTimeout(s.lease, cleanupTimeout)
 	defer cancel()
-	for _, done := range undelivered {
-		if !await(ctx, done) && s.lease.Err() == nil {
+	for _, h := range pending {
+		if !await(ctx, h.released) && s.lease.Err() == nil {
 			return s.t.outageError(ctx.Err())
 		}
 	}

@@ -57,7 +57,7 @@ type route struct {
 	// ctx ends when the client fails over from the route.
 	ctx    context.Context
 	cancel context.CancelCauseFunc
-	// active also ends at a failback, which moves only the session's stream. Other streams stay, so that views remain current.
+	// active ends when the route gets no further calls. A failback moves only the session's stream: other streams stay, so that views remain current.
 	active context.Context
 	retire context.CancelCauseFunc
 }
@@ -79,16 +79,16 @@ type endpoints struct {
 	options Options
 	// resolveAll looks up every name at the first dial, so that no failover waits for DNS.
 	resolveAll func()
-	endLookups context.CancelFunc
+	// ctx ends when the transport is closed.
+	ctx context.Context
 
-	mu     sync.Mutex
-	route  *route
-	closed bool
+	mu    sync.Mutex
+	route *route
 }
 
-func newEndpoints(o Options) (*endpoints, error) {
+func newEndpoints(ctx context.Context, o Options) (*endpoints, error) {
 	o.TLS = o.TLS.Clone()
-	e, compare := &endpoints{options: o}, newPreference(o.EndpointOrder)
+	e, compare := &endpoints{ctx: ctx, options: o}, newPreference(o.EndpointOrder)
 	for _, text := range o.Endpoints {
 		if text = strings.TrimSpace(text); text == "" {
 			continue
@@ -103,10 +103,8 @@ func newEndpoints(o Options) (*endpoints, error) {
 		return nil, newError(ErrInvalid, "Endpoints %q must contain at least one host:port", o.Endpoints)
 	}
 	slices.SortStableFunc(e.all, func(a, b *endpoint) int { return compare(a.url, b.url) })
-	var lookups context.Context
-	lookups, e.endLookups = context.WithCancel(context.Background())
 	for i, member := range e.all {
-		member.index, member.resolver = i, newResolver(lookups, member.url, compare)
+		member.index, member.resolver = i, newResolver(ctx, member.url, compare)
 	}
 	e.resolveAll = sync.OnceFunc(func() {
 		for _, member := range e.all {
@@ -131,7 +129,7 @@ func (e *endpoints) newRoute(to *endpoint, address string) *route {
 	r := &route{endpoint: to, dialer: dialer{all: e, resolver: to.resolver}, preparing: make(semaphore, 1)}
 	r.dialer.latest.Store(address)
 	r.ctx, r.cancel = context.WithCancelCause(context.Background())
-	r.active, r.retire = context.WithCancelCause(r.ctx)
+	r.active, r.retire = context.WithCancelCause(e.ctx)
 	for lane, idle := range [laneCount]int{laneShort: shortCallsMax, laneRenewal: 1, laneLong: 2} {
 		// A custom dialer also disables HTTP/2, under which all calls would share one connection.
 		r.pools[lane] = &http.Transport{
@@ -211,7 +209,7 @@ func (e *endpoints) after(from *route, steps int) *route {
 func (e *endpoints) move(from, to *route) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	moves := e.route == from && !e.closed
+	moves := e.route == from
 	if moves {
 		e.route = to
 	}
@@ -225,13 +223,14 @@ func (e *endpoints) fail(from, to *route, failure error) *route {
 		to = e.after(from, 1)
 	}
 	if !e.move(from, to) {
+		e.abandon(to)
 		return nil
 	}
 	e.mu.Lock()
 	from.failure, from.start = failure, from.resolver.after(from.dialer.address(), 1)
 	e.mu.Unlock()
 	from.cancel(errFailedOver)
-	from.closeIfLeft()
+	e.abandon(from)
 	return to
 }
 
@@ -241,15 +240,6 @@ func (e *endpoints) abandon(r *route) {
 		r.retire(errFailedOver)
 		r.closeIfLeft()
 	}
-}
-
-func (e *endpoints) close() {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.closed = true
-	e.endLookups()
-	e.route.retire(errFailedOver)
-	e.route.closeIfLeft()
 }
 
 // record stores the outcome of an attempt.

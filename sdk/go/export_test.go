@@ -16,6 +16,9 @@ func (c *Client) Patient() *Client {
 	return c
 }
 
+// Endpoint returns the URL of the endpoint that gets the client's calls.
+func (c *Client) Endpoint() string { return c.t.endpoints.current().url }
+
 // SkipFloorCheck makes a new client act as if it had already reached the cluster.
 func (c *Client) SkipFloorCheck() { c.t.meetsFloor.Store(true) }
 

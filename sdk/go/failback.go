@@ -9,18 +9,17 @@ import (
 // failbackDelay is the least time without a failover before a failback. Jitter adds up to twice as much.
 const failbackDelay = 15 * time.Second
 
-// scheduleFailback plans to leave r, unless the client fails over first.
+// scheduleFailback tries to leave r until the client has.
 func (t *transport) scheduleFailback(r *route) {
 	go func() {
-		ctx, cancel := alsoUntil(t.ctx, r.ctx)
-		defer cancel()
-		for sleep(ctx, failbackDelay+rand.N(2*failbackDelay)) && !t.failBack() {
+		for sleep(r.active, failbackDelay+rand.N(2*failbackDelay)) {
+			t.failBack()
 		}
 	}()
 }
 
 // failBack reconnects to the preferred endpoint if it serves. Otherwise a rolling restart would leave its last member idle. It
-// reports whether the client has reached the endpoint's preferred address.
+// reports whether the client has moved.
 func (t *transport) failBack() bool {
 	from, to := t.endpoints.current(), t.endpoints.newRoute(t.endpoints.all[0], "")
 	defer t.endpoints.abandon(from)
@@ -30,7 +29,11 @@ func (t *transport) failBack() bool {
 	}
 	// The probe of a name falls back to its other addresses, which may include the current one.
 	isPreferred := to.dialer.address() == to.resolver.after("", 0)
-	return (isPreferred || to.dialer.address() != from.dialer.address()) && t.endpoints.move(from, to) && isPreferred
+	moved := (isPreferred || to.dialer.address() != from.dialer.address()) && t.endpoints.move(from, to)
+	if moved && !isPreferred {
+		t.scheduleFailback(to)
+	}
+	return moved
 }
 
 // probe reports whether an endpoint serves a linearizable read. Its connection remains for the renewals.

@@ -74,12 +74,6 @@ func (s *session) newHold(ctx context.Context, enclosing enclosure, kind, name s
 	return h, parent
 }
 
-func (h *Hold) isNewest() bool {
-	h.s.lock()
-	defer h.s.unlock()
-	return h.id == h.s.lastID
-}
-
 // applyLocked merges a status from the server. Statuses can arrive out of order, so the state
 // only moves forward.
 func (h *Hold) applyLocked(status holdStatus) {

@@ -40,11 +40,9 @@ func TestWaitsThatGiveUpLeaveTheWaitQueue(t *testing.T) {
 	must(c.Lock(ctx, "a"))(t)
 
 	is(t, errorOf(c.TryLock(ctx, "a")), baton.ErrBusy)
-	is(t, c.WithLock(ctx, "a", nothing, baton.Timeout(50*time.Millisecond)), baton.ErrBusy)
+	is(t, decided(t, func() error { return c.WithLock(ctx, "a", nothing, baton.Timeout(50*time.Millisecond)) }), baton.ErrBusy)
 
-	short, cancel := context.WithTimeout(ctx, 2*time.Second)
-	defer cancel()
-	err := errorOf(c.Lock(short, "a"))
+	err := decided(t, func() error { return errorOf(c.Lock(timeoutContext(t, time.Second), "a")) })
 	is(t, err, baton.ErrBusy)
 	is(t, err, context.DeadlineExceeded)
 
@@ -126,7 +124,7 @@ func TestALossIsDetectedWithoutTheWatchStream(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
 	p.set("/v1/session/watch", hang)
-	c := p.client(t, baton.Options{})
+	c := p.client(t, unhurried)
 
 	released := must(c.Lock(ctx, "a"))(t)
 	s.Revoke(released)
@@ -143,7 +141,7 @@ func TestAFencedWriteFailsAfterAnUnnoticedLossOfAnEnclosingHold(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
 	p.set("/v1/session/watch", hang)
-	c := p.client(t, baton.Options{})
+	c := p.client(t, unhurried)
 	outer := must(c.Lock(ctx, "a"))(t)
 	inner := must(c.Lock(outer.Context(), "b"))(t)
 	s.Revoke(outer)

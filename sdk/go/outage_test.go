@@ -2,6 +2,7 @@ package baton_test
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -43,14 +44,69 @@ func timeoutContext(t *testing.T, timeout time.Duration) context.Context {
 	return ctx
 }
 
-func TestAWaiterWhoseWithdrawalIsUnansweredIsNotBusy(t *testing.T) {
+// onWithdrawal injects a fault into the Acquire calls that have no_wait.
+func onWithdrawal(p *proxy, inject fault) {
+	p.set("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if bodyContains(r, `"no_wait":true`) {
+			inject(w, r, forward)
+		} else {
+			forward.ServeHTTP(w, r)
+		}
+	})
+}
+
+// decided repeats an acquisition until a busy machine lets the cluster respond within the allowance.
+func decided(t *testing.T, acquire func() error) (err error) {
+	t.Helper()
+	eventually(t, "the cluster responds in time", func() bool {
+		err = acquire()
+		return !errors.Is(err, baton.ErrUnavailable) && (errors.Is(err, baton.ErrBusy) || !errors.Is(err, context.DeadlineExceeded))
+	})
+	return err
+}
+
+func TestAWaiterKeepsAGrantThatItLearnsOfAtItsTimeout(t *testing.T) {
+	ctx, s := start(t)
+	for name, acquire := range map[string]func(*baton.Client, string) (*baton.Hold, error){
+		"timeout": func(c *baton.Client, name string) (*baton.Hold, error) {
+			return c.Lock(ctx, name, baton.Timeout(time.Second))
+		},
+		"deadline": func(c *baton.Client, name string) (*baton.Hold, error) {
+			return c.Lock(timeoutContext(t, time.Second), name)
+		},
+	} {
+		holder, p := must(s.Client.Lock(ctx, name))(t), newProxy(t, s)
+		p.set("/v1/session/watch", hang)
+		onWithdrawal(p, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+			_ = holder.Release(ctx)
+			forward.ServeHTTP(w, r)
+		})
+		c := p.client(t, unhurried)
+		ok(t, decided(t, func() error { return errorOf(acquire(c, name)) }))
+		equal(t, len(line(t, s, name)), 1)
+	}
+}
+
+func TestAWaiterWhoseWithdrawalIsUnansweredIsNeitherBusyNorGranted(t *testing.T) {
+	ctx, s := start(t)
+	holder, p := must(s.Client.Lock(ctx, "a"))(t), newProxy(t, s)
+	onWithdrawal(p, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		_ = holder.Release(ctx)
+		hang(w, r, forward)
+	})
+	is(t, p.client(t, unhurried).WithLock(ctx, "a", nothing, baton.Timeout(2*time.Second)), baton.ErrUnavailable)
+	ok(t, holder.Release(ctx))
+	awaitLine(t, s, "a", 0)
+}
+
+func TestAWithdrawalLeavesTheWaitQueueWithoutARelease(t *testing.T) {
 	ctx, s := start(t)
 	must(s.Client.Lock(ctx, "a"))(t)
 	p := newProxy(t, s)
 	p.set("/v1/session/release", badGateway)
-	is(t, p.client(t, unhurried).WithLock(ctx, "a", nothing, baton.Timeout(2*time.Second)), baton.ErrUnavailable)
-	p.set("/v1/session/release", nil)
-	awaitLine(t, s, "a", 1)
+	c := p.client(t, unhurried)
+	is(t, decided(t, func() error { return c.WithLock(ctx, "a", nothing, baton.Timeout(time.Second)) }), baton.ErrBusy)
+	equal(t, len(line(t, s, "a")), 1)
 }
 
 func TestACancelledWaitDoesNotWaitForItsRelease(t *testing.T) {

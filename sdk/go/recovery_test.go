@@ -69,7 +69,7 @@ func TestALeaderIsConfirmedBeforeItRunsAgain(t *testing.T) {
 	_, s := start(t)
 	p := newProxy(t, s)
 	p.set("/v1/session/watch", hang)
-	tokens := tokensAfter(t, p.client(t, baton.Options{SessionGrace: time.Hour}), func(_ context.Context, h *baton.Hold) error {
+	tokens := tokensAfter(t, p.client(t, baton.Options{TTL: time.Hour, SessionGrace: time.Hour}), func(_ context.Context, h *baton.Hold) error {
 		s.Revoke(h)
 		return errDown
 	})
@@ -151,56 +151,20 @@ func TestALateRenewalEndsASuspension(t *testing.T) {
 	eventually(t, "the session is live", func() bool { return c.State() != baton.StateSuspended })
 }
 
-func TestALateRenewalOfALiveSessionCountsAndDoublesTheNextTimeout(t *testing.T) {
+func TestALateRenewalOfALiveSessionCountsAndAnnouncesItsHedgeDelay(t *testing.T) {
 	ctx, s := start(t)
 	p := newProxy(t, s)
-	timeouts, delay := make(chan string, 100), late(pass)
+	delays, delay := make(chan string, 100), late(pass)
 	p.set("/v1/session/renew", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		timeouts <- r.Header.Get("Grpc-Metadata-Baton-Attempt-Timeout")
+		delays <- r.Header.Get("Grpc-Metadata-Baton-Attempt-Timeout")
 		delay(w, r, forward)
 	})
-	h := must(p.client(t, baton.Options{TTL: 3 * shortTTL}).Lock(ctx, "a"))(t)
-	equal(t, receive(t, timeouts), "1500m")
-	for receive(t, timeouts) != "3000m" {
+	h := must(p.client(t, baton.Options{TTL: 4 * shortTTL}).Lock(ctx, "a"))(t)
+	// The third request belongs to the second renewal.
+	for range 3 {
+		equal(t, must(time.ParseDuration(receive(t, delays)+"s"))(t) > 0, true)
 	}
 	ok(t, h.Check())
-}
-
-func TestACallWithAShortDeadlineStaysOnASlowCluster(t *testing.T) {
-	const delay = 400 * time.Millisecond
-	ctx, s := start(t)
-	first, second := newProxy(t, s), newProxy(t, s)
-	slow := func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		time.Sleep(delay)
-		forward.ServeHTTP(w, r)
-	}
-	first.set("/v1/session/renew", slow)
-	endpoints := []string{first.URL, second.URL}
-	c := newClient(t, baton.Options{Endpoints: endpoints, EndpointOrder: baton.OrderListed, TTL: 2 * shortTTL})
-	must(c.Lock(ctx, "a"))(t)
-	eventually(t, "a renewal has ended", func() bool { return first.count("/v1/session/renew") > 1 })
-	first.set("/v1/session/acquire", slow)
-	short, cancel := context.WithTimeout(ctx, 3*delay/2)
-	defer cancel()
-	// A busy machine may miss the deadline, which is no reason to fail over either.
-	_, _ = c.Lock(short, "b")
-	equal(t, second.count("/v1/session/acquire"), 0)
-}
-
-func TestASlowRenewalDoublesTheTimeoutOfOtherCalls(t *testing.T) {
-	ctx, s := start(t)
-	p := newProxy(t, s)
-	p.set("/v1/session/renew", late(pass))
-	c := p.client(t, baton.Options{TTL: 3 * shortTTL})
-	must(c.Lock(ctx, "a"))(t)
-	eventually(t, "a renewal has ended", func() bool { return p.count("/v1/session/renew") > 2 })
-	p.set("/v1/session/acquire", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		time.Sleep(1700 * time.Millisecond)
-		forward.ServeHTTP(w, r)
-	})
-	before := p.count("/v1/session/acquire")
-	must(c.Lock(ctx, "b"))(t)
-	equal(t, p.count("/v1/session/acquire"), before+1)
 }
 
 func TestALateRefusalEndsASuspendedSession(t *testing.T) {
@@ -223,67 +187,6 @@ func TestALateConfirmationResumesAHold(t *testing.T) {
 	c.proxy.set("/v1/session/acquire", late(pass))
 	c.heal()
 	ok(t, receive(t, async(func() error { return errorOf(h.Resume()) })))
-}
-
-// releaseInBackground releases a hold whose calls fail until the test clears the fault.
-func releaseInBackground(t *testing.T, p *proxy, h *baton.Hold) {
-	p.set("/v1/session/release", badGateway)
-	_ = h.Release(timeoutContext(t, 50*time.Millisecond))
-}
-
-func TestAnAcquisitionThatCanBeRefusedWaitsForItsClientsRelease(t *testing.T) {
-	t.Parallel()
-	background := context.Background()
-	for name, acquire := range map[string]func(*baton.Client) (*baton.Hold, error){
-		"try":         func(c *baton.Client) (*baton.Hold, error) { return c.TryLock(background, "a") },
-		"second name": func(c *baton.Client) (*baton.Hold, error) { return c.TryLock(background, "c", baton.Also("b")) },
-		"timeout":     func(c *baton.Client) (*baton.Hold, error) { return c.Lock(background, "a", baton.Timeout(patience)) },
-		"deadline":    func(c *baton.Client) (*baton.Hold, error) { return c.Lock(timeoutContext(t, patience), "a") },
-	} {
-		t.Run(name, func(t *testing.T) {
-			ctx, s := start(t)
-			p := newProxy(t, s)
-			c := p.client(t, unhurried)
-			releaseInBackground(t, p, must(c.Lock(ctx, "a", baton.Also("b")))(t))
-			acquisitions, releases := p.count("/v1/session/acquire"), p.count("/v1/session/release")
-			result := async(func() error { return errorOf(acquire(c)) })
-			eventually(t, "the release is retried", func() bool { return p.count("/v1/session/release") > releases+3 })
-			equal(t, p.count("/v1/session/acquire"), acquisitions)
-			p.set("/v1/session/release", nil)
-			ok(t, receive(t, result))
-		})
-	}
-}
-
-func TestAWaitForAReleaseThatRunsOutIsUnavailable(t *testing.T) {
-	ctx, s := start(t)
-	p := newProxy(t, s)
-	c := p.client(t, unhurried)
-	releaseInBackground(t, p, must(c.Lock(ctx, "a"))(t))
-	is(t, errorOf(c.TryLock(timeoutContext(t, time.Second), "a")), baton.ErrUnavailable)
-}
-
-func TestAReleaseDelaysNeitherOtherNamesNorUntimedWaiters(t *testing.T) {
-	ctx, s := start(t)
-	p := newProxy(t, s)
-	c := p.client(t, unhurried)
-	releaseInBackground(t, p, must(c.Lock(ctx, "a"))(t))
-	must(c.TryLock(ctx, "b"))(t)
-	go c.Lock(t.Context(), "a")
-	awaitLine(t, s, "a", 2)
-}
-
-func TestANewSessionWaitsForTheReleaseOfALostOne(t *testing.T) {
-	ctx, s := start(t)
-	p := newProxy(t, s)
-	c := p.client(t, unhurried)
-	h := must(c.Lock(ctx, "a"))(t)
-	p.set("/v1/session/close", badGateway)
-	ok(t, c.LoseSession(ctx))
-	releaseInBackground(t, p, h)
-	is(t, errorOf(c.TryLock(timeoutContext(t, time.Second), "a")), baton.ErrUnavailable)
-	p.set("/v1/session/close", nil)
-	must(c.TryLock(ctx, "a"))(t)
 }
 
 func TestAnotherIncarnationEndsALiveSession(t *testing.T) {

@@ -77,21 +77,17 @@ func (s *session) sendReleases() {
 		ids, awaited := s.pendingLocked()
 		r.body, r.cleanup = object{"session": s.id, "ids": ids}, !awaited
 	}}
-	for failures := 0; s.lease.Err() == nil; {
-		if req.refresh(&req); len(req.body["ids"].([]uint64)) == 0 {
-			await(s.lease, s.releaseDue)
-			continue
-		}
-		var response struct{ Released []releasedHold }
-		err := s.deliver(s.lease, req, &response)
-		if err == nil && s.confirmReleases(response.Released) {
-			failures = 0
-			continue
-		}
-		if failures++; failures == 1 && s.alive() {
-			s.t.log.Warn("baton: cannot release; retrying", "session", s.hexID, "error", err)
-		}
-		sleep(s.lease, backoff(failures))
+	for due := true; due; due = await(s.lease, s.releaseDue) {
+		s.insist(s.lease, "baton: cannot release; retrying", func() error {
+			var response struct{ Released []releasedHold }
+			if req.refresh(&req); len(req.body["ids"].([]uint64)) == 0 {
+				return nil
+			}
+			if err := s.deliver(s.lease, req, &response); err != nil {
+				return err
+			}
+			return s.confirmReleases(response.Released)
+		})
 	}
 }
 
@@ -101,8 +97,8 @@ type releasedHold struct {
 	Lost *wireLoss
 }
 
-// confirmReleases ends pending releases, and reports whether it has ended any.
-func (s *session) confirmReleases(released []releasedHold) bool {
+// confirmReleases ends pending releases. It fails if the response lists none.
+func (s *session) confirmReleases(released []releasedHold) error {
 	losses := make(map[uint64]*wireLoss, len(released))
 	for _, each := range released {
 		losses[each.ID] = each.Lost
@@ -116,7 +112,11 @@ func (s *session) confirmReleases(released []releasedHold) bool {
 		}
 		return ended
 	})
-	return len(s.pending) < before
+	if len(s.pending) == before {
+		return errors.New("the response lists no released hold")
+	}
+	notify(s.releaseDue)
+	return nil
 }
 
 // releasesOf returns the releases field of an Acquire call: the client's oldest pending releases

@@ -42,8 +42,8 @@ type session struct {
 
 	// These channels wake the session's tasks.
 	straysFound, releaseDue, streamDue chan struct{}
-	// waiters counts the holds that are waiting, and renewals the successful renewals.
-	waiters, renewals atomic.Int64
+	// These count the waiting holds, the successful renewals, and the undelivered calls of cleanUp.
+	waiters, renewals, cleanups atomic.Int64
 
 	mu               sync.Mutex
 	deadline, atRisk instant
@@ -69,8 +69,6 @@ type session struct {
 	users int
 	// pending has the holds whose release the cluster has not confirmed, oldest first.
 	pending []*Hold
-	// cleanups has a channel for each undelivered call of cleanUp, which is closed when the call ends.
-	cleanups map[chan struct{}]bool
 }
 
 // renewal is the message RenewSessionResponse.
@@ -105,7 +103,6 @@ func (c *Client) openSession() (*session, error) {
 		id:          strconv.FormatInt(response.Session, 10),
 		hexID:       strconv.FormatInt(response.Session, 16),
 		ttl:         fromMillis(response.TTL),
-		cleanups:    map[chan struct{}]bool{},
 		releaseDue:  make(chan struct{}, 1),
 		streamDue:   make(chan struct{}, 1),
 		straysFound: make(chan struct{}, 1),
@@ -234,7 +231,7 @@ func (s *session) endLocked(loss *Error) {
 	s.cancel(loss)
 	s.reportLocked()
 	// Anything but a claim has to expire once its loss is signalled.
-	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.pending)+len(s.cleanups) == 0 {
+	if loss.Code == LossRenewalFailed && s.users == len(s.claims) && len(s.pending) == 0 && s.cleanups.Load() == 0 {
 		s.background.start(s.renewForHandlers)
 	}
 	for _, h := range s.holds {
@@ -285,11 +282,11 @@ func (s *session) describeRenewal(req *request) {
 }
 
 // renewOnce sends a renewal, and ends the session if the cluster no longer has it or was restored.
-func (s *session) renewOnce(ctx context.Context) (sent instant, _ renewal, err error) {
+func (s *session) renewOnce(ctx context.Context) (instant, error) {
 	req := request{path: "/v1/session/renew", lane: laneRenewal, hedgeDelayMax: s.ttl / 5, persistent: true, refresh: s.describeRenewal}
 	s.describeRenewal(&req)
 	var response renewal
-	sent, err = s.t.call(ctx, req, &response)
+	sent, err := s.t.call(ctx, req, &response)
 	s.endIfExpired(err)
 	// A backup can contain the session without its later holds. A failed call leaves 0.
 	if theirs := response.Incarnation; theirs != 0 && theirs != s.incarnation {
@@ -297,34 +294,28 @@ func (s *session) renewOnce(ctx context.Context) (sent instant, _ renewal, err e
 		s.end(loss)
 		err = loss
 	}
-	if err == nil {
-		s.mu.Lock()
-		s.seeLocked(response.Revision)
-		s.cursor = response.Cursor
-		s.mu.Unlock()
+	if err != nil {
+		return 0, err
 	}
-	return sent, response, err
+	s.lock()
+	s.seeLocked(response.Revision)
+	s.cursor = response.Cursor
+	s.extendLocked(sent, fromMillis(response.Safe))
+	s.unlock()
+	s.renewals.Add(1)
+	notify(s.streamDue)
+	s.apply(response.sessionUpdate)
+	return sent, nil
 }
 
 func (s *session) renew(sent instant) {
 	// After a pause beyond the deadline, a renewal would only delay the successors.
-	for failures := 0; sleepUntil(s.ctx, sent.add(s.renewalInterval)) && s.alive(); {
-		renewed, response, err := s.renewOnce(s.ctx)
-		if err != nil {
-			if failures == 0 && s.alive() {
-				s.t.log.Warn("baton: cannot renew the session", "session", s.hexID, "error", err)
-			}
-			sleep(s.ctx, min(backoff(failures), s.ttl/10))
-			failures++
-			continue
-		}
-		sent, failures = renewed, 0
-		s.lock()
-		s.extendLocked(sent, fromMillis(response.Safe))
-		s.unlock()
-		s.renewals.Add(1)
-		notify(s.streamDue)
-		s.apply(response.sessionUpdate)
+	for sleepUntil(s.ctx, sent.add(s.renewalInterval)) && s.alive() {
+		s.insist(s.ctx, "baton: cannot renew the session", func() error {
+			renewed, err := s.renewOnce(s.ctx)
+			sent = max(sent, renewed)
+			return err
+		})
 	}
 }
 
@@ -333,13 +324,10 @@ func (s *session) renewForHandlers() {
 	for s.t.ctx.Err() == nil && s.hasHandlers() {
 		due := now().add(s.ttl / 3)
 		ctx, cancel := context.WithTimeout(s.t.ctx, s.ttl/3)
-		_, _, err := s.renewOnce(ctx)
+		_, err := s.renewOnce(ctx)
 		cancel()
 		if detailsOf(err).Code == LossSessionExpired {
 			return
-		}
-		if err != nil {
-			due = now().add(min(s.ttl/20, time.Second))
 		}
 		sleepUntil(s.t.ctx, due)
 	}

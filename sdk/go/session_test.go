@@ -27,18 +27,48 @@ func TestAHoldOutlastsItsTTLAndBrokenConnections(t *testing.T) {
 	ok(t, h.Put(ctx, "k", nil))
 }
 
-func TestAfterAFailoverTheStreamFollowsARenewal(t *testing.T) {
+func TestTheBrokenStreamOfAnIdleSessionFollowsARenewal(t *testing.T) {
 	ctx, s := start(t)
-	first, second := newProxy(t, s), newProxy(t, s)
-	renewals := make(chan int, 1)
-	second.once("/v1/session/watch", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
-		renewals <- second.count("/v1/session/renew")
-		forward.ServeHTTP(w, r)
+	p, renewals := newProxy(t, s), make(chan int, 100)
+	p.set("/v1/session/watch", func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
+		renewals <- p.count("/v1/session/renew")
+		respond(200, `{"result": {}}`)(w, r)
 	})
-	must(newClient(t, baton.Options{Endpoints: []string{first.URL, second.URL}, TTL: shortTTL}).Lock(ctx, "a"))(t)
-	first.set("/v1/session/watch", badGateway)
-	first.CloseClientConnections()
-	equal(t, receive(t, renewals) > 0, true)
+	must(p.client(t, baton.Options{TTL: shortTTL}).Lock(ctx, "a"))(t)
+	for reopened := range 3 {
+		equal(t, receive(t, renewals) >= reopened, true)
+	}
+}
+
+func TestAWaiterReopensABrokenStreamWithoutARenewal(t *testing.T) {
+	ctx, s := start(t)
+	holder, p := must(s.Client.Lock(ctx, "a"))(t), newProxy(t, s)
+	p.once("/v1/session/watch", reply(200, `{"result": {}}`))
+	c := p.client(t, unhurried)
+	waiter := async(func() error { return c.WithLock(ctx, "a", nothing) })
+	awaitLine(t, s, "a", 2)
+	ok(t, holder.Release(ctx))
+	ok(t, receive(t, waiter))
+}
+
+func TestBehindABufferingProxyRenewalsReportGrantsAndLosses(t *testing.T) {
+	ctx, s := start(t)
+	holder, p := must(s.Client.Lock(ctx, "a"))(t), newProxy(t, s)
+	p.set("/v1/session/watch", hang)
+	lines, logger := newLog()
+	c := p.client(t, baton.Options{TTL: 2 * shortTTL, Timeout: 5 * time.Second, Logger: logger})
+	var h *baton.Hold
+	waiter := async(func() (err error) {
+		h, err = c.Lock(ctx, "a")
+		return err
+	})
+	awaitLine(t, s, "a", 2)
+	ok(t, holder.Release(ctx))
+	ok(t, receive(t, waiter))
+	s.Revoke(h)
+	receive(t, h.Context().Done())
+	isLost(t, h.Check(), baton.LossReleased)
+	contains(t, receive(t, lines), "a proxy that buffers")
 }
 
 func TestACutOffHolderIsToldBeforeTheSuccessorAcquires(t *testing.T) {
@@ -179,7 +209,7 @@ func TestAWaitersWarningIsLoggedWhenItChanges(t *testing.T) {
 		}
 	})
 	lines, logger := newLog()
-	c := p.client(t, baton.Options{Logger: logger})
+	c := p.client(t, baton.Options{TTL: time.Hour, Logger: logger})
 	async(func() error { return c.WithLock(ctx, "a", nothing) })
 	awaitLine(t, s, "a", 2)
 	close(queued)

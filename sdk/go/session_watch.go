@@ -1,12 +1,11 @@
 package baton
 
 import (
-	"context"
 	"math/rand/v2"
 	"time"
 )
 
-// blockedStreamDelay is the least time before another attempt at a stream that a proxy withholds.
+// blockedStreamDelay is the least time before another attempt at a stream that does not open.
 const blockedStreamDelay = 30 * time.Second
 
 // sessionUpdate has the changes that a renewal or the session's stream reports.
@@ -39,51 +38,33 @@ func (s *session) apply(update sessionUpdate) {
 
 // watch keeps the session's stream open. The stream only reports changes sooner than the renewals.
 func (s *session) watch() {
-	for failures, warned := 0, false; s.alive(); failures++ {
-		renewals := s.renewals.Load()
-		opened, err := s.follow()
+	req := request{path: "/v1/session/watch", body: object{"session": s.id}, lane: laneLong, stream: true, isSessionStream: true}
+	// lastOpen is the number of renewals when the stream was last open. Opening the session counts as one.
+	for failures, lastOpen, warned := 0, int64(-1), false; s.alive(); failures++ {
+		var first sessionUpdate
+		before := s.renewals.Load()
+		d, err := s.t.retry(s.ctx, req, &first)
+		if err == nil {
+			err = consume(d.stream, first, silenceLimit(min(s.ttl/3, keepaliveInterval)), func(update sessionUpdate, _ error) bool {
+				s.apply(update)
+				return true
+			})
+			s.t.streamBroke(d.route, err)
+			failures, lastOpen = 0, s.renewals.Load()
+		}
 		s.endIfExpired(err)
-		if opened {
-			failures = 0
-		} else if err == errNoResponse && s.renewals.Load() > renewals {
+		// An attempt that began in an outage says nothing about proxies.
+		if d.stream == nil && (isFinal(err) || before > lastOpen && s.renewals.Load() >= lastOpen+2) && s.alive() {
 			if !warned {
 				warned = true
-				s.t.log.Warn("baton: the session's stream does not open, so grants and losses arrive late, with the renewals; "+
-					"check for a proxy that buffers responses", "session", s.hexID)
+				s.t.log.Warn("baton: cannot watch the session, so grants and losses arrive late, with the renewals; "+
+					"check for a proxy that buffers responses", "session", s.hexID, "error", err)
 			}
 			sleep(s.ctx, blockedStreamDelay+rand.N(blockedStreamDelay))
 		}
 		// The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
-		select {
-		case <-s.streamDue:
-		default:
-		}
-		if s.waiters.Load() == 0 {
-			await(s.ctx, s.streamDue)
+		for broken := s.renewals.Load(); s.waiters.Load() == 0 && s.renewals.Load() == broken && await(s.ctx, s.streamDue); {
 		}
 		sleep(s.ctx, backoff(failures)+rand.N(reopenJitter))
 	}
-}
-
-// follow applies the messages of one stream. It fails with errNoResponse if the stream is silent.
-func (s *session) follow() (opened bool, _ error) {
-	silence := silenceLimit(min(s.ttl/3, keepaliveInterval))
-	ctx, cancel := context.WithCancelCause(s.ctx)
-	defer cancel(nil)
-	timer := time.AfterFunc(silence, func() { cancel(errNoResponse) })
-	req := request{path: "/v1/session/watch", body: object{"session": s.id}, lane: laneLong,
-		stream: true, isSessionStream: true, persistent: true}
-	var first sessionUpdate
-	d, err := s.t.retry(ctx, req, &first)
-	if !timer.Stop() && err != nil {
-		return false, errNoResponse
-	} else if err != nil {
-		return false, err
-	}
-	err = consume(d.stream, first, silence, func(update sessionUpdate, _ error) bool {
-		s.apply(update)
-		return true
-	})
-	s.t.streamBroke(d.route, err)
-	return true, err
 }

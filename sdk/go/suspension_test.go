@@ -77,7 +77,7 @@ func TestAHoldDoesNotResumeAfterAnUnnoticedForcedRelease(t *testing.T) {
 	h := must(c.Lock(ctx, "a"))(t)
 	c.suspend()
 	s.Revoke(h)
-	c.heal()
+	c.proxy.set("/v1/session/renew", reply(200, `{"safe_ms": 2700}`))
 	isLost(t, errorOf(h.Resume()), baton.LossReleased)
 }
 

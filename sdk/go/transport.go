@@ -33,8 +33,10 @@ type transport struct {
 }
 
 func newTransport(o Options) (*transport, error) {
-	endpoints, err := newEndpoints(o)
+	ctx, cancel := context.WithCancelCause(context.Background())
+	endpoints, err := newEndpoints(ctx, o)
 	if err != nil {
+		cancel(nil)
 		return nil, err
 	}
 	t := &transport{
@@ -43,19 +45,20 @@ func newTransport(o Options) (*transport, error) {
 		timeout:    o.Timeout,
 		log:        slog.New(guardedHandler{o.Logger.Handler()}),
 		shortCalls: make(semaphore, shortCallsMax),
+		ctx:        ctx,
+		cancel:     cancel,
 		batchers:   map[string]*batcher{},
 	}
 	for _, path := range batchedPaths {
 		t.batchers[path] = &batcher{t: t, path: path, size: batchCallsMax}
 	}
-	t.ctx, t.cancel = context.WithCancelCause(context.Background())
 	return t, nil
 }
 
 // close aborts all calls and closes all connections.
 func (t *transport) close() {
 	t.cancel(closedError())
-	t.endpoints.close()
+	t.endpoints.current().closeIfLeft()
 }
 
 // read sends a call that is safe to repeat.

@@ -10,10 +10,12 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -55,7 +57,7 @@ func TestCallsWithShortDeadlinesLeaveASilentEndpoint(t *testing.T) {
 	})
 }
 
-func TestASlowServerGetsMoreTime(t *testing.T) {
+func TestASlowResponseCounts(t *testing.T) {
 	t.Parallel()
 	slow := mockMember(t, func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(2 * time.Second)
@@ -288,6 +290,18 @@ func TestMutualTLS(t *testing.T) {
 		err := errorOf(s.NewClient(baton.Options{CACert: clientCert, Cert: clientCert, Key: clientKey}).Put(ctx, "k", nil))
 		is(t, err, baton.ErrUnavailable)
 		contains(t, err.Error(), "unknown authority")
+	})
+	t.Run("outlasts a half-written CA file, and picks up its replacement", func(t *testing.T) {
+		ca, _ := writeIdentity(t)
+		lines := make(logLines, 100)
+		logger := slog.New(slog.NewTextHandler(lines, &slog.HandlerOptions{Level: slog.LevelDebug}))
+		c := s.NewClient(baton.Options{CACert: ca, Cert: clientCert, Key: clientKey, Timeout: patience, Logger: logger})
+		ok(t, os.WriteFile(ca, []byte("-----BEGIN"), 0o600))
+		result := async(func() error { return errorOf(c.Put(ctx, "other", nil)) })
+		for !strings.Contains(receive(t, lines), "no PEM certificate") {
+		}
+		ok(t, os.WriteFile(ca, must(os.ReadFile(serverCert))(t), 0o600))
+		ok(t, receive(t, result))
 	})
 	t.Run("picks up a replaced client certificate", func(t *testing.T) {
 		cert, key := writeIdentity(t)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -36,8 +35,8 @@ func mockTransport(t *testing.T, o Options, handle func(w http.ResponseWriter, r
 	return ctx, c.t
 }
 
-func steadyRequest(path string) request {
-	return request{path: path, body: object{}, attemptTimeout: 100 * time.Millisecond, persistent: true, steady: always}
+func eagerRequest(path string) request {
+	return request{path: path, body: object{}, hedgeDelayMax: 100 * time.Millisecond, persistent: true}
 }
 
 // awaitCount reports whether the counter reaches n before the request ends.
@@ -57,7 +56,7 @@ func TestALateResponseCountsFromWhenItsOwnAttemptWasSent(t *testing.T) {
 		}
 	})
 	var response struct{ Arrived instant }
-	if sent, err := transport.call(ctx, steadyRequest("/v1/session/renew"), &response); err != nil || sent > response.Arrived {
+	if sent, err := transport.call(ctx, eagerRequest("/v1/session/renew"), &response); err != nil || sent > response.Arrived {
 		t.Fatalf("got %d, %v, but the request arrived at %d", sent, err, response.Arrived)
 	}
 }
@@ -73,51 +72,28 @@ func TestARenewalCountsFromTheEndOfItsHandshake(t *testing.T) {
 	}
 }
 
-func TestTheTimeoutRestartsOnAConnectionThatAnotherCallHasFreed(t *testing.T) {
-	const timeout = 2 * time.Second
-	var arrivals atomic.Int32
-	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
-		arrivals.Add(1)
-		sleep(r.Context(), timeout*3/5)
-		_, _ = io.WriteString(w, "{}")
-	})
-	pool := transport.endpoints.current().pools[laneShort]
-	dial := pool.DialContext
-	pool.DialContext = func(dialing context.Context, network, address string) (net.Conn, error) {
-		if arrivals.Load() > 0 {
-			<-ctx.Done()
-		}
-		return dial(dialing, network, address)
-	}
-	req := request{path: "/v1/a", body: object{}, attemptTimeout: timeout}
-	go func() { _, _ = transport.call(ctx, req, nil) }()
-	for arrivals.Load() == 0 && sleep(ctx, time.Millisecond) {
-	}
-	if d := transport.send(ctx, ctx, req, nil, timeout, (*exchange).readAll); d.err != nil {
-		t.Fatal(d.err)
-	}
-}
-
-func TestUnansweredAttemptsAreDroppedInTheEnd(t *testing.T) {
-	var dropped atomic.Bool
-	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
-		if dropped.Load() {
+func TestUnansweredHedgesAreDroppedButNotTheFirstAttempt(t *testing.T) {
+	var dropped atomic.Int32
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, body string) {
+		if body != "{}" {
+			<-r.Context().Done()
+			dropped.Add(1)
+		} else if awaitCount(r, &dropped, 2) {
 			_, _ = io.WriteString(w, "{}")
-			return
 		}
-		<-r.Context().Done()
-		dropped.Store(true)
 	})
-	if _, err := transport.call(ctx, steadyRequest("/v1/session/release"), nil); err != nil {
+	req := eagerRequest("/v1/a")
+	req.refresh = func(r *request) { r.body = object{"hedge": true} }
+	if _, err := transport.call(ctx, req, nil); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// firstResult makes concurrent steady calls with the IDs 0 to n-1, and returns the first result.
+// firstResult makes concurrent calls with the IDs 0 to n-1, and returns the first result.
 func firstResult(ctx context.Context, transport *transport, path string, n int) error {
 	results := make(chan error, n)
 	for id := range n {
-		req := steadyRequest(path)
+		req := eagerRequest(path)
 		req.body["id"] = id
 		go func() {
 			_, err := transport.call(ctx, req, nil)
@@ -127,7 +103,7 @@ func firstResult(ctx context.Context, transport *transport, path string, n int) 
 	return <-results
 }
 
-func TestAnOverdueAttemptFreesItsSlot(t *testing.T) {
+func TestAHedgeNeedsNoSlot(t *testing.T) {
 	var open atomic.Int32
 	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, r *http.Request, _ string) {
 		open.Add(1)
@@ -138,6 +114,25 @@ func TestAnOverdueAttemptFreesItsSlot(t *testing.T) {
 	})
 	if err := firstResult(ctx, transport, "/v1/shards/release", 2*shortCallsMax); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestABatchEndsOnceAllOfItsCallsHaveGivenUp(t *testing.T) {
+	arrived := make(chan struct{}, 1)
+	ctx, transport := mockTransport(t, Options{}, func(_ http.ResponseWriter, r *http.Request, _ string) {
+		if strings.HasSuffix(r.URL.Path, "/batch") {
+			notify(arrived)
+		}
+		<-r.Context().Done()
+	})
+	calls, giveUp := context.WithCancel(ctx)
+	go firstResult(calls, transport, "/v1/counter", 16)
+	await(ctx, arrived)
+	giveUp()
+	for range shortCallsMax {
+		if err := transport.shortCalls.acquire(ctx); err != nil {
+			t.Fatal(err)
+		}
 	}
 }
 
@@ -162,7 +157,7 @@ func TestALateResponseToABatchCounts(t *testing.T) {
 			_, _ = w.Write(results)
 		}
 	})
-	if err := firstResult(ctx, transport, "/v1/session/release", len(attempts)); err != nil {
+	if err := firstResult(ctx, transport, "/v1/counter", len(attempts)); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -180,7 +175,54 @@ func TestALateRejectionOfTheTokenLeadsToALogin(t *testing.T) {
 			_, _ = io.WriteString(w, `{"code": 16, "message": "invalid auth token", "reason": "UNAUTHENTICATED"}`)
 		}
 	})
-	if _, err := transport.call(ctx, steadyRequest("/v1/session/release"), nil); err != nil {
+	if _, err := transport.call(ctx, eagerRequest("/v1/session/release"), nil); err != nil {
 		t.Fatal(err)
+	}
+}
+
+// knowAddresses gives the only endpoint these addresses, and a lookup that never ends.
+func knowAddresses(transport *transport, addresses ...string) {
+	r := transport.endpoints.all[0].resolver
+	r.addresses, r.lookup = addresses, make(chan struct{})
+}
+
+func TestHedgesReachEveryKnownAddressWhileDNSHangs(t *testing.T) {
+	ctx, transport := mockTransport(t, Options{}, func(w http.ResponseWriter, _ *http.Request, _ string) {
+		_, _ = io.WriteString(w, "{}")
+	})
+	var addresses []string
+	for range 2 {
+		hung := httptest.NewUnstartedServer(nil)
+		defer hung.Close()
+		addresses = append(addresses, hung.Listener.Addr().String())
+	}
+	serving := strings.TrimPrefix(transport.endpoints.current().url, "http://")
+	knowAddresses(transport, append(addresses, serving)...)
+	_, err := transport.call(ctx, eagerRequest("/v1/a"), nil)
+	if got := transport.endpoints.current().dialer.address(); err != nil || got != serving {
+		t.Fatalf("got %v, and the client is at %s instead of %s", err, got, serving)
+	}
+}
+
+func TestAFailedLookupKeepsTheKnownAddresses(t *testing.T) {
+	r := &resolver{addresses: []string{"a:1"}, lookup: make(chan struct{})}
+	if r.store(nil, io.EOF); r.after("", 0) != "a:1" {
+		t.Fatalf("the addresses are %q", r.addresses)
+	}
+}
+
+func TestOnlyASessionThatWaitsForNothingPostponesItsFirstHedge(t *testing.T) {
+	for _, test := range []struct {
+		waiters     int64
+		polls       int32
+		least, most time.Duration
+	}{{0, 0, 25 * time.Minute, 39 * time.Minute}, {1, 0, 0, 0}, {0, 1, 0, 0}} {
+		s := &session{t: &transport{}, deadline: now().add(time.Hour)}
+		s.waiters.Store(test.waiters)
+		s.t.polls.Store(test.polls)
+		var req request
+		if s.describeRenewal(&req); req.firstHedgeDelay < test.least || req.firstHedgeDelay > test.most {
+			t.Errorf("%+v: the delay is %v", test, req.firstHedgeDelay)
+		}
 	}
 }
