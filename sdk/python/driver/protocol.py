@@ -106,7 +106,8 @@ def lock_of(client: Any, command: Command) -> Any:
     timeout = 0 if command.get("try") else command["timeout_ms"] / 1000 if "timeout_ms" in command else None
     if command.get("election"):
         return client.election(name).campaign(command.get("value", ""), priority=command.get("priority"))
-    return client.rwlock(name, timeout=timeout).read if command.get("shared") else client.lock(name, timeout=timeout)
+    options = {"timeout": timeout, "background_release": command.get("background_release", False)}
+    return client.rwlock(name, **options).read if command.get("shared") else client.lock(name, **options)
 
 
 @contextlib.contextmanager

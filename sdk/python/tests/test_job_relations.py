@@ -7,7 +7,7 @@ from support import eventually, reply
 from test_jobs import Inbox, drained
 
 import baton
-from baton._core.transport import ATTEMPT_TIMEOUT
+from baton._core import hedge
 
 
 def test_info_shows_tenants_and_sets(client, name):
@@ -57,8 +57,8 @@ def test_superseded_job_is_revived_only_with_force(client, name):
 
 
 @pytest.mark.parametrize(("call", "count"), [("revive", "revived"), ("purge", "purged")])
-def test_bulk_call_outlasts_the_timeout_of_an_ordinary_attempt(proxy, name, call, count):
-    proxy.once(f"/v1/queue/{call}", lambda request: time.sleep(ATTEMPT_TIMEOUT + 0.5) or reply({count: 7}))
+def test_bulk_call_outlasts_the_hedge_delay_of_an_ordinary_call(proxy, name, call, count):
+    proxy.once(f"/v1/queue/{call}", lambda request: time.sleep(max(hedge.DELAYS) + 0.5) or reply({count: 7}))
     with baton.Client(proxy.endpoint) as client:
         assert getattr(client.queue(name), call)() == 7
 

@@ -16,6 +16,7 @@ from baton.testing import Server
 
 # Timeouts that outlast a test, so that they cannot be what ends a call.
 UNHURRIED: dict[str, Any] = {"ttl": 3600, "command_timeout": 3600}
+ACQUIRE = "/v1/session/acquire"
 BAD_GATEWAY = reply(b"", 502)
 
 
@@ -56,7 +57,8 @@ def test_waiter_whose_withdrawal_is_unanswered_is_not_busy(
     baton_server: Server, proxy: Proxy, other: baton.Client, name: str
 ) -> None:
     with other.lock(name), baton.Client(proxy.endpoint, **UNHURRIED) as client:
-        with failing(proxy, "release"), pytest.raises(baton.Unavailable):
+        proxy.rules[ACQUIRE] = lambda request: BAD_GATEWAY if request.body["no_wait"] else proxy.forward(request)
+        with pytest.raises(baton.Unavailable):
             client.lock(name).acquire(timeout=2)
         await_line(baton_server, name, 1)
 

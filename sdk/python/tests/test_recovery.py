@@ -1,22 +1,19 @@
-"""How leaders, renewals and releases get through an outage and a slow recovery."""
+"""How leaders and renewals get through an outage and a slow recovery."""
 
 import asyncio
 import contextlib
 import itertools
 import threading
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
-from support import PATIENCE, Proxy, Seen, await_line, background, eventually, refusal, reply, shorten_ttl
+from support import PATIENCE, Proxy, Seen, background, eventually, refusal, reply, shorten_ttl
 
 import baton
-from baton._core import timing, transport
 from baton.testing import Server
 
-ACQUIRE, RELEASE, RENEW = (f"/v1/session/{call}" for call in ("acquire", "release", "renew"))
-BAD_GATEWAY = reply(b"", 502)
+ACQUIRE, RENEW = (f"/v1/session/{call}" for call in ("acquire", "renew"))
 
 
 @pytest.fixture
@@ -183,27 +180,6 @@ def test_late_renewal_ends_a_suspension(
     eventually(lambda: client.state == "connected")
 
 
-def test_slow_renewal_doubles_the_timeout_of_other_calls(proxy: Proxy, name: str) -> None:
-    renewals: list[Seen] = []
-    acquisitions: list[Seen] = []
-
-    def slow(seen: list[Seen]) -> Callable[[Seen], bytes]:
-        def rule(request: Seen) -> bytes:
-            seen.append(request)
-            time.sleep(1.7)
-            return proxy.forward(request)
-
-        return rule
-
-    proxy.rules[RENEW] = slow(renewals)
-    with baton.Client(proxy.endpoint, ttl=9, close_timeout=0) as client:
-        acquired(client, name)
-        eventually(lambda: len(renewals) > 2)
-        proxy.rules[ACQUIRE] = slow(acquisitions)
-        acquired(client, f"{name}-other")
-    assert len(acquisitions) == 1
-
-
 def test_late_refusal_ends_a_suspension(
     proxy: Proxy, suspend: Callable[[Any], None], client: baton.Client, name: str
 ) -> None:
@@ -222,79 +198,6 @@ def test_late_confirmation_resumes_a_hold(
     respond_late(proxy, ACQUIRE)
     del proxy.rules[RENEW]
     background(held.resume).result(PATIENCE)
-
-
-def send_steadily(proxy: Proxy, path: str) -> transport.Request:
-    request = transport.Request(path, {}, deadline=timing.now() + PATIENCE, attempt_timeout=0.05, steady=True)
-
-    async def main() -> None:
-        async with baton.aio.Client(proxy.endpoint) as client:
-            await client._engine().send(request)
-
-    asyncio.run(main())
-    return request
-
-
-def test_late_response_counts_from_when_its_own_attempt_was_sent(proxy: Proxy) -> None:
-    arrivals: list[float] = []
-    respond_late(proxy, RENEW, lambda request: arrivals.append(timing.now()) or reply({}))
-    assert send_steadily(proxy, RENEW).sent < arrivals[-2]
-
-
-@pytest.mark.parametrize("path", [RENEW, RELEASE])
-def test_unanswered_attempts_are_bounded_and_do_not_delay_the_next(
-    proxy: Proxy, path: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    # Only the bound can close an attempt, or free its slot in the pool or the batcher.
-    monkeypatch.setattr(transport, "_DOUBLINGS_MAX", 20, raising=False)
-    open_attempts: list[int] = []
-
-    def black_hole(request: Seen) -> bytes | None:
-        open_attempts.append(len(proxy.connections))
-        if len(open_attempts) > 20:
-            return reply({})
-        request.connection.recv(1)
-        return None
-
-    proxy.rules[path] = black_hole
-    send_steadily(proxy, path)
-    assert 8 <= max(open_attempts) <= 12
-
-
-def release_in_the_background(proxy: Proxy, lock: Any) -> None:
-    proxy.rules[RELEASE] = lambda request: refusal("INTERNAL")
-    with lock:
-        pass
-
-
-@pytest.mark.parametrize("also", [False, True])
-def test_try_lock_waits_for_its_clients_release(proxy: Proxy, client: baton.Client, name: str, also: bool) -> None:
-    release_in_the_background(proxy, client.lock(name + "2", also=[name]) if also else client.lock(name))
-    attempt = background(client.lock(name).acquire, False)
-    seen = len(proxy.seen(RELEASE))
-    eventually(lambda: len(proxy.seen(RELEASE)) > seen + 2)
-    del proxy.rules[RELEASE]
-    assert attempt.result(PATIENCE)
-
-
-def test_wait_for_a_release_that_runs_out_is_unavailable(proxy: Proxy, name: str) -> None:
-    with baton.Client(proxy.endpoint, command_timeout=2) as client:
-        release_in_the_background(proxy, client.lock(name))
-        with pytest.raises(baton.Unavailable):
-            client.lock(name).acquire(blocking=False)
-
-
-def test_new_session_waits_for_the_release_of_a_lost_one(
-    baton_server: Server, proxy: Proxy, suspend: Callable[[Any], None], name: str
-) -> None:
-    proxy.rules[RELEASE] = proxy.rules["/v1/session/close"] = lambda request: BAD_GATEWAY
-    with baton.Client(proxy.endpoint, ttl=600, command_timeout=2) as client:
-        with pytest.raises(baton.Lost), client.lock(name):
-            suspend(client)
-        with pytest.raises(baton.Unavailable):
-            client.lock(name).acquire(blocking=False)
-        proxy.rules.clear()
-        await_line(baton_server, name, 0)
 
 
 @pytest.mark.parametrize("grace", [0, 3600])

@@ -3,7 +3,7 @@
 import subprocess
 
 import pytest
-from support import Proxy, call, eventually, shorten_ttl
+from support import PATIENCE, Proxy, background, call, eventually, shorten_ttl
 
 import baton
 from baton.testing import Server
@@ -72,6 +72,25 @@ def test_rotated_certificate_is_picked_up(tls_server, pki, tmp_path):
             client.capabilities()
         authority.write_bytes((pki / "ca.pem").read_bytes())
         assert client.capabilities().version
+
+
+def test_members_own_certificate_can_be_the_ca_file(tls_server, pki):
+    with tls_server.client(cacert=pki / "server.pem", **identity(pki)) as client:
+        assert client.capabilities().version
+
+
+def test_half_written_file_fails_only_its_attempt(tls_server, pki, tmp_path):
+    authority = tmp_path / "ca.pem"
+    authority.write_bytes((pki / "stranger.pem").read_bytes())
+    with tls_server.client(cacert=authority, command_timeout=3600, **identity(pki)) as client:
+        with pytest.raises(baton.Unavailable):
+            client.capabilities()
+        authority.write_bytes(b"-----BEGIN")
+        pending = background(client.capabilities)
+        eventually(lambda: "cannot load" in client._inner._engine().transport.describe_failures())
+        (tmp_path / "staged").write_bytes((pki / "ca.pem").read_bytes())
+        (tmp_path / "staged").replace(authority)
+        assert pending.result(PATIENCE).version
 
 
 def test_unreadable_certificate_names_its_file(tls_server, tmp_path):

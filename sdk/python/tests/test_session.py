@@ -239,30 +239,6 @@ def test_watch_follows_a_renewal_after_a_failover(baton_server, proxy, name):
             assert second.requests[0].path == "/v1/session/renew"
 
 
-def test_watch_does_not_reopen_during_a_renewal_after_a_failover(monkeypatch):
-    monkeypatch.setattr(session, "_WATCH_DEFERRAL", 0.01)
-    done = threading.Event()
-    renewed = reply({"session": "1", "ttl_ms": 1500, "safe_ms": 600_000})
-
-    def fail_renewals(request):
-        if request.path == "/v1/session/watch":
-            done.wait(PATIENCE)
-        return renewed if request.path == "/v1/session/open" else None
-
-    def stall_first_request(request):
-        if request is second.requests[0]:
-            done.wait(PATIENCE)
-        return refusal("OVERLOADED") if request.path == "/v1/session/watch" else renewed
-
-    with Mock(fail_renewals) as first, Mock(stall_first_request) as second:
-        with baton.Client([first.endpoint, second.endpoint]) as client:
-            assert client.health(PATIENCE).healthy
-            eventually(lambda: second.seen("/v1/session/watch"))
-            done.set()
-    # The first attempt timed out, long after the deferral.
-    assert [request.path for request in second.requests[:2]] == ["/v1/session/renew"] * 2
-
-
 def test_name_warning_is_logged_when_its_text_changes(proxy, other, name, caplog):
     def watch(request):
         eventually(lambda: proxy.seen("/v1/session/acquire"))

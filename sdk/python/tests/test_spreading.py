@@ -30,7 +30,7 @@ def test_seeded_forked_children_draw_their_own_orders(monkeypatch: pytest.Monkey
         for _ in range(3):
             if os.fork() == 0:
                 random.seed(1)
-                print(client._inner._engine().transport._endpoints, flush=True)
+                print([each.endpoint for each in client._inner._engine().transport.members], flush=True)
                 os._exit(0)
             os.wait()
     """

@@ -4,7 +4,6 @@ import contextlib
 import http.server
 import itertools
 import socket
-import time
 
 import pytest
 from support import PATIENCE, Mock, background, dead_endpoint, eventually, refusal, reply
@@ -37,10 +36,10 @@ def test_client_moves_past_a_dead_endpoint_and_stays(silent):
 
 def test_short_command_timeout_still_moves_past_a_silent_endpoint():
     with dead_endpoint(silent=True) as dead, Mock(in_turn(SEVEN)) as second:
-        with baton.Client([dead, second.endpoint], command_timeout=1.4) as client:
-            with pytest.raises(baton.Unavailable):
-                client.counter("c").get()
-            assert client.counter("c").get() == 7
+        with baton.Client([dead, second.endpoint], command_timeout=0.9) as client:
+            while not second.requests:
+                with contextlib.suppress(baton.Unavailable):
+                    client.counter("c").get()
 
 
 def test_unavailable_names_each_endpoint():
@@ -54,12 +53,6 @@ def test_unavailable_names_each_endpoint():
 def test_host_names_are_resolved():
     with Mock(in_turn(SEVEN)) as mock, baton.Client(mock.endpoint.replace("127.0.0.1", "localhost")) as client:
         assert client.counter("c").get() == 7
-
-
-def test_slow_server_succeeds_once_the_timeout_has_grown():
-    with Mock(lambda request: time.sleep(1.7) or SEVEN) as mock:
-        with baton.Client(mock.endpoint, command_timeout=PATIENCE) as client:
-            assert client.counter("c").add() == 7
 
 
 @pytest.mark.parametrize(
@@ -232,15 +225,16 @@ def test_close_ends_a_call_in_progress():
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
-def test_failover_tries_untried_addresses_and_then_the_oldest_failure(monkeypatch, scheme):
+def test_hedges_go_round_the_addresses_of_a_name(monkeypatch, scheme):
+    monkeypatch.setattr("baton._core.hedge.DELAYS", (0.05, 0.05))
+    monkeypatch.setattr("baton._core.hedge._LIFETIME", 10_000)
     with dead_endpoint(silent=True) as first, dead_endpoint(silent=True) as second:
         ports, dialed = [int(each.partition(":")[2]) for each in (first, second)], []
         found = [socket.getaddrinfo("127.0.0.1", port, type=socket.SOCK_STREAM)[0] for port in ports]
         connect = socket.socket.connect
         monkeypatch.setattr(socket, "getaddrinfo", lambda *arguments, **options: found)
         monkeypatch.setattr(socket.socket, "connect", lambda sock, to: dialed.append(to[1]) or connect(sock, to))
-        with baton.Client(f"{scheme}://localhost", command_timeout=0.3) as client:
-            while len(dialed) < 4:
-                with pytest.raises(baton.Unavailable):
-                    client.counter("c").get()
-    assert dialed == ports * 2
+        with baton.Client(f"{scheme}://localhost", command_timeout=3600) as client:
+            background(client.counter("c").get)
+            eventually(lambda: len(dialed) >= 4)
+    assert dialed[:4] == ports * 2

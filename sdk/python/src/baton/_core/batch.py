@@ -5,8 +5,8 @@ import math
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
+from .route import Attempt
 from .timing import Interrupted, Signal, Slots
-from .wire import Json
 
 if TYPE_CHECKING:
     from .transport import Request
@@ -18,7 +18,6 @@ PATHS = (
     "/v1/queue/push",
     "/v1/queue/return",
     "/v1/session/acquire",
-    "/v1/session/release",
 )
 REQUEST_ID = "Grpc-Metadata-Baton-Request-Id"
 # The HTTP statuses with which a proxy refuses a batch, although it may accept its calls.
@@ -32,16 +31,16 @@ _BATCHES_MAX = 4
 
 
 def fits(call: Request) -> bool:
-    return not call.may_block and len(call.encoded) <= CALL_BYTES_MAX and call.headers.keys() <= {REQUEST_ID}
+    is_plain = not (call.may_block or call.is_cleanup) and call.headers.keys() <= {REQUEST_ID}
+    return is_plain and len(call.encoded) <= CALL_BYTES_MAX
 
 
 class Batch:
     """The calls that share one request. A call that leaves before the request is written is not sent."""
 
-    task: asyncio.Future[Json]
+    task: asyncio.Future[Attempt]
 
-    def __init__(self, route: object, first: Request) -> None:
-        self.route = route
+    def __init__(self, first: Request) -> None:
         # Each call, with its position in the request. None if the call is unsent, or was sent alone.
         self.calls: dict[Request, int | None] = {first: None}
         # Set when the batch gets its turn.
@@ -52,21 +51,30 @@ class Batch:
     def is_open(self) -> bool:
         return self.request is None and 0 < len(self.calls) < CALLS_MAX and not self.task.done()
 
-    def encode(self, request: Request) -> None:
-        """Fills in the request just before it is written, and counts an attempt of each call."""
+    def encode(self) -> None:
+        """Fills in the request just before it is first written. Its hedges are the same."""
+        request, parts = self.request, []
+        if not request or request.encoded:
+            return
         if not self.calls:
             raise Interrupted
-        parts = []
         for position, call in enumerate(self.calls):
-            call.note_send()
             self.calls[call] = position
             request_id = call.headers.get(REQUEST_ID, "").encode()
             parts.append(b'{"request_id":"%s","request":%s}' % (request_id, call.encoded))
         if len(parts) == 1:
             self.calls[call] = None
-            request.path, request.headers, request.encoded = call.path, call.headers, call.encoded
+            request.headers, request.encoded = call.headers, call.encoded
         else:
             request.path, request.encoded = f"{call.path}/batch", b'{"calls":[%s]}' % b",".join(parts)
+
+    def leave(self, call: Request) -> int | None:
+        """Returns the call's position, and adds the batch's attempts to its own."""
+        position = self.calls.pop(call)
+        if self.request and self.request.encoded:
+            # While the batch goes on, a hedge may yet deliver the call.
+            call.in_doubt += self.request.in_doubt + (bool(self.calls) and not self.task.done())
+        return position
 
 
 class Batcher:
@@ -78,23 +86,21 @@ class Batcher:
         self._slots = Slots(_BATCHES_MAX)
         self._newest: Batch | None = None
 
-    def join(self, call: Request, route: object, send: Callable[[Batch], Awaitable[Json]]) -> Batch:
-        """Adds a call to a batch. Only calls with an equal `route` share one."""
+    def join(self, call: Request, send: Callable[[Batch], Awaitable[Attempt]]) -> Batch:
         batch = self._newest
-        if batch and batch.is_open() and batch.route == route:
+        if batch and batch.is_open():
             batch.calls[call] = None
         else:
-            batch = self._newest = Batch(route, call)
-            batch.task = asyncio.ensure_future(self._run(batch, call, send))
+            batch = self._newest = Batch(call)
+            batch.task = asyncio.ensure_future(self._run(batch, send))
             # The callers may be cancelled just as the task fails.
             batch.task.add_done_callback(lambda task: task.cancelled() or task.exception())
             batch.task.add_done_callback(lambda _: batch.ended._set())
         return batch
 
-    async def _run(self, batch: Batch, first: Request, send: Callable[[Batch], Awaitable[Json]]) -> Json:
+    async def _run(self, batch: Batch, send: Callable[[Batch], Awaitable[Attempt]]) -> Attempt:
         await self._slots.acquire(math.inf)
-        release = self._slots.release_within(first.attempt_timeout) if first.steady else self._slots.release
         try:
             return await send(batch)
         finally:
-            release()
+            self._slots.release()

@@ -49,6 +49,7 @@ class Claimant(Shared):
         *,
         reentrant: bool = False,
         max_hold: float | None = None,
+        background_release: bool = False,
         began: float | None = None,
     ) -> None:
         """`began` is the start of the timeout, if that precedes the acquisition."""
@@ -58,6 +59,7 @@ class Claimant(Shared):
         self.timeout = None if timeout is None else wire.seconds("timeout", timeout)
         self._max_hold = None if max_hold is None else wire.seconds("max_hold", max_hold, positive=True)
         self._reentrant = reentrant
+        self._background_release = background_release
         self._began = began
         self._tickets: dict[Ticket, Entry] = {}
 
@@ -171,9 +173,10 @@ class Claimant(Shared):
         last = not (self._reentrant and any(e is entry and t is not ticket for t, e in self._tickets.items()))
         # A bare hold is typically released in a `finally` clause.
         cause = sys.exception() if raised is None else raised
+        patience = None if cause is None or isinstance(cause, Exception) else ALLOWANCE
         try:
             if last:
-                await entry.release(None if cause is None or isinstance(cause, Exception) else ALLOWANCE)
+                await entry.release(0 if self._background_release else patience)
         finally:
             if last:
                 _end_hold(engine, entry, raised)

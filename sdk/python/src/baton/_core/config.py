@@ -42,7 +42,7 @@ class Options(TypedDict, total=False):
     password: str | None
     auth_jwt_token: str | None
     dial_timeout: float | None
-    """Seconds for the first attempt to connect. Default: 1.5."""
+    """Seconds for each attempt to connect. Default: `command_timeout`."""
     command_timeout: float | None
     """Seconds for which a call is retried. Default: 10."""
     close_timeout: float | None
@@ -118,6 +118,7 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
         callable(each) and not inspect.iscoroutinefunction(each) for each in middleware
     ):
         raise Invalid(f"invalid push_middleware {middleware!r}: expected a list of plain functions")
+    command_timeout = _duration(options, "command_timeout", 10)
     return Config(
         endpoints=_endpoints(endpoints, tls),
         shuffles=_endpoint_order(options) == "random",
@@ -130,8 +131,8 @@ def load(endpoints: str | Sequence[str] | None, options: Options) -> Config:
         user=user,
         password=password,
         token=token,
-        dial_timeout=_duration(options, "dial_timeout", 1.5),
-        command_timeout=_duration(options, "command_timeout", 10),
+        dial_timeout=_duration(options, "dial_timeout", command_timeout),
+        command_timeout=command_timeout,
         close_timeout=_duration(options, "close_timeout", 30, positive=False),
         stop_margin=margin,
         session_grace=_duration(options, "session_grace", 0, positive=False),

@@ -2,19 +2,21 @@
 
 import asyncio
 import contextlib
-import math
 import os
 import socket
 import ssl
 import threading
 import weakref
-from collections.abc import Callable
-from typing import Any
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from ..errors import Invalid
 from .config import Config, Endpoint
 from .http import Address, Connection
-from .timing import entropy, now
+from .timing import Signal, entropy
+
+if TYPE_CHECKING:
+    from .route import Route
 
 _sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
 
@@ -37,9 +39,74 @@ if hasattr(os, "register_at_fork"):
     os.register_at_fork(after_in_child=_detach_sockets)
 
 
-def draw_rank(config: Config) -> float:
+def _draw_rank(config: Config) -> float:
     """Returns a sort key for an endpoint or an address. A client prefers lower ranks."""
     return entropy.random() if config.shuffles else 0
+
+
+class Member:
+    """An endpoint. It remembers the addresses of its name, so that a DNS outage delays no connection."""
+
+    def __init__(self, endpoint: Endpoint, config: Config) -> None:
+        self.endpoint = endpoint
+        self._config = config
+        # In order of preference, each with its rank.
+        self.addresses: dict[Address, float] = {}
+        # The address that the next route tries first.
+        self.start: Address = ()
+        # Why the latest attempt has failed.
+        self.failure = "no response"
+        self._lookup_failure = ""
+        # Set while no lookup is in progress.
+        self._idle = Signal()
+        self._idle._set()
+
+    def refresh(self) -> None:
+        """Starts a lookup, unless one is in progress."""
+        if not self._idle.is_set():
+            return
+        if isinstance(found := self._look_up(socket.AI_NUMERICHOST), list):
+            self._store(found)
+            return
+        loop = asyncio.get_running_loop()
+
+        def run() -> None:
+            found = self._look_up(0)
+            with contextlib.suppress(RuntimeError):  # The loop has been closed.
+                loop.call_soon_threadsafe(self._store, found)
+
+        # The loop's executor is unsuitable: the application can saturate it, and it stops when the main thread ends.
+        threading.Thread(target=run, name="baton-resolver", daemon=True).start()
+        self._idle._clear()
+
+    def _look_up(self, flags: int) -> list[Any] | str:
+        try:
+            return socket.getaddrinfo(self.endpoint.host, self.endpoint.port, type=socket.SOCK_STREAM, flags=flags)
+        except (OSError, UnicodeError) as error:
+            return f"cannot resolve {self.endpoint.host}: {error}"
+
+    def _store(self, found: list[Address] | str) -> None:
+        if isinstance(found, str):
+            self._lookup_failure = found
+        else:
+            ranks = {each: self.addresses.get(each) or _draw_rank(self._config) for each in found}
+            # The resolver lists first the address family that this host can reach.
+            self.addresses = dict(sorted(ranks.items(), key=lambda each: (each[0][0] != found[0][0], each[1])))
+        self._idle._set()
+
+    async def resolve(self, start: Address) -> list[Address]:
+        """Returns the addresses to try. Starts a lookup, but waits for it only if no address is known."""
+        self.refresh()
+        if not self.addresses:
+            await self._idle.wait()
+        if not self.addresses:
+            raise OSError(self._lookup_failure)
+        return [self.after(start, steps) for steps in range(len(self.addresses))]
+
+    def after(self, start: Address, steps: int) -> Address:
+        """Returns an address of the ring, or () if none is known. An unknown `start` stands for the preferred one."""
+        ring = list(self.addresses) or [()]
+        return ring[((ring.index(start) if start in ring else 0) + steps) % len(ring)]
 
 
 class Dialer:
@@ -47,41 +114,25 @@ class Dialer:
 
     def __init__(self, config: Config) -> None:
         self._config = config
-        self._context: tuple[list[int], ssl.SSLContext] | None = None
-        self._lookups: dict[Endpoint, asyncio.Future[list[Any] | OSError]] = {}
-        # When each of an endpoint's current addresses last failed.
-        self._failed: dict[Endpoint, dict[Address, float]] = {endpoint: {} for endpoint in config.endpoints}
-        self._ranks: dict[Endpoint, dict[Address, float]] = {}
+        # The TLS settings, and the contents of the files that they were built from.
+        self._context: tuple[list[bytes], ssl.SSLContext] | None = None
+        # In order of preference.
+        self.members = [Member(each, config) for each in sorted(config.endpoints, key=lambda _: _draw_rank(config))]
+        self._unresolved = self.members.copy()
 
-    async def connect(self, endpoint: Endpoint, on_address: Callable[[Address], object]) -> Connection:
-        """Tries the addresses that never failed, then the oldest failures. Calls `on_address` before each try."""
-        context = self._tls() if endpoint.tls else None
-        found = await self._resolve(endpoint)
-        failed = self._failed[endpoint] = {each: self._failed[endpoint].get(each, -math.inf) for each in found}
-        known = self._ranks.get(endpoint, {})
-        ranks = self._ranks[endpoint] = {each: known.get(each) or draw_rank(self._config) for each in found}
-        # The resolver lists first the address family that this host can reach.
-        *others, last = sorted(failed, key=lambda each: (failed[each], each[0] != found[0][0], ranks[each]))
+    async def connect(self, route: Route) -> Connection:
+        # The first dial looks up every name, so that no failover waits for DNS.
+        while self._unresolved:
+            self._unresolved.pop().refresh()
+        *others, last = await route.member.resolve(route.address)
         for address in others:
-            on_address(address)
-            try:
-                return await self._open(address, endpoint, context)
-            except OSError:
-                self.mark_failed(endpoint, address)
-        on_address(last)
-        return await self._open(last, endpoint, context)
+            with contextlib.suppress(OSError):
+                return await asyncio.wait_for(self._open(route, address), self._config.dial_timeout)
+        return await asyncio.wait_for(self._open(route, last), self._config.dial_timeout)
 
-    def mark_failed(self, endpoint: Endpoint, address: Address) -> None:
-        self._failed[endpoint][address] = now()
-
-    def has_skipped(self, endpoint: Endpoint, reached: Address) -> bool:
-        """Returns whether another member's address has failed. One of the other family may be the same member."""
-        return any(at > -math.inf and each[0] == reached[0] for each, at in self._failed[endpoint].items())
-
-    def forget_failures(self, endpoint: Endpoint) -> None:
-        self._failed[endpoint].clear()
-
-    async def _open(self, address: Address, endpoint: Endpoint, context: ssl.SSLContext | None) -> Connection:
+    async def _open(self, route: Route, address: Address) -> Connection:
+        endpoint, route.address = route.member.endpoint, address
+        context = self._tls() if endpoint.tls else None
         loop, sock = asyncio.get_running_loop(), socket.socket(address[0])
         keep_from_forks(sock)
         try:
@@ -91,57 +142,31 @@ class Dialer:
         except BaseException:
             sock.close()
             raise
-        connection, name = Connection(endpoint.authority, address), endpoint.host if context else None
+        connection, name = Connection(endpoint.authority), endpoint.host.removesuffix(".") if context else None
         await loop.create_connection(lambda: connection, sock=sock, ssl=context, server_hostname=name)
         return connection
 
-    async def _resolve(self, endpoint: Endpoint) -> list[Any]:
-        def look_up(flags: int) -> list[Any] | OSError:
-            try:
-                return socket.getaddrinfo(endpoint.host, endpoint.port, type=socket.SOCK_STREAM, flags=flags)
-            except (OSError, UnicodeError) as error:
-                return OSError(f"cannot resolve {endpoint.host}: {error}")
-
-        found = look_up(socket.AI_NUMERICHOST)
-        if isinstance(found, list):
-            return found
-        # The loop's executor is unsuitable: the application can saturate it, and it stops when the main thread ends.
-        lookup = self._lookups.get(endpoint)
-        if lookup is None or lookup.done():
-            loop = asyncio.get_running_loop()
-            lookup = loop.create_future()
-
-            def run() -> None:
-                result = look_up(0)
-                with contextlib.suppress(RuntimeError):  # The loop has been closed.
-                    loop.call_soon_threadsafe(lookup.set_result, result)
-
-            threading.Thread(target=run, name="baton-resolver", daemon=True).start()
-            self._lookups[endpoint] = lookup
-        found = await asyncio.shield(lookup)
-        if isinstance(found, OSError):
-            raise found
-        return found
-
     def _tls(self) -> ssl.SSLContext:
-        """Returns the TLS settings, reloading rotated files."""
+        """Reads the TLS files for each connection, so that a rotation needs no restart."""
         config = self._config
         files = {name: getattr(config, name) for name in ("cacert", "cert", "key") if getattr(config, name)}
         try:
-            versions = [os.stat(path).st_mtime_ns for path in files.values()]
-            if self._context is None or self._context[0] != versions:
-                self._context = versions, _load_context(config)
+            contents = [Path(path).read_bytes() for path in files.values()]
+            if self._context is None or self._context[0] != contents:
+                self._context = contents, _load_context(config)
         except OSError as error:
-            # During a rotation, the certificate may not match the key for a moment.
-            if self._context is None:
-                names = ", ".join(f"{name} {path!r}" for name, path in files.items())
-                raise Invalid(f"cannot load {names}: {error}; expected unencrypted PEM files") from None
+            names = ", ".join(f"{name} {path!r}" for name, path in files.items())
+            # Files that have been valid are probably in the middle of a rotation, which fails only this attempt.
+            kind = ConnectionError if self._context else Invalid
+            raise kind(f"cannot load {names}: {error}; expected unencrypted PEM files") from None
         return self._context[1]
 
 
 def _load_context(config: Config) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
+    # The CA file may hold an intermediate CA, or a member's own certificate.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     context.set_alpn_protocols(["http/1.1"])
     if config.skip_verify:
         context.check_hostname = False

@@ -6,7 +6,7 @@ import functools
 import math
 import os
 import weakref
-from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable, Iterator
+from collections.abc import AsyncGenerator, Callable, Coroutine, Iterator
 from typing import Any
 
 from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
@@ -19,6 +19,7 @@ from .log import log
 from .observers import Observers
 from .pacing import Pacer
 from .pickling import Shared, check_settings
+from .releases import ReleasesByName
 from .session import CLEANUP_TIMEOUT, Session
 from .timing import ALLOWANCE, Interrupted, Signal, backoff, now, wait_any, wait_for_io
 from .transport import Request, Transport, request_id
@@ -55,8 +56,7 @@ class Engine:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._loop_watcher = self._close_with_loop() if closes_with_loop else None
         self._session: Session | None = None
-        # The pending releases of all sessions by name, each as a signal for its end.
-        self._releasing: dict[str, set[Signal]] = {}
+        self._releasing: ReleasesByName = {}
         self._opening: asyncio.Task[None] | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
         self._shutdown: asyncio.Task[None] | None = None
@@ -98,18 +98,12 @@ class Engine:
         return await self.send(Request(path, body))
 
     async def read_by(self, deadline: float, path: str, body: Json) -> Json:
-        """Like `read`, for a deadline that may be shorter than a failover."""
-        self.ensure_open()
-        task = self._detach(self.read(path, body))
-        if not await wait_for_io(deadline, task):
-            raise self._outage(f"no endpoint served {path} in time")
-        if task.cancelled():
-            raise Closed("the client is closed")
-        return task.result()
+        due = min(deadline, now() + self.config.command_timeout)
+        return await self.send(Request(path, body, deadline=due, latest=deadline))
 
     def is_releasing(self) -> bool:
         """Returns whether a release is in progress. May be called from any thread."""
-        return bool(self._session and self._session._unreleased and not self.closed.is_set())
+        return bool(self._session and self._session.releases.pending and not self.closed.is_set())
 
     def _outage(self, message: str) -> Unavailable:
         return Unavailable(f"{message}: {self.transport.describe_failures()}")
@@ -213,7 +207,7 @@ class Engine:
         # The previous session's timer may not have reported the loss yet.
         self._report_state()
         body = {"ttl_ms": wire.millis("ttl", self.config.ttl), "label": self.config.label or default_label()}
-        request = Request("/v1/session/open", body, deadline=deadline)
+        request = Request("/v1/session/open", body, deadline=deadline, urgent=True)
         opened = await self.send(request)
         self.ensure_open()
         if not opened.get("session") or not opened.get("safe_ms"):
@@ -232,7 +226,7 @@ class Engine:
         enclosure: Enclosure = UNENCLOSED,
         began: float | None = None,
     ) -> Entry:
-        """Returns a granted entry. After any other outcome, releases the entry, in the background if need be.
+        """Returns a granted entry. After any other outcome, releases the entry in the background.
 
         The timeout counts from `began`, by default now.
         """
@@ -249,29 +243,29 @@ class Engine:
         deadline = call_deadline()
         while not stop.is_set():
             enclosure.check()
-            # `patience` is how long the caller waits for the release of an entry that it does not get.
-            entry, keep, timed_out, patience = None, False, False, 0.0
+            entry, keep = None, False
             # Having reached the wait queue, the acquisition outlasts any outage.
             if queued:
                 deadline = call_deadline()
             try:
                 session = await self.session(deadline, stop)
-                # Any other request just queues behind a hold that is being released.
-                if (timeout is not None or "priority" in body) and await self._await_releases(names, deadline, stop):
-                    session = await self.session(deadline, stop)
                 enclosure.check()
                 entry, period = session.add_entry(), session.period
                 entry.names, entry.resource = names, resource
                 entry.depend_on(enclosure.tenures)
-                request = {**body, "no_wait": timeout == 0}
+                request = {**body, "no_wait": now() >= expiry}
                 if parent and parent.session is session:
                     request["parent"] = str(parent.id)
-                if not await entry.join(request, deadline, latest, stop):
+                is_fresh = await entry.join(request, deadline, latest, stop)
+                if is_fresh and not entry.granted.is_set():
+                    queued = True
+                    if not await session.await_grant(entry, expiry, stop):
+                        # The server decides, because the client may not have heard of a grant yet.
+                        is_fresh = await entry.join({**request, "no_wait": True}, call_deadline(), latest, stop)
+                if not is_fresh:
                     # The cluster has responded, so the call timeout starts again.
                     deadline = call_deadline()
                     continue
-                queued = queued or not entry.granted.is_set()
-                await wait_any(expiry, entry.granted, entry.lost, entry.exceeds_limit, stop)
                 entry.check()
                 if entry.granted.is_set() and not stop.is_set():
                     if kind in _QUEUED and period.loss:
@@ -282,13 +276,11 @@ class Engine:
                     return entry
                 if entry.exceeds_limit.is_set():
                     raise Conflict(f"semaphore {name!r} now has fewer permits than were requested", "CONFLICT")
-                timed_out, patience = not stop.is_set(), ALLOWANCE
             except Interrupted:
                 pass
             except Lost:
                 # A waiter whose session has ended joins again with the next one.
                 if not (entry and entry.session.error()):
-                    patience = ALLOWANCE
                     raise
             except Unavailable as error:
                 enclosure.check()
@@ -297,28 +289,14 @@ class Engine:
                 await wait_any(min(expiry, now() + backoff(failures)), stop)
                 failures += 1
             except BatonError as error:
-                patience = ALLOWANCE
+                if isinstance(error, Busy) and timeout:
+                    raise Busy(f"{resource} is busy after {timeout:g} s", error.reason) from None
                 raise wire.about(resource, error) from error.__cause__
             finally:
                 if entry and not keep:
-                    await entry.release(min(patience, latest - now()))
+                    await entry.release(0)
             enclosure.check()
-            if timed_out and not stop.is_set():
-                # The resource may have become free without the client hearing of it.
-                if not self.transport.has_served_since(expiry):
-                    raise self._outage(f"{resource} was not acquired in time, and the cluster does not respond")
-                raise Busy(f"{resource} is busy" + (f" after {timeout:g} s" if timeout else ""))
         raise Closed("the client is closed")
-
-    async def _await_releases(self, names: Iterable[str], deadline: float, stop: Signal) -> bool:
-        """Waits for the releases of `names` that are pending now. Returns whether there were any."""
-        pending = [settled for name in names for settled in self._releasing.get(name, ())]
-        for settled in pending:
-            if not await wait_for_io(deadline, settled, stop):
-                raise self._outage("cannot release the previous acquisition")
-            if stop.is_set():
-                raise Interrupted
-        return bool(pending)
 
     async def close(self, caller: object, pool: object = None) -> None:
         """Shuts down. If the shutdown has to wait for a block or `pool` that the caller is in, only begins it."""

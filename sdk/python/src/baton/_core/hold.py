@@ -6,10 +6,11 @@ import math
 from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Literal
 
-from ..errors import BatonError, Busy, Closed, Conflict, Lost
+from ..errors import BatonError, Busy, Closed, Conflict, Lost, Unavailable
 from ..hooks import Completion
 from . import wire
 from .log import log
+from .releases import carried
 from .timing import ALLOWANCE, CLOCK_INTERVAL, Interrupted, Signal, backoff, now, wait_any
 from .transport import Request
 from .wire import Json
@@ -198,10 +199,11 @@ class Entry(Tenure):
         # The body of Acquire.
         self.body: Json = {}
         self.needs_release = True
-        # The names in whose wait queues the entry is, and a signal for the end of its release.
+        # The names in whose wait queues the entry is.
         self.names: Collection[str] = ()
-        self._settled: Signal | None = None
-        self._streamed = False
+        # Fires when the release ends. Its response may report an earlier loss.
+        self.settled = Signal()
+        self.lost_before: Lost | None = None
         self._warning = ""
         # Fires when the release begins.
         self.released = Signal()
@@ -222,7 +224,7 @@ class Entry(Tenure):
     def phase(self) -> Literal["waiting", "held", "suspended", "lost", "releasing", "released"]:
         """Returns the state, as named in the session protocol. A registration counts as waiting."""
         if self.ended:
-            return "releasing" if self._settled and not self._settled.is_set() else "released"
+            return "releasing" if self.id in self.session.releases.pending else "released"
         if not self.can_continue():
             return "lost"
         if self.period and self.period.loss:
@@ -265,8 +267,8 @@ class Entry(Tenure):
         # A job claim has no key.
         return [self, *(tenure for tenure in outer if isinstance(tenure, Entry))]
 
-    def merge(self, status: Json, *, streamed: bool) -> None:
-        """Applies a status. Responses and stream events arrive in any order, so the state only moves forward."""
+    def merge(self, status: Json, *, is_report: bool = False) -> None:
+        """Applies a status. Responses and reports arrive in any order, so the state only moves forward."""
         # A candidate with a priority gets a new token and key when it is elected.
         if not self.granted.is_set():
             self.token = int(status.get("fencing_token", self.token))
@@ -281,11 +283,9 @@ class Entry(Tenure):
             return
         if "release_requested" in status:
             self.release_requested._set()
-        if streamed or not self._streamed:
-            self.draining = bool(status.get("draining"))
-            self.updated._pulse()
-        self._streamed |= streamed
-        if streamed and (warning := status.get("warning", "")) != self._warning:
+        self.draining = bool(status.get("draining"))
+        self.updated._pulse()
+        if is_report and (warning := status.get("warning", "")) != self._warning:
             self._warning = warning
             if warning:
                 log.warning("%s", warning)
@@ -299,12 +299,14 @@ class Entry(Tenure):
         return Request("/v1/session/acquire", self.body, deadline=deadline, until=until, may_block=may_block)
 
     async def join(self, body: Json, deadline: float, latest: float, *until: Signal) -> bool:
-        """Sends Acquire. Returns False if the entry's ID is stale."""
+        """Sends Acquire, with the pending releases that are in its way. Returns False if the entry's ID is stale."""
         self.body = {**body, "session": self.session.id, "id": str(self.id)}
         request = self._acquire_request(deadline, self.session.ended, *until)
         request.latest = latest
+        if releases := carried(self.session.releases.by_name, self.names):
+            request.body = {**self.body, "releases": releases}
         try:
-            self.merge(await self.session._transport.send(request), streamed=False)
+            status = await self.session._transport.send(request)
         except (Busy, Conflict) as error:
             # The server has ended the ID, so an earlier attempt that arrives late has no effect either.
             self.needs_release = error.reason not in ("BUSY", "STALE_HOLD_ID")
@@ -314,6 +316,9 @@ class Entry(Tenure):
         except Lost as error:
             self.session.note(error)
             raise
+        if body["no_wait"] and status.get("state") not in ("HELD", "LOST"):
+            raise Unavailable(f"the response to {request.path} with no_wait neither grants nor ends the hold")
+        self.merge(status)
         return True
 
     async def release(self, timeout: float | None = None) -> None:
@@ -331,48 +336,24 @@ class Entry(Tenure):
         self.session._vacated._pulse()
         if not self.needs_release or self.session._transport.closed:
             return
-        request = self.release_call()
-        if timeout is not None:
-            request.deadline = now() + timeout
-        self.session._unreleased[request], self._settled = self, Signal()
-        for name in self.names:
-            self.session.releasing.setdefault(name, set()).add(self._settled)
-        loss = None
-        try:
-            if not self.session.is_live():
-                raise Interrupted
-            response = await self.session._transport.send(request)
-            loss = wire.loss(response["lost"]) if "lost" in response else None
-        except Lost as error:
-            loss = error
-            self.session.note(error)
-        except asyncio.CancelledError:
-            delivery = self.session.clean_up(request)
-            if timeout is None:
-                # The process may be about to exit.
-                await wait_any(now() + ALLOWANCE, delivery, self.session.period.ended)
-            raise
-        except Exception as error:
-            if not isinstance(error, (BatonError, Interrupted)):
-                log.exception("a release of session %s failed; retrying", self.session)
-            self.session.clean_up(request)
+        session, releases = self.session, self.session.releases
+        releases.add(self)
+        if timeout == 0 or not session.is_live():
             return
-        self.session._forget_release(request)
-        if loss and not self.surrendered:
-            self.lose(loss)
-
-    def settle(self) -> None:
-        """Ends the release, and wakes the acquisitions that wait for it."""
-        assert self._settled is not None
-        for name in self.names:
-            self.session.releasing[name].remove(self._settled)
-            if not self.session.releasing[name]:
-                del self.session.releasing[name]
-        self._settled._set()
-
-    def release_call(self) -> Request:
-        body = {"session": self.session.id, "id": str(self.id)}
-        return Request("/v1/session/release", body, until=(self.session.period.ended,))
+        releases.awaited += 1
+        try:
+            deadline = now() + (session.command_timeout if timeout is None else timeout)
+            await wait_any(deadline, self.settled, session.period.ended)
+        except asyncio.CancelledError:
+            # The process may be about to exit, and may have cancelled the release loop too.
+            releases.add(self)
+            if timeout is None:
+                await wait_any(now() + ALLOWANCE, self.settled, session.period.ended)
+            raise
+        finally:
+            releases.awaited -= 1
+        if self.lost_before and not self.surrendered:
+            self.lose(self.lost_before)
 
     async def confirm(self, deadline: float, stop: Signal) -> None:
         """Asks the cluster whether a grant has outlasted an outage, and then binds the entry or raises `Lost`."""
@@ -387,7 +368,6 @@ class Entry(Tenure):
                     break
                 # The retry of Acquire commits through Raft, so it cannot miss a forced release.
                 request = self._acquire_request(deadline, period.ended, self.stopped, stop)
-                request.steady = True
                 status = await self.session._transport.send(request)
             except Interrupted:
                 continue
@@ -403,7 +383,7 @@ class Entry(Tenure):
                 continue
             if not self.can_continue():
                 break
-            self.merge(status, streamed=False)
+            self.merge(status)
             if status.get("state") != "HELD" or int(status.get("fencing_token", 0)) != self.token:
                 self.lose(Lost("the hold has ended during the outage", "RELEASED"))
             elif not period.loss:

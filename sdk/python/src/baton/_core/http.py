@@ -34,8 +34,7 @@ class Connection(asyncio.BufferedProtocol):
 
     _transport: asyncio.Transport
 
-    def __init__(self, authority: str, address: Address) -> None:
-        self.address = address
+    def __init__(self, authority: str) -> None:
         self._authority = authority
         self._pid = os.getpid()
         self._closed = False

@@ -15,18 +15,18 @@ from . import wire
 from .config import Config
 from .hold import Entry, Period, Tenure
 from .log import log
+from .releases import Releases, ReleasesByName
 from .supervisor import supervise
-from .timing import CLOCK_INTERVAL, Interrupted, Signal, backoff, now, wait_any
-from .transport import ATTEMPT_TIMEOUT, KEEPALIVE, Request, Transport, request_id
+from .timing import CLOCK_INTERVAL, Interrupted, Signal, backoff, entropy, now, wait_any
+from .transport import KEEPALIVE, REOPEN_JITTER, Request, Transport, request_id
 from .wire import Json
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
 
 # The timeout of the last calls of a closing client or a stopping worker.
 CLEANUP_TIMEOUT = 4.0
-# How long the watch waits for a renewal after a failover. If all clients of a failed member reopened their streams at
-# once, the TLS handshakes would make their renewals time out.
-_WATCH_DEFERRAL = 3.0
+# The least time before another attempt at a stream that does not open.
+_BLOCKED_STREAM_DELAY = 30.0
 # Consecutive restarts of one task, which take 3 to 6 s, after which the session ends.
 _MAX_RESTARTS = 9
 
@@ -42,13 +42,20 @@ class Session:
         sent: float,
         config: Config,
         report_state: Callable[[], None],
-        releasing: dict[str, set[Signal]],
+        releases_by_name: ReleasesByName,
     ) -> None:
         self.id = str(opened.get("session", 0))
         self.ended = Signal()
         # One signal for each job poll in progress. Its waiters resume after that poll has added its claims.
         self.polls: set[Signal] = set()
-        self.releasing = releasing
+        # The number of holds that are waiting.
+        self._waiters = 0
+        # Includes `open`.
+        self._renewals = 1
+        self._cursor = ""
+        # Pulses when a hold begins to wait, and after each renewal.
+        self._stream_due = Signal()
+        self.command_timeout = config.command_timeout
         self._transport = transport
         self._spawn = spawn
         self._report_state = report_state
@@ -71,8 +78,8 @@ class Session:
         self._entries: dict[int, Entry] = {}
         self._claims: dict[tuple[str, str, int], Tenure] = {}
         self._strays: set[tuple[str, str, int]] = set()
-        # The releases that are not confirmed, each with its entry, if any.
-        self._unreleased: dict[Request, Entry | None] = {}
+        # The highest revision of a list of claims.
+        self._listed_at = 0
         self._pins = 0
         # Fires once the server is known not to have the session.
         self._expired = Signal()
@@ -82,6 +89,7 @@ class Session:
         self._run("deadline timer", self._keep_deadline)
         self._renewal = self._run("renewal", lambda: self._renew(sent))
         self._run("watch", self._watch)
+        self.releases = Releases(self, releases_by_name)
 
     def __str__(self) -> str:
         """Returns the ID as batonctl and the web UI print it."""
@@ -140,7 +148,7 @@ class Session:
     def time_left(self) -> float:
         return max(self._deadline - now(), 0.0) if self.is_live() else 0.0
 
-    def _extend(self, sent: float, response: Json) -> None:
+    def _extend(self, request: Request, response: Json) -> None:
         """Applies the response to a renewal."""
         is_suspended = self._signal_suspension()
         self.check_incarnation(response)
@@ -148,11 +156,15 @@ class Session:
             self.end(error)
             return
         self.see(int(response.get("revision", 0)))
-        self.move_deadline(sent, response)
+        self.move_deadline(request.sent, response)
         if is_suspended and now() < self._deadline:
             self.period = Period()
             log.info("the cluster has confirmed the suspended session %s", self)
         self._extended._pulse()
+        self._renewals += 1
+        self._stream_due._pulse()
+        self._apply(response, is_renewal=True)
+        self._cursor = response.get("cursor", "")
 
     def see(self, revision: int) -> None:
         self._seen = max(self._seen, revision)
@@ -178,7 +190,7 @@ class Session:
     def end(self, error: Lost) -> None:
         self._error = error = self._error or error
         if not self.ended.is_set():
-            has_more = self._entries or self._unreleased or self._pins
+            has_more = self._entries or self.releases.pending or self._pins
             self._ended_with_only_claims = error.code == "RENEWAL_FAILED" and not has_more
         for tenure in [*self._entries.values(), *self._claims.values()]:
             if not tenure.ended:
@@ -220,8 +232,8 @@ class Session:
     def note(self, error: BatonError) -> None:
         """Ends the session if a response says that it has expired."""
         if isinstance(error, Lost) and error.code == "SESSION_EXPIRED":
-            self._expired._set()
             self.end(error)
+            self._expired._set()
 
     async def close(self, timeout: float) -> None:
         try:
@@ -234,11 +246,20 @@ class Session:
         """Releases the other holds and waiters of a session that is left to expire."""
         for entry in self._entries.values():
             if entry not in kept:
-                entry.needs_release = False
-                self.clean_up(entry.release_call())
+                self.releases.add(entry)
         deadline = now() + timeout
-        while self._unreleased and await wait_any(deadline, self._vacated):
+        self.releases.awaited += 1
+        while self.releases.pending and await wait_any(deadline, self._vacated):
             pass
+
+    async def await_grant(self, entry: Entry, deadline: float, stop: Signal) -> bool:
+        """Waits until the entry is no longer just waiting. Returns False at the deadline."""
+        self._waiters += 1
+        self._stream_due._pulse()
+        try:
+            return await wait_any(deadline, entry.granted, entry.lost, entry.exceeds_limit, stop)
+        finally:
+            self._waiters -= 1
 
     @contextlib.contextmanager
     def pinned(self) -> Iterator[None]:
@@ -266,35 +287,28 @@ class Session:
         self._claims.pop((queue, job_id, token), None)
         self._vacated._pulse()
 
-    def _forget_release(self, request: Request) -> None:
-        if entry := self._unreleased.pop(request):
-            entry.settle()
-        self._vacated._pulse()
+    def clean_up(self, request: Request) -> None:
+        """Delivers a call in the background, even after the session is lost."""
+        self._run("cleanup", lambda: self.deliver(request))
 
-    def clean_up(self, request: Request) -> asyncio.Task[None]:
-        """Delivers a release in the background, even after the session is lost."""
-        self._unreleased.setdefault(request, None)
-        task = self._run("release", lambda: self._deliver(request))
-        task.add_done_callback(lambda _: self._forget_release(request))
-        return task
-
-    async def _deliver(self, request: Request) -> None:
+    async def deliver(self, request: Request) -> Json:
         """Retries until the cluster responds, because a new Raft leader extends the lease of a lost session too."""
-        request.deadline, request.until, request.steady = math.inf, (self._expired,), True
+        request.deadline, request.until, request.is_cleanup = math.inf, (self._expired,), True
         for failures in itertools.count():
+            request.prepare_retry()
             try:
-                await self._transport.send(request)
-                return
+                return await self._transport.send(request)
             except Interrupted, Closed:
-                return
+                break
             except BatonError as error:
                 self.note(error)
                 # A live session keeps what it has not released, so it also retries after a refusal.
                 if wire.is_refusal(error) and self.error():
-                    return
+                    break
                 if not failures:
                     log.warning("%s failed for session %s; retrying: %s", request.path, self, error)
             await self._expired.wait(backoff(failures))
+        return {}
 
     async def _keep_deadline(self) -> None:
         """Signals the loss at the deadline, and closes the session once no work relies on it."""
@@ -318,92 +332,90 @@ class Session:
             return
         while self._entries or self._claims or self._pins:
             await self._vacated.wait()
-        await self._deliver(Request("/v1/session/close", {"session": self.id}, urgent=True))
+        await self.deliver(Request("/v1/session/close", {"session": self.id}, urgent=True))
         self._expired._set()
 
+    def _needs_renewals(self) -> bool:
+        """A session that is presumed lost stays on the server while handlers run, so that their outcomes count."""
+        if not (error := self.error()):
+            return True
+        self.end(error)
+        is_over = self._transport.closed or self._restored or self._expired.is_set()
+        return self._ended_with_only_claims and not is_over and not all(claim.ended for claim in self._claims.values())
+
     async def _renew(self, renewed: float) -> None:
-        due, took = renewed + self._interval, 0.0
-        while not await wait_any(due, self.ended) and not self.error():
-            request = self._renewal_request(self._deadline if self.is_live() else math.inf, took, self.ended)
+        due = renewed + self._interval
+        while self._needs_renewals():
+            until = () if self.ended.is_set() else (self.ended,)
+            if await wait_any(due, *until) or not self._needs_renewals():
+                continue
+            deadline = self._deadline + self.grace if until else now() + self._ttl / 3
+            request = Request("/v1/session/renew", {}, deadline=deadline, until=until, lane="renewal")
+            request.hedge_delay_max, request.on_retry = self._ttl / 5, self._describe_renewal
+            self._describe_renewal(request)
             try:
-                response = await self._transport.send(request)
+                self._extend(request, await self._transport.send(request))
+                due = request.sent + self._interval
             except Interrupted:
-                break
+                pass
             except BatonError as error:
                 log.info("cannot renew session %s: %s", self, error)
                 self.note(error)
                 due = now() + min(self._ttl / 20, 1)
-                continue
-            self._extend(request.sent, response)
-            due, took = request.sent + self._interval, now() - request.sent
-            self._transport.is_slow = took > ATTEMPT_TIMEOUT
-        self._transport.is_slow = False
-        await self.ended.wait()
-        if self._ended_with_only_claims:
-            await self._renew_for_handlers()
 
-    async def _renew_for_handlers(self) -> None:
-        """Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count."""
-        while not (self._transport.closed or self._restored) and not all(
-            claim.ended for claim in self._claims.values()
-        ):
-            due = now() + self._ttl / 3
-            try:
-                self.check_incarnation(await self._transport.send(self._renewal_request(due)))
-            except Lost:
-                return
-            except BatonError:
-                due = now() + min(self._ttl / 20, 1)
-            await wait_any(due)
-
-    def _renewal_request(self, deadline: float, last_took: float = 0, *until: Signal) -> Request:
-        timeout = min(self._ttl / 5, ATTEMPT_TIMEOUT)
-        # Otherwise every renewal on a slow cluster would fail over, which keeps the watch closed.
-        timeout *= 2 if last_took > timeout else 1
-        return Request(
-            "/v1/session/renew",
-            self.renewal_body(),
-            headers={"Grpc-Metadata-Baton-Attempt-Timeout": f"{round(timeout * 1000)}m"},
-            deadline=deadline,
-            until=until,
-            urgent=True,
-            steady=True,
-            attempt_timeout=timeout,
-        )
+    def _describe_renewal(self, request: Request) -> None:
+        request.body = {**self.renewal_body(), "cursor": self._cursor, "releases": self.releases.oldest()}
+        # The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for something is in a
+        # hurry to leave a hung member.
+        is_waiting = self._waiters or self.polls or self._transport.calls["poll"]
+        request.first_hedge_delay = 0 if is_waiting else (self._deadline - now()) * entropy.uniform(0.45, 0.65)
 
     async def _watch(self) -> None:
-        failures = 0
+        """Keeps the session's stream open. It only reports changes sooner than the renewals."""
+        # `renewals` is their count when the stream was last open.
+        failures, renewals, has_warned = 0, 0, False
         while not self.error():
-            request = Request(
-                "/v1/session/watch",
-                {"session": self.id},
-                deadline=math.inf,
-                until=(self.ended,),
-                deferral=_WATCH_DEFERRAL,
-                on_message=self._apply,
-                keepalive=min(self._ttl / 3, KEEPALIVE),
-            )
+            request = Request("/v1/session/watch", {"session": self.id}, until=(self.ended,), is_session_stream=True)
+            request.on_message, request.keepalive = self._apply, min(self._ttl / 3, KEEPALIVE)
+            # An attempt that begins in a partition says nothing about the proxy.
+            is_fair = self._renewals > renewals
             try:
                 await self._transport.send(request)
             except Interrupted:
-                return
+                failures, renewals = 0, self._renewals
             except BatonError as error:
-                log.info("cannot watch session %s: %s", self, error)
                 self.note(error)
-                await wait_any(now() + backoff(failures), self.ended)
                 failures += 1
+                if not self.error() and (wire.is_refusal(error) or (is_fair and self._renewals >= renewals + 2)):
+                    if not has_warned:
+                        has_warned = True
+                        log.warning(
+                            "cannot watch session %s, so grants and losses arrive late, with the renewals; "
+                            "check for a proxy that buffers responses: %s",
+                            self,
+                            error,
+                        )
+                    await self.ended.wait(_BLOCKED_STREAM_DELAY * entropy.uniform(1, 2))
+            # The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
+            if not self._waiters:
+                await wait_any(math.inf, self._stream_due, self.ended)
+            await self.ended.wait(backoff(failures) + entropy.uniform(0, REOPEN_JITTER))
 
-    def _apply(self, message: Json) -> bool:
+    def _apply(self, message: Json, *, is_renewal: bool = False) -> bool:
+        """Applies the changes that the stream or a renewal reports."""
         for status in message.get("holds", ()):
             if entry := self._entries.get(int(status.get("id", 0))):
-                entry.merge(status, streamed=True)
+                entry.merge(status, is_report=True)
         if "claims" in message:
             revision = int(message["claims"].get("revision", 0))
             listed = {(job["queue"], job["id"], int(job["fencing_token"])) for job in message["claims"].get("jobs", ())}
             for key, claim in list(self._claims.items()):
                 if claim.token <= revision and key not in listed and not claim.ended:
                     claim.lose(Lost("the job was cancelled, or another client ended its claim", "JOB_REMOVED"))
-            if strays := listed - self._claims.keys() - self._strays:
+            # A renewal can repeat an old list, whose jobs have been finished since.
+            is_current = not is_renewal or revision > self._listed_at
+            self._listed_at = max(self._listed_at, revision)
+            if is_current and (strays := listed - self._claims.keys() - self._strays):
                 self._strays |= strays
                 self._run("job return", functools.partial(self._return_strays, strays, self.polls.copy()))
         return False
@@ -416,5 +428,5 @@ class Session:
             # The job may have been finished since. After any other failure, the next keepalive lists it again.
             with contextlib.suppress(BatonError):
                 body = {"queue": queue, "id": job_id, "fencing_token": str(token)}
-                await self._transport.send(Request("/v1/queue/return", body, request_id()))
+                await self._transport.send(Request("/v1/queue/return", body, request_id(), is_cleanup=True))
         self._strays -= strays

@@ -11,7 +11,7 @@ from .log import log
 from .session import _MAX_RESTARTS, Session
 from .supervisor import supervise
 from .timing import CLOCK_INTERVAL, Interrupted, Signal, Slots, backoff, now, wait_any
-from .transport import ATTEMPT_TIMEOUT, LONG_POLL, Request
+from .transport import LONG_POLL, Request, skip_wait
 from .wire import Json
 
 _RELEASE_BATCH = 1000
@@ -125,13 +125,8 @@ class ShardSync:
             await wait_any(min(self._deadline if now() < self._deadline else math.inf, now() + CLOCK_INTERVAL))
 
     async def _sync(self) -> None:
-        session, version, failures, sent = self._session, "0", 0, 0.0
+        session, version, failures = self._session, "0", 0
         wait = min(session._ttl / 3, LONG_POLL)
-
-        def on_send() -> None:
-            nonlocal sent
-            sent = now()
-
         while not session.error() and not self._done.is_set():
             request = Request(
                 "/v1/shards/sync",
@@ -139,9 +134,8 @@ class ShardSync:
                 deadline=math.inf,
                 until=(session.period.ended, self._done),
                 wait=wait,
-                waits_once=True,
-                attempt_timeout=min(session._ttl / 5, ATTEMPT_TIMEOUT),
-                on_send=on_send,
+                hedge_delay_max=session._ttl / 5,
+                on_retry=skip_wait,
             )
             try:
                 if not session.is_live():
@@ -159,7 +153,7 @@ class ShardSync:
                 failures += 1
                 continue
             version, failures = response.get("version", "0"), 0
-            self._apply(response, sent + int(response.get("safe_ms", 0)) / 1000)
+            self._apply(response, request.sent + int(response.get("safe_ms", 0)) / 1000)
             self._left = not response.get("is_member")
             self._stop_if_done()
 

@@ -101,7 +101,7 @@ class Signal(ProcessLocal):
 _shared_timers: weakref.WeakValueDictionary[asyncio.AbstractEventLoop, Signal] = weakref.WeakValueDictionary()
 
 
-class _Wait:
+class Wait:
     """A future that yields True after `wake`, or False at the deadline."""
 
     __slots__ = ("_deadline", "_shared", "_timer", "future")
@@ -146,7 +146,7 @@ async def wait_any(deadline: float, *events: Signal | asyncio.Future[Any]) -> bo
     for event in events:
         if event._is_set if isinstance(event, Signal) else event.done():
             return True
-    wait = _Wait(deadline)
+    wait = Wait(deadline)
     wake = wait.wake
     for event in events:
         if isinstance(event, Signal):
@@ -225,10 +225,3 @@ class Slots:
             self._waiters.popleft()._set()
         else:
             self._free += 1
-
-    def release_within(self, seconds: float) -> Callable[[], None]:
-        """Releases a slot after `seconds`, or earlier when the returned function is called."""
-        done = Signal()
-        done._subscribe(self.release)
-        asyncio.get_running_loop().call_later(seconds, done._set)
-        return done._set

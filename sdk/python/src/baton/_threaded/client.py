@@ -92,22 +92,53 @@ class Client:
         also: Iterable[str] = (),
         value: str = "",
         max_hold: float | None = None,
+        background_release: bool = False,
     ) -> Lock:
         """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none.
 
         A hold is lost `max_hold` seconds after its grant, and released one stop margin later, even under its work.
+        With `background_release`, a release returns at once, and reports only a loss that the client already knows of.
         """
-        return Lock(self._run, self._inner.lock(name, timeout=timeout, also=also, value=value, max_hold=max_hold))
+        return Lock(
+            self._run,
+            self._inner.lock(
+                name, timeout=timeout, also=also, value=value, max_hold=max_hold, background_release=background_release
+            ),
+        )
 
-    def rlock(self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None) -> Lock:
+    def rlock(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        value: str = "",
+        max_hold: float | None = None,
+        background_release: bool = False,
+    ) -> Lock:
         """Returns an exclusive lock that its holder can acquire again through the same object."""
-        return Lock(self._run, self._inner.rlock(name, timeout=timeout, value=value, max_hold=max_hold))
+        return Lock(
+            self._run,
+            self._inner.rlock(
+                name, timeout=timeout, value=value, max_hold=max_hold, background_release=background_release
+            ),
+        )
 
     def rwlock(
-        self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        value: str = "",
+        max_hold: float | None = None,
+        background_release: bool = False,
     ) -> ReadWriteLock:
         """Returns a lock with a shared `read` mode and an exclusive `write` mode."""
-        return ReadWriteLock(self._run, self._inner.rwlock(name, timeout=timeout, value=value, max_hold=max_hold))
+        return ReadWriteLock(
+            self._run,
+            self._inner.rwlock(
+                name, timeout=timeout, value=value, max_hold=max_hold, background_release=background_release
+            ),
+        )
 
     def semaphore(
         self,
@@ -118,11 +149,20 @@ class Client:
         timeout: float | None = None,
         value: str = "",
         max_hold: float | None = None,
+        background_release: bool = False,
     ) -> Semaphore:
         """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
         return Semaphore(
             self._run,
-            self._inner.semaphore(name, limit, permits=permits, timeout=timeout, value=value, max_hold=max_hold),
+            self._inner.semaphore(
+                name,
+                limit,
+                permits=permits,
+                timeout=timeout,
+                value=value,
+                max_hold=max_hold,
+                background_release=background_release,
+            ),
         )
 
     def election(self, name: str) -> Election:

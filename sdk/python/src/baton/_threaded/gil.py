@@ -71,7 +71,7 @@ class Standby:
     async def _renew_while_contended(self, engine: Engine) -> None:
         transport = Transport(engine.config)
         # The client's own transport has checked the floor before it opened the session.
-        transport.meets_floor._set()
+        transport.meets_floor = True
         # The first renewal opens the connection before the contention peaks.
         began = -math.inf
         try:
@@ -87,13 +87,13 @@ class Standby:
 
 async def _renew(transport: Transport, session: Session) -> None:
     sent = now()
-    # A slow response is expected here. The client's own renewal fails over quickly from a silent member.
+    # A slow response is expected here.
     request = Request(
         "/v1/session/renew",
         session.renewal_body(),
         deadline=session._deadline,
-        urgent=True,
-        attempt_timeout=session._ttl / 2,
+        lane="renewal",
+        first_hedge_delay=session._ttl / 2,
     )
     try:
         response = await transport.send(request)

@@ -238,13 +238,19 @@ class Election:
         timeout: float | None = None,
         priority: int | None = None,
         max_hold: float | None = None,
+        background_release: bool = False,
     ) -> Lock:
         """Returns a lock that stands for one term as the leader. Releasing it resigns.
 
         `priority` ranges from 0 (elected first) to 65535. Candidates without one are elected before all others.
-        `max_hold` limits the term, as for `Client.lock`.
+        `max_hold` limits the term. It and `background_release` are as for `Client.lock`.
         """
-        return Lock(self._run, self._inner.campaign(value, timeout=timeout, priority=priority, max_hold=max_hold))
+        return Lock(
+            self._run,
+            self._inner.campaign(
+                value, timeout=timeout, priority=priority, max_hold=max_hold, background_release=background_release
+            ),
+        )
 
     def run[T](
         self, lead: Callable[[Hold], T], value: str = "", *, priority: int | None = None, max_hold: float | None = None

@@ -79,23 +79,48 @@ class Client:
         also: Iterable[str] = (),
         value: str = "",
         max_hold: float | None = None,
+        background_release: bool = False,
     ) -> Lock:
         """Returns an exclusive lock. `timeout=0` tries once. The locks in `also` are acquired with it, all or none.
 
         A hold is lost `max_hold` seconds after its grant, and released one stop margin later, even under its work.
+        With `background_release`, a release returns at once, and reports only a loss that the client already knows of.
         """
         body = {"lock": name, "also": wire.many("also", also), "value": value}
-        return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold))
+        return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold, background_release=background_release))
 
-    def rlock(self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None) -> Lock:
+    def rlock(
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        value: str = "",
+        max_hold: float | None = None,
+        background_release: bool = False,
+    ) -> Lock:
         """Returns an exclusive lock that its holder can acquire again through the same object."""
-        return Lock(Claimant(self._engine, {"lock": name, "value": value}, timeout, reentrant=True, max_hold=max_hold))
+        return Lock(
+            Claimant(
+                self._engine,
+                {"lock": name, "value": value},
+                timeout,
+                reentrant=True,
+                max_hold=max_hold,
+                background_release=background_release,
+            )
+        )
 
     def rwlock(
-        self, name: str, *, timeout: float | None = None, value: str = "", max_hold: float | None = None
+        self,
+        name: str,
+        *,
+        timeout: float | None = None,
+        value: str = "",
+        max_hold: float | None = None,
+        background_release: bool = False,
     ) -> ReadWriteLock:
         """Returns a lock with a shared `read` mode and an exclusive `write` mode."""
-        return ReadWriteLock(self._engine, name, timeout, value, max_hold)
+        return ReadWriteLock(self._engine, name, timeout, value, max_hold, background_release)
 
     def semaphore(
         self,
@@ -106,10 +131,19 @@ class Client:
         timeout: float | None = None,
         value: str = "",
         max_hold: float | None = None,
+        background_release: bool = False,
     ) -> Semaphore:
         """Returns a semaphore. `limit` applies only if the semaphore has none yet; see `Semaphore.set_limit`."""
         body = {"semaphore": name, "limit": wire.count("limit", limit), "permits": wire.count("permits", permits)}
-        return Semaphore(Claimant(self._engine, {**body, "value": value}, timeout, max_hold=max_hold))
+        return Semaphore(
+            Claimant(
+                self._engine,
+                {**body, "value": value},
+                timeout,
+                max_hold=max_hold,
+                background_release=background_release,
+            )
+        )
 
     def election(self, name: str) -> Election:
         """Returns an election."""

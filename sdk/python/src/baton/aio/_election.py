@@ -43,18 +43,19 @@ class Election:
         timeout: float | None = None,
         priority: int | None = None,
         max_hold: float | None = None,
+        background_release: bool = False,
     ) -> Lock:
         """Returns a lock that stands for one term as the leader. Releasing it resigns.
 
         `priority` ranges from 0 (elected first) to 65535. Candidates without one are elected before all others.
-        `max_hold` limits the term, as for `Client.lock`.
+        `max_hold` limits the term. It and `background_release` are as for `Client.lock`.
         """
         body: Json = {"election": self._name, "value": value}
         if priority is not None:
             if not isinstance(priority, int) or not 0 <= priority <= 65535:
                 raise Invalid(f"invalid priority {priority!r}: expected an integer from 0 to 65535")
             body["priority"] = priority
-        return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold))
+        return Lock(Claimant(self._engine, body, timeout, max_hold=max_hold, background_release=background_release))
 
     async def run[T](
         self,

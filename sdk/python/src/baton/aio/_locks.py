@@ -249,10 +249,19 @@ class ReadWriteLock:
     """A FIFO lock with a shared and an exclusive mode."""
 
     def __init__(
-        self, engine: EngineRef, name: str, timeout: float | None, value: str, max_hold: float | None = None
+        self,
+        engine: EngineRef,
+        name: str,
+        timeout: float | None,
+        value: str,
+        max_hold: float | None = None,
+        background_release: bool = False,
     ) -> None:
-        self.read = Lock(Claimant(engine, {"lock": name, "value": value, "read": True}, timeout, max_hold=max_hold))
-        self.write = Lock(Claimant(engine, {"lock": name, "value": value}, timeout, max_hold=max_hold))
+        def lock(body: Json) -> Lock:
+            return Lock(Claimant(engine, body, timeout, max_hold=max_hold, background_release=background_release))
+
+        self.read = lock({"lock": name, "value": value, "read": True})
+        self.write = lock({"lock": name, "value": value})
 
 
 def hold_of(claimant: Claimant, owner: object) -> Hold:

@@ -121,10 +121,10 @@ async def _wait(
         down._clear()
         return is_open(message)
 
+    request = Request(path, body, deadline=math.inf, on_message=on_message)
+    request.on_break, request.on_retry = lambda _: down._set(), lambda _: down._set()
     try:
-        await race(
-            engine().send(Request(path, body, deadline=math.inf, on_message=on_message, on_retry=down._set)), expiry
-        )
+        await race(engine().send(request), expiry)
     except Expired:
         if down.is_set():
             raise Unavailable(f"cannot watch {kind} {name!r}: {engine().transport.describe_failures()}") from None

@@ -11,7 +11,7 @@ from .._core.batch import CALL_BYTES_MAX
 from .._core.call_order import Batchable
 from .._core.engine import EngineRef
 from .._core.timing import now
-from .._core.transport import ATTEMPT_TIMEOUT, LONG_POLL, Request, request_id
+from .._core.transport import LONG_POLL, Request, request_id, skip_wait
 from .._core.wire import Json
 from ..errors import (
     BatonError,
@@ -53,6 +53,8 @@ from ._worker import Handler, Middleware, Worker, WorkerOptions
 
 _POLICY_DURATIONS = ("backoff", "backoff_max", "time_limit", "dead_retention", "completed_retention", "rate_period")
 _BULK_WAIT = 25
+# The time beyond its timeout that a wait for a job has for the last response.
+_LAST_RESPONSE = 1.5
 # A batch of up to this many bytes of JSON fits the server's default request limit, and is not split.
 _BATCH_BYTES = 2 << 20
 # The parts of a larger batch stay well below the limits of the server and of common proxies.
@@ -172,13 +174,12 @@ class Queue:
         Raises `JobDead` if the job is dead-lettered, `Busy` at the timeout, and `NotFound` like `job`.
         """
         expiry = math.inf if timeout is None else now() + wire.duration("timeout", timeout)
-        # The last response needs time to arrive.
-        deadline, name = expiry + ATTEMPT_TIMEOUT, f"job {job_id!r} of queue {self._name!r}"
+        deadline, name = expiry + _LAST_RESPONSE, f"job {job_id!r} of queue {self._name!r}"
         try:
             while True:
                 wait = min(max(expiry - now(), 0), LONG_POLL)
                 body = {"queue": self._name, "id": job_id, "wait_ms": wire.millis("timeout", wait)}
-                request = Request("/v1/queue/wait", body, deadline=deadline, wait=wait, waits_once=True)
+                request = Request("/v1/queue/wait", body, deadline=deadline, wait=wait, on_retry=skip_wait)
                 info = await self._look_up(request)
                 if info.state == "COMPLETED":
                     return info.output

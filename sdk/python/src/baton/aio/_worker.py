@@ -337,7 +337,7 @@ class Worker(ProcessLocal):
         lapsed = session.period.ended
         until, wait = (self._stopping, lapsed), body["wait_ms"] / 1000
         request = Request("/v1/queue/next", body, request_id(), deadline=math.inf, until=until, wait=wait)
-        request.on_retry = self._outbox.close
+        request.on_retry = lambda _: self._outbox.close()
         done = self._outbox.take(_MAX_CLAIMS)
         polled = Signal()
         session.polls.add(polled)
@@ -363,7 +363,13 @@ class Worker(ProcessLocal):
         A failure raises `Interrupted`. The acknowledgements and the claim then go separately, and report their errors.
         """
         body, headers, failed = {**claim, "acknowledge": [each.message for each in done]}, request_id(), Signal()
-        first = Request(path, body, headers, until=(failed, self._grace_over), on_retry=failed._set)
+
+        def on_retry(request: Request) -> None:
+            self._outbox.close()
+            if not request.in_doubt:
+                failed._set()
+
+        first = Request(path, body, headers, until=(failed, self._grace_over), on_retry=on_retry)
         try:
             try:
                 response = await self._engine().send(first)
@@ -413,14 +419,14 @@ class Worker(ProcessLocal):
         """
         engine, failures = self._engine(), 0
 
-        def on_retry() -> None:
-            # Longer attempts help on a slow link, but would delay the recovery from an outage.
-            request.steady = engine.state() != "connected"
+        def classify(request: Request) -> None:
+            request.is_cleanup = engine.state() != "connected"
 
         while not any(signal.is_set() for signal in until):
             is_last = self._grace_over.is_set()
             deadline, signals = (now() + CLEANUP_TIMEOUT, until) if is_last else (math.inf, (*until, self._grace_over))
-            request = Request(path, body, headers, deadline=deadline, until=signals, on_retry=on_retry)
+            request = Request(path, body, headers, deadline=deadline, until=signals, on_retry=classify)
+            classify(request)
             try:
                 return await engine.send(request)
             except Interrupted:
