@@ -31,6 +31,7 @@ func awaitRenewal(t *testing.T, revision string, tokens ...string) map[string]st
 	routes.HandleFunc("/v1/session/acquire", func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, status.Load())
 	})
+	routes.Handle("/v1/session/release", respond(200, `{"released": [{"id": "1"}, {"id": "2"}, {"id": "3"}]}`))
 	routes.HandleFunc("/v1/session/renew", func(w http.ResponseWriter, r *http.Request) {
 		var body map[string]string
 		if json.NewDecoder(r.Body).Decode(&body) == nil && body["seen_revision"] == highRevision {
@@ -51,7 +52,7 @@ func awaitRenewal(t *testing.T, revision string, tokens ...string) map[string]st
 
 func TestARenewalCarriesTheHighestTokenAndTheIncarnation(t *testing.T) {
 	equal(t, awaitRenewal(t, "0", "5", highRevision, "7"),
-		map[string]string{"session": "1", "seen_revision": highRevision, "cluster_incarnation": highIncarnation})
+		map[string]string{"session": "1", "cursor": "", "seen_revision": highRevision, "cluster_incarnation": highIncarnation})
 }
 
 func TestARenewalCarriesTheRevisionOfAnEarlierOne(t *testing.T) {
