@@ -43,6 +43,7 @@ interface Command {
   after?: string;
   run?: string;
   try?: boolean;
+  background_release?: boolean;
   shared?: boolean;
   election?: boolean;
   priority?: number;
@@ -167,7 +168,8 @@ async function execute(client: Client, command: Command, signal: AbortSignal): P
   switch (command.op) {
     case "lock": {
       const mode = command.shared ? "shared" : "exclusive";
-      const options = { signal, mode, timeout: command.try ? 0 : command.timeout_ms } as const;
+      const timeout = command.try ? 0 : command.timeout_ms;
+      const options = { signal, mode, timeout, backgroundRelease: command.background_release } as const;
       await client.locks.request(name, options, (lock) => runWork(command, lock));
       break;
     }

@@ -3,12 +3,13 @@
 import { foreground, isAborted, race, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import { ALLOWANCE, Deadline } from "./deadline.js";
-import { Busy, Closed, Deadlock, Denied, hasReason, Lost, Unavailable } from "./errors.js";
-import { ACQUIRE_PATH, describe, Grant, observeResource, queuesOf, type Resource } from "./grant.js";
+import { Deadline } from "./deadline.js";
+import { Busy, Closed, Denied, hasReason, Lost, Unavailable } from "./errors.js";
+import { ACQUIRE_PATH, describe, Grant, observeResource, type Resource } from "./grant.js";
 import type { Outcome } from "./hooks.js";
-import { RELEASE_PATH, STEADY, type Session } from "./session.js";
+import { RECOVERY, type Session } from "./session.js";
 import type { Tenure } from "./tenure.js";
+import type { HoldStatus } from "./wire.js";
 
 export interface Request {
   /** 0 tries once. */
@@ -21,14 +22,16 @@ export interface Request {
   /** Whether to wait for an unreachable cluster until `timeout`, as a request does once it has been queued. */
   outlastsOutage?: boolean;
   maxHold?: number | undefined;
+  backgroundRelease?: boolean | undefined;
 }
 
-/** Acquires a resource. Whatever it throws, its waiter is released, if need be in the background. */
+/** Acquires a resource. Whatever it throws, its waiter is released in the background. */
 export async function acquire(core: Core, resource: Resource, request: Request): Promise<Grant> {
   const complete = observeResource(core.settings, "acquire", resource);
   try {
     const grant = await foreground(new Acquisition(core, resource, request).run());
     complete?.("ok");
+    grant.releasesInBackground = request.backgroundRelease ?? false;
     grant.begin(core, request.maxHold);
     return grant;
   } catch (error) {
@@ -47,8 +50,6 @@ class Acquisition {
   readonly #deadline: Deadline;
   /** Resolves when the request no longer holds up the client's later requests. */
   #joined: PromiseWithResolvers<void> | undefined;
-  /** Whether the request does not join the wait queue, and so needs no withdrawal. */
-  #isTry: boolean;
 
   constructor(
     private readonly core: Core,
@@ -57,7 +58,6 @@ class Acquisition {
   ) {
     this.#deadline = new Deadline(core, request.timeout, request.began);
     this.#deadline.outlastsOutage = request.outlastsOutage ?? false;
-    this.#isTry = request.timeout === 0;
   }
 
   async run(): Promise<Grant> {
@@ -66,7 +66,7 @@ class Acquisition {
       for (;;) {
         throwIfAborted(signals);
         if (!this.#joined) await this.#awaitTurn();
-        const grant = await this.#attempt(await this.#awaitSession());
+        const grant = await this.#attempt(await this.core.sessions.current(signals, this.#deadline.remaining()));
         if (grant) return grant;
       }
     } catch (error) {
@@ -93,24 +93,9 @@ class Acquisition {
     for (;;) {
       this.#deadline.postpone();
       const wait = Math.min(this.#deadline.due - now(), this.#deadline.remaining());
-      if (earlier && now() >= this.#deadline.due) this.#isTry = true;
       if (!earlier || wait <= 0) return;
       if ((await race(earlier, this.request.signals, wait)) !== TIMED_OUT) earlier = undefined;
     }
-  }
-
-  /** Returns a live session, once none of the client's releases can make the request fail. */
-  async #awaitSession(): Promise<Session> {
-    const [{ sessions, transport }, { signals, timeout }, deadline] = [this.core, this.request, this.#deadline];
-    const session = await sessions.current(signals, deadline.remaining());
-    // Any other request just queues behind a hold that is releasing.
-    const isRefusable = timeout < Infinity || this.resource.fields.priority !== undefined;
-    const pending = isRefusable ? queuesOf(this.resource).flatMap((name) => sessions.releases.pending(name) ?? []) : [];
-    if (pending.length === 0) return session;
-    const outcome = await race(Promise.all(pending), [...signals, transport.closed], deadline.remaining());
-    if (outcome === TIMED_OUT) throw transport.unavailable(RELEASE_PATH);
-    deadline.postpone();
-    return sessions.current(signals, deadline.remaining());
   }
 
   #endTurn(): void {
@@ -120,50 +105,57 @@ class Acquisition {
 
   /** Acquires with one hold ID. Returns nothing if the request needs another ID or session. */
   async #attempt(session: Session): Promise<Grant | undefined> {
-    const { core, resource, request } = this;
-    const grant = new Grant(session, resource, { no_wait: this.#isTry || undefined, parent: this.#parentIn(session) });
+    const grant = new Grant(session, this.resource, { parent: this.#parentIn(session) });
     try {
-      if (await this.#awaitGrant(grant)) return grant;
+      await this.#awaitGrant(grant);
+      return grant;
     } catch (error) {
       if (hasReason(error, "BUSY") || hasReason(error, "STALE_HOLD_ID")) {
-        session.removeHold(grant.id);
-        if (error instanceof Busy) throw error;
+        grant.forget();
+        if (error instanceof Busy) throw this.#busy(error);
         this.#deadline.postpone();
         return undefined;
       }
-      const isCancelled = isAborted(request.signals);
       // The reason of a signal may be the expiry of another session.
-      if (!isCancelled) session.endIfExpired(error);
-      await grant.release(isCancelled || error instanceof Unavailable ? 0 : this.#withdrawalTime());
-      if (error instanceof Deadlock && request.timeout === 0) throw this.#busy();
+      if (!isAborted(this.request.signals)) session.endIfExpired(error);
+      await grant.release(0);
       if (!(error instanceof Lost) || (error.code !== "SUSPENDED" && !session.isLost())) throw error;
       return undefined;
     }
-    await race(grant.release(this.#withdrawalTime()), request.signals);
-    // In an outage, the resource may have become free without the client hearing of it.
-    throw core.transport.responded >= this.#deadline.due ? this.#busy() : core.transport.unavailable(ACQUIRE_PATH);
   }
 
-  /** Joins the wait queue. Returns false if the timeout passes there. */
-  async #awaitGrant(grant: Grant): Promise<boolean> {
-    const [{ session }, { signals }, { transport }, deadline] = [grant, this.request, this.core, this.#deadline];
+  /** Joins the wait queue, and waits there until the timeout. The server then decides, because the client may have missed the grant. */
+  async #awaitGrant(grant: Grant): Promise<void> {
+    const [{ session }, { signals }, deadline] = [grant, this.request, this.#deadline];
     let { period } = session;
-    const status = await grant.send(transport, { ...deadline.limits(), signals: [...signals, period] });
-    grant.update(status, false);
+    const status = await this.#ask(grant, period);
     this.#endTurn();
-    if (status.state === "WAITING" && deadline.timeout > 0) deadline.outlastsOutage = true;
-
-    const outcome = await race(grant.decided.promise, signals, deadline.due - now());
+    let decided = race(grant.decided.promise, signals, deadline.due - now());
+    if (status.state === "WAITING") {
+      deadline.outlastsOutage = true;
+      decided = session.trackWait(decided);
+    }
+    if ((await decided) === TIMED_OUT) await this.#ask(grant, session.ended);
+    const error = await grant.decided.promise;
     throwIfAborted(signals);
-    if (outcome === TIMED_OUT) return false;
-    if (outcome) throw outcome;
+    if (error) throw error;
     for (grant.check(); period.aborted; grant.check()) {
-      // The stream may have missed a forced release during the suspension.
+      // The client may have missed a forced release during the suspension.
       period = await session.awaitVerdict(signals, deadline.remaining());
-      grant.update(await grant.send(transport, { ...STEADY, ...deadline.limits(), signals: [...signals, session.ended] }), false);
+      grant.update(await grant.send(this.core, { ...RECOVERY, ...deadline.limits(), signals: [...signals, session.ended] }));
     }
     grant.isGranted = true;
-    return true;
+  }
+
+  /** Sends the request. After the timeout, the server grants it or ends it. */
+  async #ask(grant: Grant, until: AbortSignal): Promise<HoldStatus> {
+    const noWait = now() >= this.#deadline.due;
+    const status = await grant.send(this.core, { ...this.#deadline.limits(), signals: [...this.request.signals, until] }, noWait);
+    if (noWait && status.state !== "HELD" && status.state !== "LOST") {
+      throw new Unavailable(`unexpected response to ${ACQUIRE_PATH} with no_wait: the hold is ${status.state ?? "missing"}`);
+    }
+    grant.update(status);
+    return status;
   }
 
   /** Returns the ID of the innermost enclosing hold, for deadlock detection. */
@@ -172,12 +164,8 @@ class Acquisition {
     return outer instanceof Grant && !outer.isHandler ? outer.id : undefined;
   }
 
-  #withdrawalTime(): number {
-    return Math.min(ALLOWANCE, this.#deadline.latest - now());
-  }
-
-  #busy(): Busy {
+  #busy(refusal: Busy): Busy {
     const { timeout } = this.request;
-    return new Busy(`${describe(this.resource)} is busy${timeout > 0 ? ` after ${timeout} ms` : ""}`);
+    return timeout > 0 ? new Busy(`${describe(this.resource)} is busy after ${timeout} ms`, refusal) : refusal;
   }
 }

@@ -1,9 +1,12 @@
-// The order in which new connections try the addresses of an endpoint's name.
+// The addresses of an endpoint's name. They are remembered, so that a DNS outage delays no connection.
 
-import { lookup, type LookupAddress } from "node:dns";
-import { isIP, type LookupFunction } from "node:net";
+import { ADDRCONFIG, lookup, type LookupAddress } from "node:dns";
+import { isIP } from "node:net";
 
 import type { EndpointOrder } from "./settings.js";
+
+/** As in `net.connect`. */
+const HINTS = process.platform === "win32" ? 0 : ADDRCONFIG;
 
 /** Returns the items in a client's order of preference. */
 export function inOrder<T>(items: readonly T[], order: EndpointOrder): T[] {
@@ -16,49 +19,48 @@ function drawRank(order: EndpointOrder): number {
 }
 
 export class Addresses {
-  readonly #order: EndpointOrder;
-  /** The name's current addresses that have failed, oldest failure first. */
-  #failed: string[] = [];
-  /** The name's current addresses. The client prefers lower ranks. */
-  #ranks = new Map<string, number>();
+  /** In order of preference. Empty until a lookup has succeeded, and for a host that is an IP address. */
+  #known: (LookupAddress & { rank: number })[] = [];
+  #lookup: Promise<Error | null> | undefined;
 
-  constructor(order: EndpointOrder) {
-    this.#order = order;
+  constructor(
+    private readonly host: string,
+    private readonly order: EndpointOrder,
+  ) {}
+
+  /** Returns the known addresses as a ring that begins `steps` after `address`, or else after the preferred one. */
+  from(address: string | undefined, steps = 0): LookupAddress[] {
+    const index = this.#known.findIndex((known) => known.address === address);
+    const start = (Math.max(index, 0) + steps) % this.#known.length;
+    return [...this.#known.slice(start), ...this.#known.slice(0, start)];
   }
 
-  /** Whether the name had more than one address when it was last resolved. */
-  get hasAlternatives(): boolean {
-    return this.#ranks.size > 1;
+  /** Like `from`, but starts a lookup, and waits for it if no address is known. */
+  async resolve(address: string | undefined): Promise<LookupAddress[]> {
+    const refreshed = this.refresh();
+    const error = this.#known.length === 0 && (await refreshed);
+    if (error) throw error;
+    return this.from(address);
   }
 
-  /** Resolves the name, and lists the addresses that never failed first, then the one that failed longest ago. */
-  readonly lookup: LookupFunction = (name, options, callback) => {
-    lookup(name, { ...options, all: true }, (error, found) => {
-      if (error) return callback(error, []);
-      this.#ranks = new Map(found.map(({ address }) => [address, this.#ranks.get(address) ?? drawRank(this.#order)]));
-      this.#failed = this.#failed.filter((failed) => this.#ranks.has(failed));
-      // The resolver lists first the address family that this host can reach.
-      const rank = ({ address, family }: LookupAddress): number =>
-        (this.#ranks.get(address) ?? 0) + Number(family !== found[0]?.family);
-      const sorted = found.toSorted(
-        (a, b) => this.#failed.indexOf(a.address) - this.#failed.indexOf(b.address) || rank(a) - rank(b),
-      );
-      if (options.all || !sorted[0]) callback(null, sorted);
-      else callback(null, sorted[0].address, sorted[0].family);
-    });
-  };
-
-  forgetFailures(): void {
-    this.#failed = [];
+  /** Starts a lookup unless one is in progress, and resolves with its error. */
+  async refresh(): Promise<Error | null> {
+    if (isIP(this.host)) return null;
+    return (this.#lookup ??= new Promise((resolve) => {
+      lookup(this.host, { all: true, hints: HINTS }, (error, found) => {
+        if (!error) this.#store(found);
+        this.#lookup = undefined;
+        resolve(error);
+      });
+    }));
   }
 
-  markFailed(addresses: ReadonlySet<string>): void {
-    this.#failed = [...this.#failed.filter((address) => !addresses.has(address)), ...addresses];
+  #store(found: LookupAddress[]): void {
+    const ranks = new Map(this.#known.map(({ address, rank }) => [address, rank]));
+    // The resolver lists first the address family that this host can reach.
+    const familyRank = ({ family }: LookupAddress): number => Number(family !== found[0]?.family);
+    this.#known = found
+      .map((each) => ({ ...each, rank: ranks.get(each.address) ?? drawRank(this.order) }))
+      .sort((a, b) => familyRank(a) - familyRank(b) || a.rank - b.rank);
   }
-}
-
-/** Returns a lookup that resolves every name to `address`. */
-export function lookupOf(address: string): LookupFunction {
-  const family = isIP(address);
-  return (_, { all }, callback) => process.nextTick(callback, null, all ? [{ address, family }] : address, family);
 }

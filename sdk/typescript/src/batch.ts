@@ -1,8 +1,9 @@
-// Combines concurrent calls to one path into batches. A batch is one attempt of each of its calls, which retry on their own.
+// Limits the short calls in flight, and combines those to one path into batches. A batch is one attempt of each of its calls.
 
 import { setImmediate } from "node:timers";
 
-import { Failure, refusalIn, type Refusal } from "./endpoint.js";
+import type { Call, Outcome } from "./call.js";
+import { Failure, refusalIn, type Refusal } from "./exchange.js";
 import { isObject } from "./validate.js";
 
 /** The paths that also serve batches. */
@@ -13,47 +14,53 @@ export const BATCHED_PATHS = [
   "/v1/queue/push",
   "/v1/queue/return",
   "/v1/session/acquire",
-  "/v1/session/release",
 ];
 /** The HTTP statuses with which a proxy refuses a batch, although it may accept its calls. */
-export const BATCH_REFUSALS = [400, 401, 403, 404, 405, 413, 501];
+const BATCH_REFUSALS = [400, 401, 403, 404, 405, 413, 501];
 /** A longer request is sent alone. This keeps a batch below nginx's default limit of 1 MiB, even at three bytes per character. */
 export const BATCHED_LENGTH_MAX = 4096;
 /** Smaller than the server's limit, so that the client prepares one batch of a burst while the server commits another. */
 export const CALLS_MAX = 64;
-/** Maximum number of requests in flight for one path. */
-const REQUESTS_MAX = 4;
+/** Maximum number of requests in flight for one batched path. */
+export const REQUESTS_MAX = 4;
 
 /** A call's position in a `Batcher`. */
-export interface Entry<Call, Outcome> {
+export interface Entry {
   readonly call: Call;
   readonly outcome: PromiseWithResolvers<Outcome>;
   state: "queued" | "alone" | "batched";
+  /** Ends the call's batch if all of its other calls have given up too. */
+  leave?: () => unknown;
 }
 
+/** Returns one outcome per call, and never rejects. `abandoned` aborts once all calls of a batch have given up. */
+type Send = (calls: Call[], abandoned: AbortSignal | undefined) => Promise<Outcome[]>;
+
 /** Sends a call at once if no other is in flight. Otherwise combines the calls of one turn of the event loop, and any backlog. */
-export class Batcher<Call, Outcome> {
-  readonly #queue = new Set<Entry<Call, Outcome>>();
-  readonly #send: (calls: Call[]) => Promise<Outcome[]>;
+export class Batcher {
+  readonly #queue = new Set<Entry>();
   #requests = 0;
   #isScheduled = false;
 
-  /** `send` returns one outcome per call, and never rejects. */
-  constructor(send: (calls: Call[]) => Promise<Outcome[]>) {
-    this.#send = send;
-  }
+  /** With a `callsMax` of 1, the batcher is a plain pool of `requestsMax` slots. */
+  constructor(
+    private readonly send: Send,
+    private readonly requestsMax: number,
+    private readonly callsMax: number,
+  ) {}
 
-  add(call: Call): Entry<Call, Outcome> {
-    const entry: Entry<Call, Outcome> = { call, outcome: Promise.withResolvers(), state: "queued" };
+  add(call: Call): Entry {
+    const entry: Entry = { call, outcome: Promise.withResolvers(), state: "queued" };
     this.#queue.add(entry);
-    if (this.#requests === 0 && this.#queue.size === 1) this.#flush();
+    if (this.callsMax === 1 || (this.#requests === 0 && this.#queue.size === 1)) this.#flush();
     else this.#schedule();
     return entry;
   }
 
-  /** Keeps a call from being sent, unless it has been. */
-  withdraw(entry: Entry<Call, Outcome>): void {
+  /** Gives a call up. Keeps it from being sent, unless it has been. */
+  withdraw(entry: Entry): void {
     this.#queue.delete(entry);
+    entry.leave?.();
   }
 
   #schedule(): void {
@@ -66,16 +73,18 @@ export class Batcher<Call, Outcome> {
   }
 
   #flush(): void {
-    while (this.#queue.size > 0 && this.#requests < REQUESTS_MAX) {
-      const entries: Entry<Call, Outcome>[] = [];
-      const state = this.#queue.size === 1 ? "alone" : "batched";
-      for (const entry of this.#queue) {
+    while (this.#queue.size > 0 && this.#requests < this.requestsMax) {
+      const entries = this.#queue.values().take(this.callsMax).toArray();
+      const abandoned = entries.length > 1 ? new AbortController() : undefined;
+      let remaining = entries.length;
+      for (const entry of entries) {
         this.#queue.delete(entry);
-        entry.state = state;
-        if (entries.push(entry) === CALLS_MAX) break;
+        entry.state = abandoned ? "batched" : "alone";
+        entry.leave = () => --remaining === 0 && abandoned?.abort();
       }
       this.#requests++;
-      void this.#send(entries.map(({ call }) => call)).then((outcomes) => {
+      const calls = entries.map(({ call }) => call);
+      void this.send(calls, abandoned?.signal).then((outcomes) => {
         this.#requests--;
         outcomes.forEach((outcome, index) => entries[index]?.outcome.resolve(outcome));
         this.#schedule();
@@ -85,9 +94,13 @@ export class Batcher<Call, Outcome> {
 }
 
 /** Returns the body of a batch. Each call's body is already JSON. */
-export function encodeBatch(calls: readonly { body: string; options: { requestId?: string } }[]): string {
+export function encodeBatch(calls: readonly Call[]): string {
   const encoded = calls.map(({ body, options }) => `{"request_id":${JSON.stringify(options.requestId ?? "")},"request":${body}}`);
   return `{"calls":[${encoded.join(",")}]}`;
+}
+
+export function isRefusedBatch({ path }: Call, { attempt }: Outcome): boolean {
+  return BATCHED_PATHS.some((each) => path === `${each}/batch`) && BATCH_REFUSALS.includes(attempt?.exchange.status ?? 0);
 }
 
 /** Returns one call's part of the response to a batch. */

@@ -1,8 +1,8 @@
 // The time limits of one acquisition.
 
+import type { CallOptions } from "./call.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
-import type { CallOptions } from "./transport.js";
 
 /** Time beyond its timeout that an acquisition has for the cluster's responses. */
 export const ALLOWANCE = 1000;

@@ -13,7 +13,12 @@ import * as validate from "./validate.js";
 import { Feed, type View } from "./view.js";
 import { int64, type Place } from "./wire.js";
 
-const RUN_RULES = { signal: HOLD_RULES.signal, maxHold: HOLD_RULES.maxHold, priority: validate.priority };
+const RUN_RULES = {
+  signal: HOLD_RULES.signal,
+  maxHold: HOLD_RULES.maxHold,
+  backgroundRelease: HOLD_RULES.backgroundRelease,
+  priority: validate.priority,
+};
 
 /** Waits after an outage error. A callback may fail again at once, such as on another cluster. */
 const pause = (signals: Signals): Promise<void> => sleep(200 * (1 + Math.random()), signals);
@@ -121,7 +126,7 @@ export class Election {
     options: RunOptions,
     until?: AbortSignal,
   ): Promise<T | undefined> {
-    const { maxHold } = options;
+    const { maxHold, backgroundRelease } = options;
     const stopSignals = [options.signal, this.#core.closing, until];
     const outer = enclosing();
     const signals = [...stopSignals, ...Tenure.lossSignals(outer)];
@@ -150,6 +155,7 @@ export class Election {
           signals,
           outlastsOutage: true,
           maxHold,
+          backgroundRelease,
         });
       } catch (error) {
         if (isAborted(signals)) break;

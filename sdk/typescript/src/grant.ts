@@ -1,13 +1,13 @@
 // The state machine of a hold: its state on the server, its suspension, and its release.
 
 import { after, foreground, keepAlive, type Cleanup } from "./async.js";
+import type { CallOptions } from "./call.js";
 import type { Core } from "./core.js";
 import { Conflict, Lost, mayHaveApplied, messageOf } from "./errors.js";
 import { observe, type Completion, type Operation } from "./hooks.js";
-import { STEADY, type Session, type TrackedHold } from "./session.js";
+import { RECOVERY, type Session, type TrackedHold } from "./session.js";
 import type { Settings } from "./settings.js";
 import { Tenure } from "./tenure.js";
-import type { CallOptions, Transport } from "./transport.js";
 import { show } from "./validate.js";
 import { int64, toLost, type HoldStatus } from "./wire.js";
 
@@ -36,6 +36,8 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   isGranted = false;
   /** The signal with which the application could cancel the request. */
   cancellation: AbortSignal | undefined;
+  /** Whether the application's release returns without waiting for the cluster. */
+  releasesInBackground = false;
   /** Resolves when the wait is over, with the error that ended it if any. */
   readonly decided = Promise.withResolvers<Error | undefined>();
   /** Called when an operator drains the registered instance. */
@@ -52,10 +54,8 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   /** Set from a suspension until the hold resumes. `over` aborts once the hold cannot resume. */
   #gracePeriod: { over: AbortController; cancel: Cleanup } | undefined;
   #mayResume = true;
-  #delivery: Promise<Lost | undefined> | undefined;
   #released: Promise<Lost | undefined> | undefined;
   #letExit: Cleanup | undefined;
-  #hasStreamedStatus = false;
   #warning: string | undefined;
 
   /** `terms` has the fields of `AcquireRequest` that are not the resource's. A shard has none. */
@@ -76,14 +76,30 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     return this.#lost !== undefined;
   }
 
-  /** Sends the hold's `Acquire`. A retry also commits through Raft, so it sees a forced release. */
-  send(transport: Transport, options: CallOptions): Promise<HoldStatus> {
+  /** Sends the hold's `Acquire`, with the releases that are in its way. A retry also commits through Raft, so it sees a forced release. */
+  send({ transport, sessions }: Core, options: CallOptions, noWait = false): Promise<HoldStatus> {
     const { kind, name, fields } = this.resource;
-    const body = { session: this.session.id, id: this.id, [kind]: name, ...this.terms, ...fields };
+    const releases = sessions.releasesOf(queuesOf(this.resource));
+    const body = {
+      session: this.session.id,
+      id: this.id,
+      [kind]: name,
+      no_wait: noWait || undefined,
+      releases,
+      ...this.terms,
+      ...fields,
+    };
     return transport.call(ACQUIRE_PATH, body, { ...options, mayBlock: fields.priority !== undefined });
   }
 
-  update(status: HoldStatus, isStreamed: boolean): void {
+  /** Ends a request that the server has refused, and that therefore needs no release. */
+  forget(): void {
+    this.end();
+    this.#letExit?.();
+    this.session.removeHold(this.id);
+  }
+
+  update(status: HoldStatus): void {
     if (this.isEnded) return;
     if (status.state === "LOST") {
       const loss = toLost(status.lost);
@@ -93,7 +109,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
       return;
     }
     if (this.#lost) return;
-    if (isStreamed && status.warning !== this.#warning) {
+    if (status.state === "WAITING" && status.warning !== this.#warning) {
       this.#warning = status.warning;
       if (status.warning) this.session.warn(`${this.description}: ${status.warning}`);
     }
@@ -102,9 +118,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
       this.token = int64(status.fencing_token);
       this.session.see(this.token);
       this.key = status.key ?? "";
-      // The response to `Acquire` may be older than an event that has overtaken it.
-      if (isStreamed || !this.#hasStreamedStatus) this.isDraining = status.draining ?? false;
-      this.#hasStreamedStatus ||= isStreamed;
+      this.isDraining = status.draining ?? false;
       if (this.isDraining) this.onDrain?.();
       this.#letExit ??= keepAlive();
       this.decided.resolve(undefined);
@@ -161,7 +175,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     const isMoot = (): boolean => this.phase() !== (gracePeriod ? "suspended" : "held") || gracePeriod !== this.#gracePeriod;
     try {
       const period = await session.awaitVerdict(signals);
-      const status = await this.send(core.transport, { ...STEADY, signals: [...signals, period] });
+      const status = await this.send(core, { ...RECOVERY, signals: [...signals, period] });
       if (isMoot() || period.aborted) return;
       if (status.state !== "HELD" || int64(status.fencing_token) !== this.token) {
         return this.lose(toLost(status.lost ?? { code: "RELEASED" }));
@@ -181,9 +195,9 @@ export class Grant extends Tenure<Session> implements TrackedHold {
   }
 
   /** Reads the clock, and returns the protocol's state. */
-  phase(): "waiting" | "held" | "suspended" | "lost" | "releasing" | "released" {
+  phase(): "waiting" | "held" | "suspended" | "lost" | "releasing" {
     this.refresh();
-    if (this.#delivery) return this.session.isReleasing(this.id) ? "releasing" : "released";
+    if (this.#released) return "releasing";
     if (this.#lost) return "lost";
     if (this.suspension) return "suspended";
     return this.isGranted ? "held" : "waiting";
@@ -223,8 +237,8 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     if (loss) throw loss;
   }
 
-  /** Releases the hold, and returns its loss if it was lost at any time. Never rejects. See `CallOptions` for `latest`. */
-  release(timeout: number, latest = -Infinity): Promise<Lost | undefined> {
+  /** Releases the hold, and returns its loss if it was lost at any time. Never rejects. */
+  release(timeout: number): Promise<Lost | undefined> {
     if (this.#released) return this.#released.then(() => undefined);
     this.forgoResumption();
     this.end();
@@ -232,7 +246,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     this.#cancelEviction?.();
     this.#gracePeriod?.cancel();
     this.onRelease?.();
-    return (this.#released = this.#deliver(timeout, latest).then((lost) => {
+    return (this.#released = this.#deliver(timeout).then((lost) => {
       const reported = this.#surrender ? undefined : lost;
       if (this.#lost) this.#complete?.("cancelled", this.#lost);
       else if (reported) this.#complete?.("lost", reported);
@@ -257,20 +271,20 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     }
   }
 
-  #deliver(timeout: number, latest: number): Promise<Lost | undefined> {
-    return (this.#delivery ??= this.session.releaseHold(this.id, queuesOf(this.resource), timeout, latest));
+  #deliver(timeout: number): Promise<Lost | undefined> {
+    return this.session.releaseHold(this.id, queuesOf(this.resource), timeout);
   }
 
   /** Releases a hold that has stayed suspended, which a confirmed session would keep forever. */
   #lapse(): void {
     this.lose(new Lost("RENEWAL_FAILED", `${this.description} was not resumed within the grace period`));
-    void this.#deliver(0, -Infinity);
+    void this.#deliver(0);
   }
 
   /** The work may be hung, so the release does not wait for it. The tenure does not end, so nested work keeps failing. */
   #exceed(maxHold: number): void {
     const message = `${this.description} exceeded its maximum hold time of ${maxHold} ms`;
-    this.#cancelEviction = after(this.session.stopMargin, () => void this.#deliver(0, -Infinity));
+    this.#cancelEviction = after(this.session.stopMargin, () => void this.#deliver(0));
     this.lose(new Lost("TIME_LIMIT", message));
     this.session.warn(`${message}, and is released within ${this.session.stopMargin} ms`);
   }
@@ -281,7 +295,7 @@ function hasWaitQueue(resource: Resource): resource is Resource & { kind: "lock"
 }
 
 /** Returns the names of the wait queues that a request joins. */
-export function queuesOf(resource: Resource): string[] {
+function queuesOf(resource: Resource): string[] {
   return hasWaitQueue(resource) ? [resource.name, ...(resource.fields.also ?? [])] : [];
 }
 

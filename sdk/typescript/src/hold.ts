@@ -19,10 +19,15 @@ export interface HoldOptions extends WaitOptions {
    * the hold **even if its work still runs**. Nested holds only get the loss signal. Default: unlimited.
    */
   maxHold?: number | undefined;
+  /**
+   * Makes the release return at once, which saves a round trip. It then reports only a loss that the client already knows of. Close the
+   * client before the process exits, or the hold may last until its session expires. Default: false.
+   */
+  backgroundRelease?: boolean | undefined;
 }
 
 /** @internal */
-export const HOLD_RULES = { ...WAIT_RULES, maxHold: validate.millis(1) };
+export const HOLD_RULES = { ...WAIT_RULES, maxHold: validate.millis(1), backgroundRelease: validate.flag };
 
 /** One operation of a fenced write. */
 export type Write = { put: string; value: Value } | { delete: string };
@@ -135,12 +140,13 @@ export class Hold implements AsyncDisposable {
   /**
    * Releases the hold, and then rejects with `Lost` if it was lost at any time or is suspended. Waits
    * for the cluster for `commandTimeout`, or for 1 s after a loss or a cancellation, and then retries
-   * in the background. Further calls do nothing.
+   * in the background. Does not wait with `backgroundRelease`. Further calls do nothing.
    */
   async release(): Promise<void> {
     const grant = this.#grant;
     const isCancelled = grant.wasLost || grant.cancellation?.aborted;
-    const loss = await (isCancelled ? grant.release(ALLOWANCE) : grant.release(this.#core.settings.commandTimeout, Infinity));
+    const timeout = isCancelled ? ALLOWANCE : this.#core.settings.commandTimeout;
+    const loss = await grant.release(grant.releasesInBackground ? 0 : timeout);
     if (loss) throw loss;
   }
 
@@ -187,6 +193,7 @@ export async function acquireHold(
     signals,
     enclosing: outer,
     maxHold: options.maxHold,
+    backgroundRelease: options.backgroundRelease,
   });
   grant.cancellation = options.signal;
   if (form === "bare") grant.acquiredIn = callers;

@@ -1,12 +1,13 @@
 // Looking up a job, and waiting for its result.
 
+import { HEDGE_DELAY_MAX, type CallOptions } from "./call.js";
 import { now } from "./clock.js";
 import type { Core, WaitOptions } from "./core.js";
 import { BatonError, Busy, NotFound, Unavailable } from "./errors.js";
 import { JobInfo } from "./job.js";
 import { decodePayload, type Encoding } from "./payload.js";
 import type { JobProgress } from "./progress.js";
-import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions } from "./transport.js";
+import { POLL_WAIT } from "./transport.js";
 import { show } from "./validate.js";
 import type { JobState } from "./values.js";
 import * as wire from "./wire.js";
@@ -117,8 +118,8 @@ export async function waitForEnd(core: Core, job: { queue: string; id: string },
     do {
       const wait = Math.min(remaining(), POLL_WAIT);
       // A short timeout limits the wait for the job, but leaves time to fail over.
-      const limits = { timeout: remaining() + 2 * ATTEMPT_TIMEOUT, signals: [options.signal] };
-      const info = await lookUp(core, "wait", { ...job, wait_ms: wait }, { ...limits, wait, retryBody: job });
+      const limits = { timeout: remaining() + 2 * HEDGE_DELAY_MAX, signals: [options.signal] };
+      const info = await lookUp(core, "wait", { ...job, wait_ms: wait }, { ...limits, wait, isPoll: true, retryBody: job });
       if (info.state === "COMPLETED" || info.state === "DEAD") return info;
     } while (remaining() > 0);
   } catch (cause) {

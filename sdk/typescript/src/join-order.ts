@@ -1,5 +1,5 @@
 // Orders one client's requests for a lock. The calls of a batch run concurrently, but Web Locks
-// grants conflicting requests in the order of the calls. A second instance tracks the releases.
+// grants conflicting requests in the order of the calls.
 
 /** Promises that resolve once requests have joined the wait queue, or have failed. */
 interface Joining {

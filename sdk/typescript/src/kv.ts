@@ -1,9 +1,9 @@
 // Basic key operations, through etcd's JSON API.
 
+import { HEDGE_DELAY_MAX } from "./call.js";
 import type { Core, SignalOptions } from "./core.js";
 import { hasReason, mayHaveApplied, OutcomeUnknown, Unavailable } from "./errors.js";
 import { OPEN_PATH } from "./session.js";
-import { ATTEMPT_TIMEOUT } from "./transport.js";
 import * as validate from "./validate.js";
 import type { KeyValue, Value } from "./values.js";
 import { KeyWatch, type KeyEvent, type KeyRange } from "./watch.js";
@@ -158,7 +158,7 @@ export class KeyValueStore {
       return await this.#put(fields, ttl, compare, true);
     } finally {
       if (lease && !isUsed)
-        await transport.call("/v1/session/close", { session: lease }, { timeout: ATTEMPT_TIMEOUT }).catch(() => undefined);
+        await transport.call("/v1/session/close", { session: lease }, { timeout: HEDGE_DELAY_MAX }).catch(() => undefined);
     }
   }
 }

@@ -114,10 +114,10 @@ export class LockManager {
 
   async #acquire(name: string, options: LockOptions, form: Form): Promise<Grant | null> {
     checkOptions(options);
-    const { mode, also, value, ifAvailable, signal, maxHold, timeout = ifAvailable ? 0 : Infinity } = options;
+    const { mode, also, value, ifAvailable, signal, maxHold, backgroundRelease, timeout = ifAvailable ? 0 : Infinity } = options;
     const resource: Resource = { kind: "lock", name, fields: { read: mode === "shared" || undefined, also, value } };
     try {
-      return await acquireHold(this.#core, resource, { timeout, signal, maxHold }, form);
+      return await acquireHold(this.#core, resource, { timeout, signal, maxHold, backgroundRelease }, form);
     } catch (error) {
       if (ifAvailable && error instanceof Busy) return null;
       throw error;

@@ -2,6 +2,7 @@
 
 import { types } from "node:util";
 
+import type { CallOptions } from "./call.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Deadline } from "./deadline.js";
 import { Compacted, hasReason, Invalid, messageOf } from "./errors.js";
@@ -9,7 +10,6 @@ import type { Grant } from "./grant.js";
 import { acquireHold, Hold, runUnder } from "./hold.js";
 import { keyField, prefixRange } from "./kv.js";
 import { toJson } from "./payload.js";
-import type { CallOptions } from "./transport.js";
 import * as validate from "./validate.js";
 import type { KeyValue } from "./values.js";
 import { KeyWatch } from "./watch.js";

@@ -3,6 +3,7 @@
 import { BATCHED_LENGTH_MAX } from "./batch.js";
 import { pushInParts } from "./bulk.js";
 import type { Batchable } from "./call-order.js";
+import type { CallOptions } from "./call.js";
 import { WAIT_RULES, type Core, type WaitOptions } from "./core.js";
 import { Invalid, OutcomeUnknown, precedesDeduplication, QueueFull } from "./errors.js";
 import { JobInfo } from "./job.js";
@@ -22,7 +23,6 @@ import {
   type PushOptions,
 } from "./push.js";
 import { Schedule, type ScheduleMessage, type ScheduleOptions } from "./schedule.js";
-import type { CallOptions } from "./transport.js";
 import * as validate from "./validate.js";
 import type { JobState } from "./values.js";
 import * as wire from "./wire.js";

@@ -2,36 +2,33 @@
 
 import { AsyncResource } from "node:async_hooks";
 
-import { foreground, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { foreground, onAbort, race, sleep, TIMED_OUT, type Cleanup, type Signals } from "./async.js";
+import { backoff, HEDGE_DELAY_MAX, type CallOptions } from "./call.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import { shielded, type SessionState } from "./hooks.js";
-import { JoinOrder } from "./join-order.js";
+import { Releases, RELEASES_MAX } from "./releases.js";
 import type { Settings } from "./settings.js";
 import { Standby } from "./standby.js";
 import type { Tenure } from "./tenure.js";
-import { ATTEMPT_TIMEOUT, backoff, KEEPALIVE_INTERVAL, type CallOptions, type Transport } from "./transport.js";
-import { int64, toLost, type HoldStatus, type LostMessage, type Renewal } from "./wire.js";
+import { KEEPALIVE_INTERVAL, REOPEN_JITTER, type Transport } from "./transport.js";
+import { int64, type HoldStatus, type Renewal, type SessionUpdate } from "./wire.js";
 
 /** Timers stop while the system is suspended, so the deadline is checked at least this often. */
 export const DEADLINE_CHECK_INTERVAL = 1000;
 /** Pause after an error that the transport does not retry. */
 export const RETRY_PAUSE = 500;
-/**
- * Maximum time for which the session's stream waits for a renewal after a failover. If all clients of a failed member reopened their
- * streams at once, the TLS handshakes would make their renewals time out.
- */
-const WATCH_DEFERRAL = 3000;
+/** The least time before another attempt at a stream that does not open. */
+const BLOCKED_STREAM_DELAY = 30_000;
 /** Maximum time for which the standby thread renews after the event loop's last sign of life, in TTLs. */
 const STANDBY_TTLS_MAX = 6;
-/** Options of a call that must succeed soon after an outage, but also on a slow cluster. */
-export const STEADY = { timeout: Infinity, isSteady: (): boolean => true, isBackground: true };
+/** Options of a call that outlasts any outage. */
+export const RECOVERY = { timeout: Infinity, isRecovery: true, isBackground: true };
 export const OPEN_PATH = "/v1/session/open";
-export const RELEASE_PATH = "/v1/session/release";
 export const RENEW_PATH = "/v1/session/renew";
 
 export interface TrackedHold extends Tenure {
-  update(status: HoldStatus, isStreamed: boolean): void;
+  update(status: HoldStatus): void;
   suspend(error: Lost): void;
 }
 
@@ -41,10 +38,7 @@ export interface TrackedClaim extends Tenure {
   readonly token: bigint;
 }
 
-interface WatchResponse {
-  holds?: HoldStatus[];
-  claims?: { revision?: string; jobs?: { queue?: string; id?: string; fencing_token?: string }[] };
-}
+type SessionRenewal = Renewal & SessionUpdate & { cursor?: string };
 
 function claimKey(queue: string | undefined, id: string | undefined, token: bigint): string {
   return `${queue ?? ""}/${id ?? ""}/${token}`;
@@ -54,8 +48,8 @@ interface Owner {
   /** Runs whenever the state may have changed. */
   onChange: () => void;
   onClosed: () => void;
-  /** The releases in progress in all of the client's sessions. */
-  releases: JoinOrder;
+  /** Aborts when the client closes its sessions. */
+  closing: AbortSignal;
 }
 
 export class Session {
@@ -68,25 +62,29 @@ export class Session {
   readonly resumeTimeout: number;
   /** Set by a shard worker. The server can have shards for the session that no hold accounts for. */
   mayOwnShards = false;
+  readonly releases: Releases;
   readonly #transport: Transport;
   readonly #info: Settings["info"];
   readonly #ttl: number;
   readonly #incarnation: string | undefined;
   readonly #renewalInterval: number;
-  readonly #renewalTimeout: number;
   readonly #owner: Owner;
   readonly #ended = new AbortController();
-  /** Aborts when the close begins, which supersedes the releases. */
-  readonly #superseded = new AbortController();
+  /** Aborts once the server no longer has the session, or the client is closed. */
+  readonly #expired = new AbortController();
   readonly #holds = new Map<bigint, TrackedHold>();
   readonly #claims = new Map<string, TrackedClaim>();
   readonly #polls = new Set<Promise<unknown>>();
-  /** The holds that are releasing, by ID. Each resolves when its hold is released. */
-  readonly #releasing = new Map<bigint, PromiseWithResolvers<void>>();
   #lastHoldId = 0n;
   #lastLocalId = 0n;
   /** The highest revision of the session's fencing tokens and renewals. */
   #seen = 0n;
+  #cursor = "";
+  #renewals = 0;
+  /** Number of holds that are waiting. */
+  #waiters = 0;
+  /** Reopens the stream if it is broken. */
+  #wakeStream: (() => void) | undefined;
   #period = new AbortController();
   #verdict: PromiseWithResolvers<void> = Promise.withResolvers();
   /** The deadline is `safeMs` after `sent` was started. */
@@ -96,9 +94,6 @@ export class Session {
   #handlers = 0;
   #standby: Standby | undefined;
   #closing: Promise<void> | undefined;
-  /** Whether the last successful renewal took longer than the usual attempt timeout. */
-  #isSlow = false;
-  #isExpired = false;
   #isReturningStrays = false;
   /** The ID as batonctl and the web UI print it. */
   readonly #hexId: string;
@@ -121,8 +116,10 @@ export class Session {
     this.resumeTimeout = Math.max(this.grace, this.stopMargin);
     this.#lease = { sent: lease.sent, safeMs: lease.ttl - this.stopMargin };
     this.#renewalInterval = (lease.ttl / 3) * (this.#lease.safeMs / lease.safeMs);
-    this.#renewalTimeout = Math.min(lease.ttl / 5, ATTEMPT_TIMEOUT);
     this.#owner = owner;
+    this.releases = new Releases(id, transport, this.#expired.signal, (send) => this.cleanUp(send));
+    const unsubscribe = onAbort([transport.closed], () => this.#expired.abort());
+    onAbort([this.#expired.signal], unsubscribe);
     for (const task of [this.#watchDeadline(), this.#renew(), this.#watch()]) this.#supervise(task);
   }
 
@@ -179,7 +176,7 @@ export class Session {
       if (remaining + this.grace <= 0) this.end(new Lost("RENEWAL_FAILED", message));
       else if (!this.period.aborted) this.#suspend(new Lost("SUSPENDED", message));
     }
-    if (this.ended.aborted) return this.#isExpired ? "expired" : "lost";
+    if (this.ended.aborted) return this.#expired.signal.aborted ? "expired" : "lost";
     return this.period.aborted ? "suspended" : "live";
   }
 
@@ -207,7 +204,7 @@ export class Session {
   end(error: Lost): void {
     if (this.ended.aborted) return;
     // Anything but a claim has to expire once its loss is signalled.
-    const hasOnlyClaims = this.#holds.size + this.#releasing.size === 0 && !this.mayOwnShards;
+    const hasOnlyClaims = this.#holds.size + this.releases.size === 0 && !this.mayOwnShards;
     this.#ended.abort(error);
     this.#endPeriod(error);
     this.#verdict.resolve();
@@ -221,7 +218,7 @@ export class Session {
   endIfExpired(error: unknown): void {
     if (!(error instanceof Lost && hasReason(error, "SESSION_EXPIRED"))) return;
     this.end(error);
-    this.#expire();
+    this.#expired.abort();
   }
 
   /** Records a revision for the renewals, so that a cluster can notice that it has lost writes. */
@@ -246,52 +243,44 @@ export class Session {
   }
 
   /**
-   * Ends a hold, and returns its loss if the server reports one. Never rejects: a release that is not delivered within `timeout` is
-   * retried in the background. Does not wait while the session is suspended or lost.
+   * Adds a hold to the pending releases, and returns its loss if the server reports one within `timeout`. Does not wait while the
+   * session is suspended or lost. Never rejects.
    */
-  async releaseHold(id: bigint, names: readonly string[], timeout: number, latest: number): Promise<Lost | undefined> {
-    const released: PromiseWithResolvers<void> = Promise.withResolvers();
-    this.#releasing.set(id, released);
-    for (const name of names) void this.#owner.releases.add(name, true, released.promise);
+  async releaseHold(id: bigint, names: readonly string[], timeout: number): Promise<Lost | undefined> {
+    this.releases.add(id, names);
     this.removeHold(id);
     try {
-      if (timeout > 0 && this.isLive()) {
-        const { lost } = await this.#sendRelease(id, { timeout, latest, signals: [this.period] });
-        return lost && toLost(lost);
-      }
+      return timeout > 0 && this.isLive() ? await this.releases.wait(id, [this.period], timeout) : undefined;
     } catch (error) {
-      this.endIfExpired(error);
-      if (error instanceof Lost && hasReason(error, "SESSION_EXPIRED")) return error;
+      // The session may have been revoked during the work.
+      return error instanceof Lost && hasReason(error, "SESSION_EXPIRED") ? error : undefined;
     }
-    if (this.phase() === "expired") this.#expire();
-    else this.cleanUp((options) => this.#sendRelease(id, options));
-    return undefined;
-  }
-
-  isReleasing(id: bigint): boolean {
-    return this.#releasing.has(id);
   }
 
   /**
-   * Retries a release in the background, even after the session is lost. A new Raft leader extends
-   * every lease, so whatever the client leaves behind blocks others for another TTL.
+   * Repeats a release until it succeeds or the session expires, also after a refusal or a loss. A new Raft leader extends
+   * every lease, so whatever the client leaves behind blocks others for another TTL. Never rejects.
    */
-  cleanUp(release: (options: CallOptions) => Promise<unknown>): void {
-    const retry = async (): Promise<void> => {
-      for (let failures = 0; ; failures++) {
-        try {
-          await release({ ...STEADY, signals: [this.#superseded.signal] });
-          return;
-        } catch (error) {
-          // A live session keeps what it has not released, so it also retries after a refusal.
-          this.endIfExpired(error);
-          if (this.isLost()) return;
-          if (failures === 0) this.warn(`cannot release a hold of session ${this.#hexId}, retrying: ${messageOf(error)}`);
-          await sleep(backoff(failures), [this.ended]);
-        }
+  async cleanUp(release: (options: CallOptions) => Promise<unknown>): Promise<void> {
+    const signals = [this.#expired.signal];
+    for (let failures = 0; !this.#expired.signal.aborted; failures++) {
+      try {
+        await release({ timeout: Infinity, signals, isCleanup: () => true, isBackground: true });
+        return;
+      } catch (error) {
+        this.endIfExpired(error);
+        if (failures === 0 && !this.ended.aborted)
+          this.warn(`cannot release a hold of session ${this.#hexId}, retrying: ${messageOf(error)}`);
+        await sleep(backoff(failures), signals);
       }
-    };
-    this.#supervise(retry());
+    }
+  }
+
+  /** Notes that a hold is waiting until `wait` has settled. */
+  trackWait<T>(wait: Promise<T>): Promise<T> {
+    this.#waiters++;
+    this.#wakeStream?.();
+    return wait.finally(() => this.#waiters--);
   }
 
   /** Notes that claims may be unknown until `poll` has settled. */
@@ -313,32 +302,25 @@ export class Session {
 
   /** Closes the session, unless work still uses a hold or claim. In that case, releases only the other holds. Never rejects. */
   async closeExcept(isInUse: (tenure: Tenure) => boolean): Promise<void> {
-    const timeout = Math.min(this.#ttl, 3 * ATTEMPT_TIMEOUT);
+    const timeout = Math.min(this.#ttl, 3 * HEDGE_DELAY_MAX);
     if (![...this.#holds.values(), ...this.#claims.values()].some(isInUse)) {
       await race(this.#close(), [], timeout);
       return;
     }
-    const unused = [...this.#holds].filter(([id, hold]) => id > 0 && !isInUse(hold)).map(([id]) => id);
-    await Promise.allSettled([...unused, ...this.#releasing.keys()].map((id) => this.#sendRelease(id, { ...STEADY, timeout })));
+    for (const [id, hold] of this.#holds) if (id > 0 && !isInUse(hold)) this.releases.add(id, []);
+    await Promise.all(this.releases.oldest(Infinity).map((id) => this.releases.wait(id, [], timeout)));
   }
 
   /** Releases everything. Retries until the cluster responds or the client is closed. Never rejects. */
   #close(): Promise<void> {
-    this.#superseded.abort();
+    const options = { ...RECOVERY, isUrgent: true, isCleanup: () => !this.#owner.closing.aborted };
     return (this.#closing ??= this.#transport
-      .call("/v1/session/close", { session: this.id }, { ...STEADY, isUrgent: true })
+      .call("/v1/session/close", { session: this.id }, options)
       .catch(() => undefined)
       .then(() => {
-        this.#expire();
+        this.#expired.abort();
         this.#owner.onClosed();
       }));
-  }
-
-  /** Records that the server no longer has the session, and therefore none of its holds. */
-  #expire(): void {
-    this.#isExpired = true;
-    for (const released of this.#releasing.values()) released.resolve();
-    this.#releasing.clear();
   }
 
   #closeIfUnused(): void {
@@ -383,7 +365,8 @@ export class Session {
 
   #startStandby(): void {
     const checkInterval = this.#ttl / 20;
-    const timing = { overdue: this.#renewalInterval + checkInterval, checkInterval, timeout: Math.ceil(this.#renewalTimeout) };
+    const timeout = Math.ceil(Math.min(this.#ttl / 5, HEDGE_DELAY_MAX));
+    const timing = { overdue: this.#renewalInterval + checkInterval, checkInterval, timeout };
     this.#standby = new Standby(timing, (error) =>
       this.warn(`session ${this.#hexId} cannot be renewed while handlers block the event loop: ${messageOf(error)}`),
     );
@@ -440,7 +423,6 @@ export class Session {
       const renewal = await this.#sendRenewal({ signals: [this.ended] });
       sent = renewal.sent;
       if (this.isLost()) return;
-      this.#transport.slowdown = sent.elapsed() > ATTEMPT_TIMEOUT ? 2 : 1;
       this.#extend(renewal);
       if (this.phase() === "suspended" && this.remaining() > 0) {
         // The holds stay suspended until they are confirmed.
@@ -452,42 +434,61 @@ export class Session {
       this.#renewed.resolve();
       this.#renewed = Promise.withResolvers();
       this.#owner.onChange();
+      this.#cursor = renewal.cursor ?? "";
+      this.#renewals++;
+      this.#wakeStream?.();
+      this.#apply(renewal);
     });
-    this.#transport.slowdown = 1;
   }
 
   /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. Never rejects. */
   async #renewForHandlers(): Promise<void> {
-    const { closed } = this.#transport;
-    while (!closed.aborted && [...this.#claims.values()].some((claim) => !claim.isEnded)) {
-      try {
-        const { sent, cluster_incarnation: incarnation } = await this.#sendRenewal({ timeout: this.#ttl / 3 });
-        if (this.#isRestored(incarnation)) return;
-        await sleep(this.#ttl / 3 - sent.elapsed(), [closed]);
-      } catch (error) {
-        if (error instanceof Lost) return;
-        await sleep(Math.min(RETRY_PAUSE, this.#ttl / 10), [closed]);
-      }
+    const signals = [this.#expired.signal];
+    while (!this.#expired.signal.aborted && [...this.#claims.values()].some((claim) => !claim.isEnded)) {
+      const due = sleep(this.#ttl / 3, signals);
+      const renewal = await this.#sendRenewal({ timeout: this.#ttl / 3 }).catch((error: unknown) => this.endIfExpired(error));
+      if (this.#isRestored(renewal?.cluster_incarnation)) return;
+      await due;
     }
   }
 
+  /** Keeps the stream open. It is only a shortcut, because the renewals report the same changes later. */
   async #watch(): Promise<void> {
-    const options = {
-      timeout: Infinity,
-      signals: [this.ended],
-      keepaliveInterval: Math.min(this.#ttl / 3, KEEPALIVE_INTERVAL),
-      deferral: WATCH_DEFERRAL,
-      isBackground: true,
-    };
-    await this.#repeat("watch", async () => {
-      for await (const news of this.#transport.stream<WatchResponse>("/v1/session/watch", { session: this.id }, options)) {
-        for (const status of news.holds ?? []) this.#holds.get(int64(status.id))?.update(status, true);
-        if (news.claims) this.#checkClaims(news.claims);
+    const [signals, keepaliveInterval] = [[this.ended], Math.min(this.#ttl / 3, KEEPALIVE_INTERVAL)];
+    const options = { signals, keepaliveInterval, isSessionStream: true, endsAtBreak: true, isBackground: true };
+    // `lastOpen` is the number of renewals when the stream was last open. Opening the session counts as one.
+    for (let failures = 0, lastOpen = -1, hasWarned = false; !this.isLost(); failures++) {
+      const before = this.#renewals;
+      let wasOpen = false;
+      try {
+        for await (const update of this.#transport.stream("/v1/session/watch", { session: this.id }, options)) {
+          wasOpen = true;
+          this.#apply(update);
+        }
+      } catch (error) {
+        this.endIfExpired(error);
+        // An attempt that began in an outage says nothing about proxies.
+        const isBlocked = !(error instanceof Unavailable) || (before > lastOpen && this.#renewals >= lastOpen + 2);
+        if (wasOpen) [failures, lastOpen] = [0, this.#renewals];
+        else if (isBlocked && !this.isLost()) {
+          const advice = "so grants and losses arrive late, with the renewals; check for a proxy that buffers responses";
+          if (!hasWarned) this.warn(`cannot watch session ${this.#hexId}, ${advice}: ${messageOf(error)}`);
+          hasWarned = true;
+          await sleep(BLOCKED_STREAM_DELAY * (1 + Math.random()), signals);
+        }
       }
-    });
+      // The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
+      if (this.#waiters === 0 && !this.isLost()) await new Promise<void>((resolve) => (this.#wakeStream = resolve));
+      await sleep(backoff(failures) + Math.random() * REOPEN_JITTER, signals);
+    }
   }
 
-  #checkClaims({ revision, jobs = [] }: NonNullable<WatchResponse["claims"]>): void {
+  #apply({ holds = [], claims }: SessionUpdate): void {
+    for (const status of holds) this.#holds.get(int64(status.id))?.update(status);
+    if (claims) this.#checkClaims(claims);
+  }
+
+  #checkClaims({ revision, jobs = [] }: NonNullable<SessionUpdate["claims"]>): void {
     const listed = new Map(jobs.map((job) => [claimKey(job.queue, job.id, int64(job.fencing_token)), job]));
     for (const [key, claim] of this.#claims) {
       if (claim.token <= int64(revision) && !listed.has(key)) {
@@ -498,14 +499,15 @@ export class Session {
     if (unknown.length > 0 && !this.#isReturningStrays) this.#supervise(this.#returnStrays(unknown));
   }
 
-  /** Returns jobs that no worker knows of. A frozen member can serve an old attempt of a poll after its retry was answered. */
+  /** Returns jobs that no worker knows of. A hung member can serve a poll after its hedge has won. */
   async #returnStrays(unknown: [string, object][]): Promise<void> {
     this.#isReturningStrays = true;
     await Promise.allSettled(this.#polls);
+    const options = { signals: [this.ended], isCleanup: () => true, isBackground: true };
     for (const [key, job] of unknown) {
       if (this.#claims.has(key)) continue;
-      // The usual error is that the job was finished meanwhile. After any other, the next keepalive lists the job again.
-      await this.#transport.call("/v1/queue/return", job, { signals: [this.ended], isBackground: true }).catch(() => undefined);
+      // The usual error is that the job was finished meanwhile. After any other, the next report lists the job again.
+      await this.#transport.call("/v1/queue/return", job, options).catch(() => undefined);
     }
     this.#isReturningStrays = false;
   }
@@ -514,21 +516,15 @@ export class Session {
     return { session: this.id, seen_revision: this.#seen, cluster_incarnation: this.#incarnation ?? "0" };
   }
 
-  async #sendRenewal(limits: CallOptions): Promise<Renewal> {
-    // Otherwise every renewal on a slow cluster would fail over, which keeps the watch closed.
-    const renewalTimeout = this.#renewalTimeout * (this.#isSlow ? 2 : 1);
-    const options = { ...STEADY, renewalTimeout, isTimed: true, ...limits };
-    const renewal = await this.#transport.call<Renewal>(RENEW_PATH, this.#renewalBody(), options);
+  async #sendRenewal(limits: CallOptions): Promise<SessionRenewal> {
+    const body = (): object => ({ ...this.#renewalBody(), cursor: this.#cursor, releases: this.releases.oldest() });
+    // The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for something hurries.
+    const firstHedgeDelay = (): number =>
+      this.#waiters + this.#transport.polls > 0 ? 0 : this.remaining() * (0.45 + 0.2 * Math.random());
+    const options = { ...RECOVERY, isRenewal: true, isTimed: true, hedgeDelayMax: this.#ttl / 5, firstHedgeDelay, ...limits };
+    const renewal = await this.#transport.call<SessionRenewal>(RENEW_PATH, body, options);
     this.see(int64(renewal.revision));
-    this.#isSlow = renewal.sent.elapsed() > this.#renewalTimeout;
     return renewal;
-  }
-
-  async #sendRelease(id: bigint, options: CallOptions): Promise<{ lost?: LostMessage }> {
-    const response = await this.#transport.call(RELEASE_PATH, { session: this.id, id }, options);
-    this.#releasing.get(id)?.resolve();
-    this.#releasing.delete(id);
-    return response;
   }
 
   async #repeat(action: string, step: () => Promise<void>): Promise<void> {
@@ -547,8 +543,6 @@ export class Session {
 
 /** Opens a session on first use, and a new one after it has ended. Reports the state of the current one. */
 export class Sessions {
-  /** The holds that are releasing in any session, by name. */
-  readonly releases = new JoinOrder();
   readonly #transport: Transport;
   readonly #settings: Settings;
   readonly #closed = new AbortController();
@@ -623,6 +617,18 @@ export class Sessions {
     }
   }
 
+  /** Returns the field `releases` of an acquisition: the client's pending releases that share one of its names. */
+  releasesOf(names: readonly string[]): object[] | undefined {
+    const found: object[] = [];
+    let room = RELEASES_MAX;
+    for (const { id, releases } of this.#unclosed) {
+      const ids = releases.oldest(room, names);
+      if (ids.length > 0) found.push({ session: id, ids });
+      room -= ids.length;
+    }
+    return found.length > 0 ? found : undefined;
+  }
+
   /** Marks all holds as lost, and closes the sessions on the server. A session with a tenure that is in use expires instead. */
   async close(isInUse: (tenure: Tenure) => boolean): Promise<void> {
     this.#closed.abort(new Closed("the client is closed"));
@@ -643,7 +649,7 @@ export class Sessions {
     const owner: Owner = {
       onChange: () => this.updateState(),
       onClosed: () => this.#unclosed.delete(session),
-      releases: this.releases,
+      closing: this.#closed.signal,
     };
     const session = new Session(int64(id), { sent, safeMs, ttl, incarnation }, this.#transport, this.#settings, owner);
     this.#unclosed.add(session);

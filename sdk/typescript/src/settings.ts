@@ -42,7 +42,7 @@ export interface ClientOptions {
   password?: string | undefined;
   /** JSON Web Token to authenticate with, instead of `user`. */
   authJwtToken?: string | undefined;
-  /** Timeout for connecting to one endpoint, including the TLS handshake. Default: 1.5 s. */
+  /** Timeout for connecting to one endpoint, including the TLS handshake. The client also tries the next one after 1 to 1.5 s. Default: `commandTimeout`. */
   dialTimeout?: number | undefined;
   /** Timeout for a non-blocking call, including its retries. Default: 10 s. */
   commandTimeout?: number | undefined;
@@ -135,6 +135,7 @@ export function resolveSettings(given: ClientOptions): Settings {
     const field = given.stopMargin === undefined ? "BATON_STOP_MARGIN" : "stopMargin";
     throw new Invalid(`invalid ${field} ${stopMargin} ms: must be at most half of the TTL of ${ttl} ms; raise the TTL`);
   }
+  const commandTimeout = given.commandTimeout ?? variable("COMMAND_TIMEOUT", parseDuration) ?? 10_000;
   return {
     endpoints: parseEndpoints(given.endpoints ?? variable("ENDPOINTS", String) ?? "127.0.0.1:2379", isTls),
     endpointOrder: given.endpointOrder ?? variable("ENDPOINT_ORDER", parseEndpointOrder, ["BATON_"]) ?? "random",
@@ -143,8 +144,8 @@ export function resolveSettings(given: ClientOptions): Settings {
     tls,
     credentials: token === undefined ? resolveCredentials(given) : undefined,
     token,
-    dialTimeout: given.dialTimeout ?? variable("DIAL_TIMEOUT", parseDuration) ?? 1500,
-    commandTimeout: given.commandTimeout ?? variable("COMMAND_TIMEOUT", parseDuration) ?? 10_000,
+    dialTimeout: given.dialTimeout ?? variable("DIAL_TIMEOUT", parseDuration) ?? commandTimeout,
+    commandTimeout,
     closeTimeout: given.closeTimeout ?? variable("CLOSE_TIMEOUT", parseDurationOrZero, ["BATON_"]) ?? 30_000,
     stopMargin,
     sessionGrace: given.sessionGrace ?? variable("SESSION_GRACE", parseDurationOrZero, ["BATON_"]) ?? 0,

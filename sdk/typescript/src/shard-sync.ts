@@ -1,11 +1,12 @@
 // The ownerships of one shard worker in one session, and the calls that extend and end them.
 
 import { after, isAborted, sleep, type Cleanup } from "./async.js";
+import type { CallOptions } from "./call.js";
 import type { Core } from "./core.js";
 import { Conflict, isPermanent, Lost, messageOf, NotFound, QuotaExceeded } from "./errors.js";
 import { DEADLINE_CHECK_INTERVAL, RETRY_PAUSE, type Session } from "./session.js";
 import { Ownership, remaining, type Extension, type ListedShard } from "./shard.js";
-import { ATTEMPT_TIMEOUT, POLL_WAIT, type CallOptions } from "./transport.js";
+import { POLL_WAIT } from "./transport.js";
 import { show } from "./validate.js";
 import { displayText, type Renewal } from "./wire.js";
 
@@ -86,7 +87,7 @@ export class ShardSync {
     const { ttl } = this.core.settings;
     const [signals, wait] = [[session.ended, this.#done.signal], Math.min(Math.ceil(ttl / 3), POLL_WAIT)];
     let version = "0";
-    const options = { timeout: Infinity, wait, renewalTimeout: Math.min(ttl / 5, ATTEMPT_TIMEOUT), isTimed: true };
+    const options = { timeout: Infinity, wait, isPoll: true, isRenewal: true, hedgeDelayMax: ttl / 5, isTimed: true };
     while (!session.isLost() && !isAborted(signals)) {
       try {
         // A suspended worker owns nothing, so a closing client need not wait for the verdict.
@@ -160,7 +161,7 @@ export class ShardSync {
       await send({ timeout: Infinity, signals: [session.period] }, error ? { error } : {});
     } catch {
       // An outage is not the worker's failure, and must not make the server delay the shards.
-      session.cleanUp(send);
+      void session.cleanUp(send);
     }
   }
 

@@ -3,6 +3,7 @@
 // Pacing cannot help once handlers have started: if many resume together and each then blocks briefly, Node.js runs all of them
 // before it polls for I/O. The thread renews only for as long as the event loop has allowed, so a hung process still loses its session.
 
+import type { LookupAddress } from "node:dns";
 import { MessageChannel, receiveMessageOnPort, Worker } from "node:worker_threads";
 
 import { Stopwatch } from "./clock.js";
@@ -11,8 +12,8 @@ import type { Renewal } from "./wire.js";
 
 /** A renewal, described for a thread that has no transport. */
 export interface StandbyRequest {
-  /** The URL at each endpoint, in the order in which to try them. */
-  urls: string[];
+  /** The URL at each endpoint and its known addresses, in the order in which to try them. */
+  targets: { url: string; addresses: LookupAddress[] }[];
   headers: Record<string, string>;
   body: string;
   tls: TlsSettings;
@@ -41,14 +42,16 @@ let request;
 let failures = 0;
 let renewed = 0n;
 
-function send({ urls, headers, body, tls }) {
-  const url = new URL(urls[failures % urls.length]);
+function send({ targets, headers, body, tls }) {
+  const { url, addresses } = targets[failures % targets.length];
+  const isSecure = url.startsWith("https:");
   const options = { method: "POST", headers, agent: false, signal: AbortSignal.timeout(timing.timeout) };
-  if (url.protocol === "https:") {
+  if (addresses.length > 0) Object.assign(options, { autoSelectFamily: true, lookup: (_, __, done) => setImmediate(done, null, addresses) });
+  if (isSecure) {
     const [ca, cert, key] = [tls.cacert, tls.cert, tls.key].map((path) => path && readFileSync(path));
-    Object.assign(options, { ca, cert, key, rejectUnauthorized: !tls.skipVerify });
+    Object.assign(options, { ca, cert, key, allowPartialTrustChain: true, rejectUnauthorized: !tls.skipVerify });
   }
-  const client = require(url.protocol === "https:" ? "node:https" : "node:http");
+  const client = require(isSecure ? "node:https" : "node:http");
   const latest = JSON.stringify({ ...JSON.parse(body), seen_revision: String(Atomics.load(shared, ${SEEN})) });
   return new Promise((resolve, reject) => client.request(url, options, resolve).on("error", reject).end(latest));
 }

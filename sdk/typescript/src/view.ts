@@ -7,7 +7,7 @@ import { isAborted, type Signals } from "./async.js";
 import { now } from "./clock.js";
 import type { Core, SignalOptions } from "./core.js";
 import { messageOf } from "./errors.js";
-import { ATTEMPT_TIMEOUT, KEEPALIVE_INTERVAL, type StreamOptions } from "./transport.js";
+import { silenceLimit, type StreamOptions } from "./transport.js";
 import * as validate from "./validate.js";
 
 /** Yields a state at once and after changes. Reads its stream only while the caller waits for the next state. */
@@ -55,7 +55,7 @@ export class Feed {
 
   markCurrent(): void {
     this.#state = "up";
-    this.#currentUntil = now() + 2 * KEEPALIVE_INTERVAL + ATTEMPT_TIMEOUT;
+    this.#currentUntil = now() + silenceLimit();
   }
 
   /** Returns a view of the states that `decode` derives from the responses. */

@@ -1,9 +1,10 @@
 // Key watches: event streams that continue across failovers, and fail rather than skip an event.
 
 import { foreground, race, sleep, throwIfAborted, TIMED_OUT, type Signals } from "./async.js";
+import { backoff } from "./call.js";
 import { now } from "./clock.js";
 import { BatonError, ClusterReset, Compacted, Conflict, Denied, isPermanent } from "./errors.js";
-import { backoff, CAPABILITIES_PATH, type Transport } from "./transport.js";
+import { CAPABILITIES_PATH, type Transport } from "./transport.js";
 import { show } from "./validate.js";
 import type { KeyValue } from "./values.js";
 import { int64, toKeyValue, type Kv, type Response } from "./wire.js";
@@ -83,7 +84,7 @@ export class KeyWatch {
   async *#follow(): AsyncGenerator<KeyEvent, void> {
     const stop = new AbortController();
     const create_request = { ...this.#range, start_revision: this.#position + 1n, progress_notify: true };
-    const options = { signals: [...this.#signals, stop.signal], keepaliveInterval: KEEPALIVE_INTERVAL, isSingleAttempt: true };
+    const options = { signals: [...this.#signals, stop.signal], keepaliveInterval: KEEPALIVE_INTERVAL, endsAtBreak: true };
     const stream = this.#transport.stream<WatchResponse>("/v3/watch", { create_request }, options);
     try {
       for (let timeout = Infinity; ; timeout = this.#silenceTimeout) {

@@ -30,6 +30,12 @@ export interface HoldStatus {
   warning?: string;
 }
 
+/** The changes that a renewal or the session's stream reports. */
+export interface SessionUpdate {
+  holds?: HoldStatus[];
+  claims?: { revision?: string; jobs?: { queue?: string; id?: string; fencing_token?: string }[] };
+}
+
 export interface Place {
   fencing_token?: string;
   session?: string;

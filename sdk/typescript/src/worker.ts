@@ -4,6 +4,7 @@ import { randomUUID } from "node:crypto";
 
 import { after, isAborted, onAbort, race, sleep, throwIfAborted, type Signals } from "./async.js";
 import { Attempt, START_WITHIN, type Host, type Source } from "./attempt.js";
+import { backoff, HEDGE_DELAY_MAX, type CallOptions } from "./call.js";
 import type { Terms } from "./claim.js";
 import { now } from "./clock.js";
 import type { Core } from "./core.js";
@@ -14,7 +15,7 @@ import { paced } from "./pacing.js";
 import { RETRY_PAUSE, type Session } from "./session.js";
 import { detached, enclosing, startedBy, Tenure } from "./tenure.js";
 import { onTermination } from "./termination.js";
-import { ATTEMPT_TIMEOUT, backoff, POLL_WAIT, type CallOptions } from "./transport.js";
+import { POLL_WAIT } from "./transport.js";
 import * as validate from "./validate.js";
 import type * as wire from "./wire.js";
 
@@ -33,7 +34,7 @@ const DEFAULT_TERMINATION_GRACE = 25_000;
 /** Time for a handler to give up after the grace period, and for its job to be returned, before `close` times out. */
 const GIVE_UP_TIMEOUT = 1000;
 /** Time for delivering an outcome after the grace period, which allows for one failover. */
-const LAST_DELIVERY_TIMEOUT = 2 * ATTEMPT_TIMEOUT;
+const LAST_DELIVERY_TIMEOUT = 2 * HEDGE_DELAY_MAX;
 
 /** Processes a job. Returning acknowledges the job, and throwing fails it. */
 export type Handler<T> = (job: Job<T>) => unknown;
@@ -156,7 +157,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
       graceOver: this.#graceOver.signal,
       abandoned: this.#abandoned.signal,
       deliver: (path, body, signals) =>
-        this.#deliver(path, body, signals, { isSteady: () => core.sessions.updateState() !== "connected" }),
+        this.#deliver(path, body, signals, { isCleanup: () => core.sessions.updateState() !== "connected" }),
       acknowledgeWithClaim: (attempt) => this.#acknowledgeWithClaim(attempt),
       report: (error, job, log) => this.#report(error, job as Job<T>, log),
     };
@@ -310,7 +311,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
   async #selectAndClaim(): Promise<void> {
     const signals = [this.#stopping.signal];
     const body = { queues: this.#weights, wait_ms: POLL_WAIT };
-    const options = { wait: POLL_WAIT, timeout: Infinity, signals };
+    const options = { wait: POLL_WAIT, isPoll: true, timeout: Infinity, signals };
     const response = await this.#core.transport.call<NextResponse & { queue?: string }>("/v1/queue/select", body, options);
     const source = this.#sources.get(response.queue ?? "");
     if (!source) return;
@@ -395,7 +396,7 @@ export class Worker<T = unknown> implements AsyncDisposable {
     const body = { ...this.#claimRequest(session, source, terms, most), wait_ms: wait };
     const claim = (response: NextResponse): Attempt[] => this.#readClaims(session, source, most, response);
     try {
-      const options = { requestId, wait, timeout: Infinity, signals: [this.#stopping.signal, session.period] };
+      const options = { requestId, wait, isPoll: wait > 0, timeout: Infinity, signals: [this.#stopping.signal, session.period] };
       return claim(await this.#core.transport.call(NEXT_PATH, body, options));
     } catch (error) {
       session.endIfExpired(error);

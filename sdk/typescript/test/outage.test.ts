@@ -38,9 +38,8 @@ test("a waiter whose withdrawal is unanswered is not Busy", async (t) => {
   const [proxy, other] = [await faulty(t), await connect(t)];
   const { name } = await other.locks.acquire(unique());
   const { locks } = await connect(t, { ...UNHURRIED, endpoints: proxy.endpoint });
-  proxy.faults.set(RELEASE, badGateway);
+  proxy.faults.set("/v1/session/acquire", (call) => (call.body.no_wait ? hang() : call.forward()));
   await assert.rejects(locks.acquire(name, { timeout: 2000 }), Unavailable);
-  proxy.faults.clear();
   await queued(other, name, 1);
 });
 

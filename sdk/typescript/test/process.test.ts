@@ -5,7 +5,7 @@ import { test } from "node:test";
 
 import { TestServer } from "baton-client/testing";
 
-import { badGateway, connect, faulty, run, server, unique, until, waiters } from "./support.js";
+import { badGateway, connect, faulty, hang, interceptOnce, run, server, unique, until, waiters } from "./support.js";
 
 /** Runs an ES module until it exits by itself, and returns its output. `later` calls back only if the process is kept alive. */
 async function program(body: string, signal?: AbortSignal): Promise<string> {
@@ -101,6 +101,24 @@ test("the retries of a release do not keep the process alive", async (t) => {
     const cancel = new AbortController();
     const { locks } = new Client({ endpoints: "${proxy.endpoint}" });
     await locks.request("${unique()}", { signal: cancel.signal }, () => cancel.abort());
+    console.log("done");`;
+  assert.equal(await program(body), "done");
+});
+
+test("an awaited release keeps the process alive while it is hedged", async (t) => {
+  const proxy = await interceptOnce(t, "/v1/session/release", hang);
+  const body = `
+    await new Client({ endpoints: "${proxy.endpoint}" }).locks.request("${unique()}", () => {});
+    console.log("done");`;
+  assert.equal(await program(body), "done");
+});
+
+test("an unanswered background release does not keep the process alive", async (t) => {
+  const proxy = await faulty(t);
+  proxy.faults.set("/v1/session/release", hang);
+  const body = `
+    const { locks } = new Client({ endpoints: "${proxy.endpoint}" });
+    await locks.request("${unique()}", { backgroundRelease: true }, () => {});
     console.log("done");`;
   assert.equal(await program(body), "done");
 });

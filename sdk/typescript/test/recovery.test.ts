@@ -1,30 +1,15 @@
-// How leaders, renewals and releases get through an outage and a slow recovery.
+// How leaders and renewals get through an outage and a slow recovery.
 
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 
 import { Lost, OutcomeUnknown, Unavailable, type Client, type ClientOptions, type Leadership } from "baton-client";
 
-import {
-  aborted,
-  badGateway,
-  connect,
-  faulty,
-  Gate,
-  hang,
-  passDeadline,
-  queued,
-  server,
-  unique,
-  until,
-  type Call,
-  type Faulty,
-} from "./support.js";
+import { aborted, connect, faulty, Gate, hang, passDeadline, server, unique, until, type Call, type Faulty } from "./support.js";
 
-const [ACQUIRE, RELEASE, RENEW] = ["/v1/session/acquire", "/v1/session/release", "/v1/session/renew"];
-const [CLOSE, WATCH] = ["/v1/session/close", "/v1/session/watch"];
+const [ACQUIRE, RENEW, WATCH] = ["/v1/session/acquire", "/v1/session/renew", "/v1/session/watch"];
 const TTL = 3_600_000;
-/** Makes a renewal time out after 1 s. */
+/** Limits the hedge delay of a renewal to 1 s. */
 const SHORT_TTL = 5000;
 const down = new Unavailable("down");
 
@@ -63,13 +48,6 @@ function late(handle = (call: Call): void => call.forward()): (call: Call) => vo
 async function suspendInto(client: Client, proxy: Faulty, fault: (call: Call) => void): Promise<void> {
   await passDeadline(client, proxy);
   proxy.faults.set(RENEW, fault);
-}
-
-/** Acquires a lock, and leaves its release to the background, where it fails. */
-async function leaveReleasing(client: Client, { faults }: Faulty, name: string, also: string[] = []): Promise<void> {
-  const lock = await client.locks.acquire(name, { also });
-  faults.set(RELEASE, (call) => call.refuse("INTERNAL"));
-  await lock.release();
 }
 
 const OUTAGE_ERRORS = {
@@ -137,37 +115,6 @@ test("a late renewal ends a suspension", async (t) => {
   await until(() => client.state === "connected");
 });
 
-test("a late renewal of a live session doubles the next one's timeout", async (t) => {
-  const [client, proxy] = await proxied(t, { ttl: SHORT_TTL, sessionGrace: 0 });
-  const timeouts: unknown[] = [];
-  const lock = await client.locks.acquire(unique());
-  const respond = late();
-  proxy.faults.set(RENEW, (call) => {
-    timeouts.push(call.headers["grpc-metadata-baton-attempt-timeout"]);
-    respond(call);
-  });
-  await until(() => timeouts.length > 2 || lock.signal.aborted);
-  assert.deepEqual(timeouts.slice(0, 3), ["1000m", "1000m", "2000m"]);
-});
-
-test("a slow renewal doubles the timeout of other calls", async (t) => {
-  const [client, proxy] = await proxied(t, { ttl: 9000 });
-  let [renewals, acquisitions] = [0, 0];
-  await client.health({ timeout: Infinity });
-  const respond = late();
-  proxy.faults.set(RENEW, (call) => {
-    renewals++;
-    respond(call);
-  });
-  await until(() => renewals > 2);
-  proxy.faults.set("/v1/session/acquire", (call) => {
-    acquisitions++;
-    setTimeout(() => call.forward(), 1700);
-  });
-  await (await client.locks.acquire(unique())).release();
-  assert.equal(acquisitions, 1);
-});
-
 test("a late refusal ends a suspension", async (t) => {
   const [client, proxy] = await proxied(t);
   await client.health({ timeout: Infinity });
@@ -198,7 +145,7 @@ test("late confirmations resume their holds, also in a batch", async (t) => {
   await passDeadline(client, proxy);
   const held: Call[] = [];
   proxy.faults.set(ACQUIRE, (call) => {
-    // Only the first attempt of each hold is served, once all of them have timed out.
+    // Only the first attempt of each hold is served, once all of them have been hedged.
     if (held.push(call) === 4) held.slice(0, 2).forEach((first) => first.forward());
   });
   proxy.faults.delete(RENEW);
@@ -218,80 +165,23 @@ test("a confirmation outlasts an internal error", async (t) => {
   await lock.resume();
 });
 
-test("a suspended session keeps 8 unanswered renewals open, and drops the oldest", async (t) => {
-  const [client, proxy] = await proxied(t, { ttl: SHORT_TTL });
-  const [renewals, open] = [[] as Call[], [] as number[]];
+test("a renewal drops its unanswered hedges, but not its first attempt", async (t) => {
+  const [client, proxy] = await proxied(t, { ttl: 2000 });
+  const renewals: Call[] = [];
+  // The stream would report the expiry of the session.
+  proxy.faults.set(WATCH, hang);
+  proxy.faults.set(RENEW, (call) => renewals.push(call));
   await client.health({ timeout: Infinity });
-  await suspendInto(client, proxy, (call) => {
-    open.push(renewals.filter(({ response }) => !response.destroyed).length);
-    renewals.push(call);
-  });
-  await until(() => renewals[1]?.response.destroyed ?? false);
-  assert.ok(Math.max(...open) > 1 && Math.max(...open) <= 8, String(open));
+  await until(() => renewals[2]?.response.destroyed ?? false);
+  assert.equal(renewals[0]?.response.destroyed, false);
 });
 
-test("the end of a steady call closes its other attempts", async (t) => {
+test("the end of a call closes its other attempts", async (t) => {
   const [client, proxy] = await proxied(t);
   const renewals: Call[] = [];
   await client.health({ timeout: Infinity });
   await suspendInto(client, proxy, (call) => renewals.push(call) === 2 && renewals[0]?.forward());
   await until(() => client.state === "connected" && renewals.every(({ response }) => response.closed));
-});
-
-test("unanswered background releases do not hold the pool's slots", async (t) => {
-  const [client, proxy] = await proxied(t, { sessionGrace: 0 });
-  const locks = await Promise.all(Array.from({ length: 20 }, () => client.locks.acquire(unique())));
-  await client.locks.acquire(unique());
-  await passDeadline(client, proxy);
-  const releases: Call[] = [];
-  // Without batches, each release takes a slot.
-  proxy.faults.set(RELEASE, (call) => (call.path === RELEASE ? releases.push(call) : call.reply(404, "")));
-  await Promise.allSettled(locks.map((lock) => lock.release()));
-  await until(() => releases.filter(({ response }) => !response.destroyed).length > 20);
-  await client.kv.get(unique());
-  proxy.faults.clear();
-});
-
-for (const [title, isAlso] of [
-  ["name", false],
-  ["further name", true],
-] as const) {
-  test(`a try-lock waits for its client's release of that ${title}`, async (t) => {
-    const [[client, proxy], name] = [await proxied(t), unique()];
-    await (isAlso ? leaveReleasing(client, proxy, unique(), [name]) : leaveReleasing(client, proxy, name));
-    const [attempt, seen] = [client.locks.acquire(name, { ifAvailable: true }), count(proxy, RELEASE)];
-    await until(() => count(proxy, RELEASE) > seen + 2);
-    proxy.faults.clear();
-    assert.ok(await attempt);
-  });
-}
-
-test("a wait for a release that runs out is Unavailable", async (t) => {
-  const [[client, proxy], name] = [await proxied(t), unique()];
-  await leaveReleasing(client, proxy, name);
-  await assert.rejects(client.locks.acquire(name, { timeout: 1 }), Unavailable);
-  assert.equal(count(proxy, ACQUIRE), 1);
-});
-
-test("a request without a timeout queues behind its client's release", async (t) => {
-  const [[client, proxy], name] = [await proxied(t), unique()];
-  await leaveReleasing(client, proxy, name);
-  const waiting = client.locks.acquire(name);
-  await queued(client, name, 2);
-  proxy.faults.clear();
-  await waiting;
-});
-
-test("a new session waits for the release of a lost one", async (t) => {
-  const [client, proxy] = await proxied(t, { sessionGrace: 0 });
-  const lock = await client.locks.acquire(unique());
-  proxy.faults.set(RELEASE, badGateway).set(CLOSE, badGateway);
-  await passDeadline(client, proxy);
-  await assert.rejects(lock.release(), Lost);
-  const [attempt, seen] = [client.locks.acquire(lock.name, { ifAvailable: true }), count(proxy, CLOSE)];
-  await until(() => client.state === "connected" && count(proxy, CLOSE) > seen + 2);
-  proxy.faults.clear();
-  assert.ok(await attempt);
 });
 
 for (const sessionGrace of [0, TTL]) {

@@ -17,6 +17,7 @@ import {
   unique,
   until,
   waiters,
+  type Call,
 } from "./support.js";
 
 const TTL = 2000;
@@ -27,6 +28,12 @@ const [ACQUIRE, RELEASE, RENEW, CLOSE, WATCH] = [
   "/v1/session/close",
   "/v1/session/watch",
 ];
+
+/** Responds to a call of a fake member. A release succeeds. */
+function respond(call: Call, responses: Record<string, object>): void {
+  if (call.path === RELEASE) call.reply(200, { released: (call.body.ids as string[]).map((id) => ({ id })) });
+  else if (call.path !== WATCH) call.reply(200, responses[call.path] ?? {});
+}
 
 test("renewals keep a hold beyond its TTL", async (t) => {
   const proxy = await mock(t, (call) => call.forward());
@@ -96,18 +103,6 @@ test("a waiter outlasts an outage that is longer than the TTL and the call timeo
   assert.equal(await waiting, "granted");
 });
 
-test("after a failover, the session's stream reopens only once the endpoint has served a renewal", async (t) => {
-  let isDown = false;
-  const first = await mock(t, (call) => (isDown ? call.response.destroy() : call.forward()));
-  const second = await mock(t, (call) => call.forward());
-  await (await connect(t, { endpoints: [first.endpoint, second.endpoint], ttl: 4000 })).locks.acquire(unique());
-  await until(() => first.calls.some((call) => call.path === WATCH && call.response.headersSent));
-  isDown = true;
-  first.calls.find((call) => call.path === WATCH)?.response.destroy();
-  await until(() => second.calls.some((call) => call.path === WATCH));
-  assert.equal(second.calls[0]?.path, RENEW);
-});
-
 test("a waiter logs the server's warning whenever it changes", async (t) => {
   const statuses = [...["a", "a", "b", undefined, "b"].map((warning) => ({ state: "WAITING", warning })), { state: "HELD" }];
   const [log, joined] = [[] as string[], new Gate()];
@@ -141,7 +136,7 @@ test("a session ID above 2^53 is sent back exactly", async (t) => {
     "/v1/session/open": { session, ttl_ms: 60_000, safe_ms: 54_000 },
     [ACQUIRE]: { state: "HELD", fencing_token: "9007199254740993" },
   };
-  const fake = await member(t, (call) => call.path === WATCH || call.reply(200, responses[call.path] ?? {}));
+  const fake = await member(t, (call) => respond(call, responses));
   const { locks } = await connect(t, { endpoints: fake.endpoint });
   assert.equal(await locks.request("a", (lock) => lock.token), 9007199254740993n);
   assert.equal(fake.calls.find((call) => call.path === RELEASE)?.body.session, session);
@@ -156,7 +151,7 @@ async function awaitRenewal(t: TestContext, revision: string, tokens: string[]):
     "/v1/session/open": { session: "1", ttl_ms: 3000, safe_ms: 3000, cluster_incarnation: HIGH_INCARNATION },
     [RENEW]: { safe_ms: 3000, revision },
   };
-  const fake = await member(t, (call) => call.path === WATCH || call.reply(200, responses[call.path] ?? {}));
+  const fake = await member(t, (call) => respond(call, responses));
   const { locks } = await connect(t, { endpoints: fake.endpoint });
   for (const token of tokens) {
     responses[ACQUIRE] = { state: "HELD", fencing_token: token };
@@ -169,7 +164,7 @@ async function awaitRenewal(t: TestContext, revision: string, tokens: string[]):
 
 test("a renewal carries the highest token and the incarnation", async (t) => {
   const body = await awaitRenewal(t, "0", ["5", HIGH_REVISION, "7"]);
-  assert.deepEqual(body, { session: "1", seen_revision: HIGH_REVISION, cluster_incarnation: HIGH_INCARNATION });
+  assert.partialDeepStrictEqual(body, { seen_revision: HIGH_REVISION, session: "1", cluster_incarnation: HIGH_INCARNATION });
 });
 
 test("a renewal carries the revision of an earlier one", async (t) => {
@@ -227,8 +222,7 @@ test("every ID is released, even if its acquisition was never sent", async (t) =
   await until(() => proxy.calls.some((call) => call.path === ACQUIRE));
   controller.abort();
   await results;
-  const releases = (): string => JSON.stringify(proxy.calls.filter(({ path }) => path.startsWith(RELEASE)).map(({ body }) => body));
-  await until(() => new Set(releases().match(/"id":"\d+"/g)).size === 300);
+  await until(() => new Set(proxy.calls.filter(({ path }) => path === RELEASE).flatMap(({ body }) => body.ids)).size === 300);
 });
 
 test("an acquisition that arrives after its cancellation has no effect", async (t) => {

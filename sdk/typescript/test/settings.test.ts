@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdtemp, readFile, rm } from "node:fs/promises";
+import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:https";
 import { createRequire } from "node:module";
 import type { AddressInfo } from "node:net";
@@ -177,6 +177,9 @@ test("mutual TLS", async (t) => {
       message: /certificate/,
     }),
   );
+  await t.test("accepts the member's own certificate as the CA", async () =>
+    assert.ok(await lockWith({ cacert: path("server.pem") })),
+  );
   await t.test("can skip the verification", async () =>
     assert.ok(await lockWith({ cacert: path("stranger.pem"), insecureSkipTlsVerify: true })),
   );
@@ -199,4 +202,19 @@ test("a new connection presents the certificate again instead of resuming a TLS 
   const { kv } = await connect(t, { endpoints: `127.0.0.1:${(member.address() as AddressInfo).port}`, cacert: path("ca.pem") });
   for (const key of ["a", "b", "c"]) await kv.get(key);
   assert.deepEqual(resumed, [false, false, false]);
+});
+
+test("each new connection reads the TLS files, and a half-written file fails only its attempt", async (t) => {
+  const path = await certificates(t);
+  const files = { cert: await readFile(path("server.pem")), key: await readFile(path("server.key")) };
+  const member = createServer(files, (_, response) => response.setHeader("Connection", "close").end("{}"));
+  await once(member.listen(0, "127.0.0.1"), "listening");
+  t.after(() => member.close());
+  const client = await connect(t, { endpoints: `127.0.0.1:${(member.address() as AddressInfo).port}`, cacert: path("ca.pem") });
+  const ca = await readFile(path("ca.pem"));
+  await client.kv.get("a");
+  await writeFile(path("ca.pem"), "");
+  await assert.rejects(client.locks.acquire("a", { timeout: 1000 }), { name: "Unavailable", message: /must be a PEM file/ });
+  await writeFile(path("ca.pem"), ca);
+  await client.kv.get("a");
 });

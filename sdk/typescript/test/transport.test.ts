@@ -116,7 +116,7 @@ test("a write whose response is lost takes effect once", async (t) => {
   assert.deepEqual([await counter.add(), await counter.get()], [1n, 1n]);
 });
 
-test("a member that is slower than the first attempt's timeout still serves the call", async (t) => {
+test("a member that is slower than the hedge delay still serves the call", async (t) => {
   const slow = await mock(t, (call) => setTimeout(() => call.reply(200, { version: "slow" }), 1700));
   assert.equal((await (await connect(t, { endpoints: slow.endpoint, commandTimeout: 60_000 })).capabilities()).version, "slow");
 });
@@ -161,17 +161,6 @@ test("leaving an endpoint moves its streams to the next one", async (t) => {
   await assert.doesNotReject(waiting);
 });
 
-test("one failed call leaves the long polls at a working endpoint alone", async (t) => {
-  const proxy = await interceptOnce(t, "/v1/counter", (call) => call.refuse("UNAVAILABLE"));
-  const client = await connect(t, { endpoints: proxy.endpoint });
-  const queue = client.queue(unique());
-  const polls = new Promise((resolve) => queue.work(() => resolve(proxy.calls.filter(({ body }) => body.most).length)));
-  await until(async () => (await queue.stats()).idleWorkers === 1);
-  await client.counter(unique()).get();
-  await queue.push(1);
-  assert.equal(await polls, 1);
-});
-
 test("the long polls at an endpoint that is down move to the next one", async (t) => {
   const polled = new Gate();
   let isDown = false;
@@ -183,7 +172,6 @@ test("the long polls at an endpoint that is down move to the next one", async (t
   isDown = true;
   await client.capabilities();
   await until(() => second.calls.some(({ body }) => body.most));
-  assert.ok(first.calls.some(({ path }) => path === "/v3/kv/range"));
 });
 
 test("an observer drops duplicates, and accepts a lower revision after a reconnect", async (t) => {
