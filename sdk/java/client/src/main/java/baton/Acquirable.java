@@ -17,10 +17,7 @@ import java.util.Optional;
 public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     final Context context;
     final Json request;
-    /** In nanoseconds, or 0 for none. */
-    final long maxHold;
-
-    private final boolean nested;
+    final HoldOptions options;
 
     /**
      * Work that runs under a hold and has a result.
@@ -45,11 +42,10 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
         void run(Hold hold) throws E, InterruptedException;
     }
 
-    Acquirable(Context context, Json request, boolean nested, long maxHold) {
+    Acquirable(Context context, Json request, HoldOptions options) {
         this.context = context;
         this.request = request;
-        this.nested = nested;
-        this.maxHold = maxHold;
+        this.options = options;
     }
 
     /**
@@ -58,16 +54,20 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
      * still running</b>. Holds that are nested in it only get the loss signal.
      */
     public Acquirable maxHold(Duration limit) {
-        return new Acquirable(context, request, nested, maxHoldNanos(limit));
+        return new Acquirable(context, request, options.withMaxHold(limit));
     }
 
-    static long maxHoldNanos(Duration limit) {
-        return Clock.millis(Arguments.positiveMillis("maxHold", limit));
+    /**
+     * Returns a view whose holds are released without waiting for the cluster, which saves a round trip. {@link
+     * Hold#close} then reports only a loss that the client already knows of.
+     */
+    public Acquirable backgroundRelease() {
+        return new Acquirable(context, request, options.withBackgroundRelease());
     }
 
     /** Returns a view whose holds belong to no thread, for handing them to other threads or to asynchronous code. */
     public final Acquirable detached() {
-        return new Acquirable(context, request, false, maxHold);
+        return new Acquirable(context, request, options.detached());
     }
 
     /** Waits for the resource without a timeout. Once the request has reached the cluster, it outlasts an outage. */
@@ -76,10 +76,10 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     }
 
     /**
-     * Waits for the resource. The cluster has one more second to respond. A timeout of zero or less only tries, within
-     * the {@linkplain Client.Builder#timeout client's timeout}.
+     * Waits for the resource. At the timeout, the client asks the cluster, which has one more second to respond. A
+     * timeout of zero or less only tries, within the {@linkplain Client.Builder#timeout client's timeout}.
      *
-     * @throws BusyException if the timeout passes while the cluster reports that the resource is held
+     * @throws BusyException if the cluster reports at the timeout that the resource is held
      * @throws UnavailableException if the cluster does not respond in time
      */
     public final Hold acquire(Duration timeout) throws InterruptedException {
@@ -152,7 +152,7 @@ public sealed class Acquirable permits DistributedLock, DistributedSemaphore {
     }
 
     private Acquisition acquisition(long timeout) {
-        return new Acquisition(context, request, nested, maxHold, timeout);
+        return new Acquisition(context, request, options, timeout);
     }
 
     static <E extends Exception> Computation<Void, E> withoutResult(Action<E> work) {

@@ -5,13 +5,9 @@ import java.util.function.BiFunction;
 
 /** One request for a hold, across the retries and sessions that it takes. */
 final class Acquisition {
-    /** The wait for a release also polls, to notice a shutdown or an enclosing loss. */
-    private static final long POLL_INTERVAL = Clock.millis(100);
-
     private final Context context;
     private final Json request;
-    private final boolean nested;
-    private final long maxHold;
+    private final HoldOptions options;
     private final boolean noWait;
     /** The end of the wait in the queue. */
     private final long deadline;
@@ -21,11 +17,10 @@ final class Acquisition {
     private long callDeadline;
 
     /** Starts the clock of a request that waits for {@code timeout} nanoseconds, or only tries if that is 0. */
-    Acquisition(Context context, Json request, boolean nested, long maxHold, long timeout) {
+    Acquisition(Context context, Json request, HoldOptions options, long timeout) {
         this.context = context;
         this.request = request;
-        this.nested = nested;
-        this.maxHold = maxHold;
+        this.options = options;
         noWait = timeout == 0;
         deadline = Clock.after(timeout);
         limit = noWait ? Clock.NEVER : Clock.plus(deadline, Transport.ALLOWANCE);
@@ -47,7 +42,8 @@ final class Acquisition {
         try {
             hold = acquire();
             observation.end(Hook.Outcome.OK, null);
-            hold.begin(maxHold);
+            hold.releasesInBackground = options.backgroundRelease();
+            hold.begin(options.maxHold());
             return hold;
         } catch (Throwable e) {
             if (hold != null) {
@@ -72,10 +68,6 @@ final class Acquisition {
             while (true) {
                 checkAllowed();
                 Hold hold = new Hold(context, context.session(callDeadline), request, null);
-                if (awaitReleases(hold)) {
-                    // The session may have been suspended or lost meanwhile.
-                    hold = new Hold(context, context.session(callDeadline), request, null);
-                }
                 if (attempt(hold)) {
                     return hold;
                 }
@@ -103,20 +95,6 @@ final class Acquisition {
         return message.contains(resource) ? error : create.apply(message + " (" + resource + ")", error.reason());
     }
 
-    /** Waits for the releases that could get the request refused. Returns false if none. */
-    private boolean awaitReleases(Hold hold) throws InterruptedException {
-        if (deadline == Clock.NEVER && !request.has("priority")) {
-            return false;
-        }
-        List<Hold> pending = context.releases.of(hold.names);
-        for (Hold earlier : pending) {
-            while (!earlier.awaitRelease(Math.min(Clock.after(POLL_INTERVAL), callDeadline))) {
-                checkRetry();
-            }
-        }
-        return !pending.isEmpty();
-    }
-
     private void checkRetry() {
         checkAllowed();
         if (Clock.until(callDeadline) <= 0) {
@@ -130,7 +108,7 @@ final class Acquisition {
     }
 
     private void checkEnclosing() {
-        if (nested) {
+        if (options.nested()) {
             Scope.checkCurrent(context);
         }
     }
@@ -138,17 +116,14 @@ final class Acquisition {
     /** Returns whether the hold was granted. Otherwise it has been ended, and a new ID or a new session is needed. */
     private boolean attempt(Hold hold) throws InterruptedException {
         Session session = hold.session;
-        Json body = request.copy()
-                .with("session", session.id)
-                .with("no_wait", noWait)
-                .with("parent", parent(session));
+        Json body = request.copy().with("session", session.id).with("parent", parent(session));
         // The ID is taken last, because it goes stale once enough later holds have ended.
         long id = hold.register();
         boolean handedOver = false;
         try {
             hold.acquireBody = body.with("id", id);
             context.shutdown.addWaiter(hold);
-            if (nested) {
+            if (options.nested()) {
                 hold.nest();
                 // The session may be newer than that of an enclosing hold.
                 checkEnclosing();
@@ -157,7 +132,7 @@ final class Acquisition {
             context.shutdown.removeWaiter(hold);
             if (hold.knownLoss() == Shutdown.CLOSING) {
                 throw new ClosedException("the client is closed");
-            } else if (nested) {
+            } else if (options.nested()) {
                 hold.own();
             }
             hold.check();
@@ -167,8 +142,6 @@ final class Acquisition {
             boolean stale = e.reason().equals("STALE_HOLD_ID");
             if (stale || e.reason().equals("BUSY")) {
                 hold.discard();
-            } else if (e.isRefusal() && !(e instanceof LostException)) {
-                withdraw(hold);
             }
             if (stale) {
                 // The cluster has responded, so the client's timeout starts again.
@@ -192,22 +165,10 @@ final class Acquisition {
     /** Sends the request, and waits until the hold is granted or lost. */
     private void awaitGrant(Hold hold) throws InterruptedException {
         Period period = hold.session.period();
-        Call call = hold.acquireCall(callDeadline);
-        call.latest = limit;
-        Json status = hold.session.runInterruptibly(call);
-        hold.merge(status, false);
-        if (!noWait && status.text("state").equals("WAITING")) {
-            // Having been queued, the wait outlasts an outage.
-            callDeadline = limit;
+        if (noWait || Clock.until(deadline) <= 0 || !waitInQueue(hold)) {
+            decide(hold);
         }
-        if (!hold.awaitGrant(deadline)) {
-            withdraw(hold);
-            // Unless the cluster still responds, the resource may have become free without the client hearing of it.
-            if (!context.transport.hasServedSince(deadline)) {
-                throw context.transport.unavailable("");
-            }
-            throw new BusyException(hold + (noWait ? " is busy" : " is still busy after the timeout"));
-        } else if (Hold.hasWaitQueue(request)) {
+        if (Hold.hasWaitQueue(request)) {
             while (period != null && hold.loss() == null && period.cause() != null) {
                 period = hold.confirm(callDeadline, () -> hold.knownLoss() != null);
             }
@@ -215,16 +176,48 @@ final class Acquisition {
         }
     }
 
-    /** Releases a failed request, so that the caller normally finds it gone. */
-    private void withdraw(Hold hold) throws InterruptedException {
-        hold.release(Math.min(Transport.ALLOWANCE, Clock.until(noWait ? callDeadline : limit)), true);
-        if (Thread.interrupted()) {
-            throw new InterruptedException();
+    /** Returns false if the timeout passes in the wait queue. */
+    private boolean waitInQueue(Hold hold) throws InterruptedException {
+        if (!ask(hold, false)) {
+            return true;
+        }
+        // Having been queued, the wait outlasts an outage.
+        callDeadline = limit;
+        hold.session.watch.beginWait();
+        try {
+            return hold.awaitGrant(deadline);
+        } finally {
+            hold.session.watch.endWait();
         }
     }
 
+    /** Lets the server grant or end the request. The client may not have heard of a waiter's grant yet. */
+    private void decide(Hold hold) throws InterruptedException {
+        try {
+            if (ask(hold, true)) {
+                throw new UnavailableException("the cluster has queued a request that must not wait", "");
+            }
+        } catch (BusyException e) {
+            throw noWait ? e : new BusyException(hold + " is still busy after the timeout", e.reason());
+        }
+    }
+
+    /** Sends the request with the pending releases that are in its way. Returns whether the hold is waiting. */
+    private boolean ask(Hold hold, boolean mustNotWait) throws InterruptedException {
+        List<Json> releases = context.releasesOf(hold.names);
+        Json body = hold.acquireBody
+                .copy()
+                .with("no_wait", mustNotWait)
+                .with("releases", releases.isEmpty() ? null : releases);
+        Call call = hold.acquireCall(body, callDeadline);
+        call.latest = limit;
+        Json status = hold.session.runInterruptibly(call);
+        hold.merge(status);
+        return !status.text("state").equals("HELD") && !status.text("state").equals("LOST");
+    }
+
     private long parent(Session session) {
-        if (!nested) {
+        if (!options.nested()) {
             return 0;
         }
         long parent = 0;

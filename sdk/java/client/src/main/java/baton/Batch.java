@@ -16,8 +16,7 @@ final class Batch {
             "/v1/queue/fail",
             "/v1/queue/push",
             "/v1/queue/return",
-            "/v1/session/acquire",
-            "/v1/session/release");
+            "/v1/session/acquire");
 
     static final int CALLS_MAX = 64;
 
@@ -34,46 +33,50 @@ final class Batch {
     volatile boolean hasEnded;
 
     private final List<Call> calls = new ArrayList<>();
-    /** More than 1 if the peer has closed a reused connection. */
-    private int sends;
+    private int givenUp;
+    /** Null until an attempt has a connection, after which the calls are fixed. */
+    private byte[] encoded;
 
     static boolean accepts(Call call) {
         return PATHS.contains(call.path)
-                && !call.mayBlock
+                && call.lane == Call.Lane.POOLED
+                && !call.cleanup
                 && call.fencingToken == 0
-                && call.body.length <= CALL_BYTES_MAX;
+                && call.body.get().length <= CALL_BYTES_MAX;
     }
 
     synchronized void add(Call call) {
         if (request == null) {
             request = new Call(call.path + "/batch", new Json(), call.deadline);
-            request.onSend = this::encode;
+            request.lane = Call.Lane.BATCH;
+            request.body = this::encode;
         }
         request.deadline = Math.max(request.deadline, call.deadline);
-        request.patience = Math.max(request.patience, call.patience);
-        request.steady |= call.steady;
         calls.add(call);
     }
 
     /** Runs once the connection is established, so that a call that leaves earlier certainly has no effect. */
-    private synchronized void encode(Call sent) {
+    private synchronized byte[] encode() {
+        if (encoded != null) {
+            return encoded;
+        }
         ByteArrayOutputStream body = new ByteArrayOutputStream();
         body.writeBytes(Arguments.utf8("{\"calls\":["));
         String separator = "";
         for (Call call : calls) {
             String id = Objects.requireNonNullElse(call.requestId, "");
             body.writeBytes(Arguments.utf8(separator + "{\"request_id\":\"" + id + "\",\"request\":"));
-            body.writeBytes(call.body);
+            body.writeBytes(call.body.get());
             body.write('}');
             separator = ",";
         }
         body.writeBytes(Arguments.utf8("]}"));
-        sent.body = body.toByteArray();
-        sends++;
+        encoded = body.toByteArray();
+        return encoded;
     }
 
     static boolean wasRefused(Outcome shared) {
-        return REFUSALS.contains(shared.request().status);
+        return shared.exchange().call.lane == Call.Lane.BATCH && REFUSALS.contains(shared.exchange().status);
     }
 
     /** Returns a call's own outcome, or null if there is none. A batch in progress continues for its other calls. */
@@ -83,37 +86,30 @@ final class Batch {
             withdraw(call);
             return null;
         }
-        Outcome own = shareOf(call, shared);
-        if (shared.response() == null) {
-            call.uncertain |= request.uncertain;
-        } else if (own.error() != null) {
-            call.uncertain |=
-                    sends > 1 || !(own.error() instanceof BatonException refusal) || Http.mayHaveTakenEffect(refusal);
-        }
-        return own;
-    }
-
-    /** Passes on the outcome of a request that had timed out. */
-    synchronized void acceptLate(Outcome shared) {
-        calls.forEach(call -> call.acceptLate(shareOf(call, shared)));
+        Outcome own = shared.response() == null ? shared : shareOf(call, shared);
+        // The attempt that has returned the results counts only for a call that it has not refused.
+        boolean refused = own != shared && own.error() instanceof BatonException e && !Http.mayHaveTakenEffect(e);
+        call.inDoubt.addAndGet(request.inDoubt.get() - (refused ? 1 : 0));
+        return wasRefused(shared) ? null : own;
     }
 
     private Outcome shareOf(Call call, Outcome shared) {
-        if (shared.response() == null) {
-            return wasRefused(shared) ? null : shared;
-        }
         try {
-            return shared.with(Http.message(resultOf(call, shared.response())), null);
+            return new Outcome(shared.exchange(), Http.message(resultOf(call, shared.response())), null);
         } catch (ProtocolException | BatonException e) {
-            return shared.with(null, e);
+            return new Outcome(shared.exchange(), null, e);
         }
     }
 
     private synchronized void withdraw(Call call) {
-        if (sends == 0) {
+        if (encoded == null) {
             calls.remove(call);
         } else {
-            call.uncertain = true;
+            call.inDoubt.incrementAndGet();
+            givenUp++;
+        }
+        if (givenUp == calls.size()) {
+            request.cancel();
         }
     }
 

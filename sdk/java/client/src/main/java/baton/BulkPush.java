@@ -39,7 +39,7 @@ final class BulkPush {
                 } else if (pushed.isEmpty()) {
                     throw e;
                 }
-                throw new PartlyPushedException(pushed, call.uncertain ? part.size() : 0, jobs.size(), e);
+                throw new PartlyPushedException(pushed, call.isUncertain() ? part.size() : 0, jobs.size(), e);
             }
         }
         return List.copyOf(pushed);

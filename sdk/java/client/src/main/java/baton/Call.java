@@ -1,16 +1,14 @@
 package baton;
 
 import java.io.IOException;
-import java.net.InetAddress;
-import java.util.Queue;
 import java.util.UUID;
-import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.locks.LockSupport;
-import java.util.function.BooleanSupplier;
 import java.util.function.Consumer;
 import java.util.function.Predicate;
+import java.util.function.Supplier;
 
-/** One request with all of its attempts. Other threads may only end, wake or batch it. */
+/** One request with all of its attempts. */
 final class Call {
     /** The longest wait of one request. By default, Envoy ends a response after 15 s. */
     static final long POLL_MILLIS = 10_000;
@@ -19,13 +17,19 @@ final class Call {
     enum Lane {
         /** A short call, which waits for its turn in a {@link CallQueue}. */
         POOLED,
+        /** Like {@link #POOLED}, but stays out of batches, which it could delay. */
+        ALONE,
+        /** A {@link Batch}, which already has its turn. */
+        BATCH,
         /** A short call that shares the pooled connections, but never waits for its turn. */
         URGENT,
         /** A renewal, which never waits for other calls and keeps its own connection. */
         RENEWAL,
-        /** A stream or a long poll, which takes no slot and is reopened when the client fails over. */
+        /** A stream or a long poll, which takes no slot. */
         LONG,
-        /** A check of an endpoint's preferred address, on a connection of its own. */
+        /** The session's stream, which opens its own connection and has no hedges. */
+        WATCH,
+        /** A check of the preferred endpoint, which has no hedges. */
         PROBE
     }
 
@@ -34,74 +38,66 @@ final class Call {
         Json send(Call call) throws IOException;
     }
 
+    /**
+     * The receiver of a stream.
+     *
+     * @param onMessage receives each message, and returns whether to read more
+     * @param maxSilence longest silence of a healthy stream, in nanoseconds
+     * @param deadline replaces the call's deadline once a message has arrived
+     */
+    record Stream(Predicate<Json> onMessage, long maxSilence, long deadline) {}
+
+    /**
+     * The bounds on the hedge delay of a call that extends a deadline. Such a call announces its delay.
+     *
+     * @param firstMin postpones the first hedge
+     * @param max limits all other delays
+     */
+    record Hedging(long firstMin, long max) {}
+
     final String path;
-    byte[] body;
-    /** Body of a long poll's retries, which then do not wait. */
-    Json retryBody;
+    /** Read once an attempt has its connection. */
+    volatile Supplier<byte[]> body;
+    /** Updates the call before each retry and each hedge, in any thread. */
+    Runnable refresh = () -> {};
+    /** Receives the cause when an attempt fails or a stream breaks, before any retry. */
+    Consumer<String> onBreak = cause -> {};
 
     Lane lane = Lane.POOLED;
+    /** Marks a call that nobody waits for, which never moves the client. */
+    volatile boolean cleanup;
     /** When to stop retrying. */
     volatile long deadline;
     /** How far a backlog of other calls may postpone {@link #deadline}. By default, not at all. */
     long latest;
-    /** Keeps the call out of batches, which it could delay. */
-    boolean mayBlock;
-    /** Gives up instead of retrying, unless an attempt may have taken effect. */
-    boolean optional;
-    /** Factor for the timeouts of the next attempt, which grows so that a slow cluster still succeeds. */
-    int patience = 1;
-    /** Whether the cluster was {@link Transport#slow} when the current attempt began. */
-    boolean slow;
-    /** Starts each attempt after the first timeout, but leaves the earlier ones open. */
-    boolean steady;
-    /** The open attempts of a steady call, oldest first. */
-    final Queue<Call> forks = new ConcurrentLinkedQueue<>();
-    /** The definite outcomes of attempts that had timed out. */
-    final Queue<Outcome> late = new ConcurrentLinkedQueue<>();
-    /** Receives the call or its fork just before each attempt is sent. */
-    Consumer<Call> onSend = request -> {};
+    /** How long the server may wait before it responds, in nanoseconds. */
+    volatile long serverWait;
+    /** Null for the ordinary delay. */
+    volatile Hedging hedging;
+    /** Null for a unary call. */
+    Stream stream;
     /** Set for a write. */
     String requestId;
 
     long fencingToken;
-    /** Timeout of the first attempts in nanoseconds, or 0 for the default. */
-    long attemptTimeout;
-    /** How long the server may wait before it responds, in nanoseconds. */
-    long serverWait;
 
-    /** Set for a stream. Receives each message, and returns whether to read more. */
-    Predicate<Json> onMessage;
-    /** Receives the cause when an attempt fails or is broken off, before any retry. */
-    Consumer<String> onBreak = cause -> {};
-    /** Longest silence of a healthy stream, in nanoseconds. */
-    long maxSilence;
-    /** Replaces {@link #deadline} once a stream has delivered a message. */
-    long streamDeadline = Clock.NEVER;
-
-    /** When the last attempt was sent. */
+    /** When the successful attempt was sent. */
     volatile long sentAt;
-    /** The HTTP status of the last attempt, or 0 without a response. */
-    int status;
-    /** The address that the last attempt, or its step, used or was connecting to. Null if there was none. */
-    InetAddress address;
-    /** How long the last attempt, or its step, took to connect. 0 if all reused a connection. */
-    long connecting;
-    /** Whether an attempt may have taken effect although it did not succeed. */
-    boolean uncertain;
-    /** Number of messages that a stream has delivered. */
-    long messages;
+    /** Number of attempts that were sent, and that the server has not refused. */
+    final AtomicInteger inDoubt = new AtomicInteger();
 
     private volatile boolean cancelled;
-    private final Waiters waiters = new Waiters();
-    private volatile Thread parked;
-    private Connection connection;
-    private Call step;
-    private boolean brokenOff;
+    private volatile Runnable onCancel = () -> {};
 
     Call(String path, Json body, long deadline) {
         this.path = path;
-        this.body = Arguments.utf8(body.toString());
         this.deadline = deadline;
+        setBody(body);
+    }
+
+    void setBody(Json request) {
+        byte[] encoded = Arguments.utf8(request.toString());
+        body = () -> encoded;
     }
 
     /** Marks the call as a write, which the server deduplicates. */
@@ -116,77 +112,51 @@ final class Call {
         return this;
     }
 
-    Call stream(long keepaliveNanos, Predicate<Json> handler) {
-        lane = Lane.LONG;
-        maxSilence = keepaliveNanos * 2 + Clock.millis(500);
-        onMessage = handler;
+    /** Makes the retries and hedges of a long poll send {@code request}, which does not wait. */
+    Call retryWithoutWait(Json request) {
+        refresh = () -> {
+            setBody(request);
+            serverWait = 0;
+        };
         return this;
     }
 
-    Call stream(Predicate<Json> handler) {
-        return stream(Clock.millis(10_000), handler);
+    Call stream(long keepaliveNanos, long until, Predicate<Json> handler) {
+        lane = Lane.LONG;
+        stream = new Stream(handler, keepaliveNanos * 2 + Clock.millis(1000), until);
+        return this;
     }
 
-    /** Returns the timeout of the first attempts. */
-    long firstTimeout() {
-        return attemptTimeout == 0 ? Http.ATTEMPT_TIMEOUT * (slow ? 2 : 1) : attemptTimeout;
+    Call stream(long until, Predicate<Json> handler) {
+        return stream(Clock.millis(10_000), until, handler);
     }
 
-    /** Returns a copy for one attempt, and drops the oldest copies beyond {@code limit}. */
-    Call fork(int limit) {
-        Call fork = new Call(path, new Json(), deadline);
-        fork.body = body;
-        // A failover would break off a long call.
-        fork.lane = lane == Lane.LONG ? Lane.URGENT : lane;
-        fork.requestId = requestId;
-        fork.fencingToken = fencingToken;
-        fork.attemptTimeout = attemptTimeout;
-        fork.patience = limit;
-        fork.slow = slow;
-        fork.onSend = onSend;
-        fork.connecting = connecting;
-        fork.uncertain = uncertain;
-        forks.add(fork);
-        forks.stream().limit(Math.max(0, forks.size() - limit)).forEach(Call::cancel);
-        return fork;
-    }
-
-    /** Takes the outcome, if any, of an attempt that had timed out. */
-    void acceptLate(Outcome outcome) {
-        if (outcome != null && outcome.isDefinite()) {
-            late.add(outcome);
-            wake();
-        }
+    /** Returns whether a call that has failed may have taken effect. */
+    boolean isUncertain() {
+        return inDoubt.get() > 0;
     }
 
     /** Ends the call as if its deadline had passed. */
-    synchronized void cancel() {
+    void cancel() {
         cancelled = true;
-        wake();
-        if (connection != null) {
-            connection.close();
-        }
-        if (step != null) {
-            step.cancel();
-        }
+        onCancel.run();
     }
 
-    boolean isSessionStream() {
-        return path.equals("/v1/session/watch");
+    /** Sets the action that ends the call's current wait. It must not block, and may run after that wait. */
+    void onCancel(Runnable action) {
+        onCancel = action;
+        if (cancelled) {
+            action.run();
+        }
     }
 
     boolean isCancelled() {
         return cancelled;
     }
 
-    /** Returns whether a cancellation, an interrupt or a late outcome ends the attempt. */
-    private boolean isPreempted() {
-        return cancelled || !late.isEmpty() || Thread.currentThread().isInterrupted();
-    }
-
     /** Returns whether the calling thread must not start an attempt. */
     boolean isOver() {
-        return isPreempted() || Clock.until(deadline) <= 0;
+        return cancelled || Thread.currentThread().isInterrupted() || Clock.until(deadline) <= 0;
     }
 
     void postpone(long nanos) {
@@ -195,72 +165,18 @@ final class Call {
         }
     }
 
-    /** Parks the calling thread, at most until {@link #isOver}. */
-    void park() {
-        parked = Thread.currentThread();
-        if (!isPreempted()) {
-            LockSupport.parkNanos(this, Clock.until(deadline));
+    /** Parks the calling thread, at most until {@code end} or {@link #isOver}. */
+    void park(long end) {
+        Thread thread = Thread.currentThread();
+        onCancel(() -> LockSupport.unpark(thread));
+        LockSupport.parkNanos(this, Clock.until(Math.min(end, deadline)));
+    }
+
+    /** Sleeps, at most until {@link #isOver}. */
+    void pause(long nanos) {
+        long end = Clock.after(nanos);
+        while (Clock.until(end) > 0 && !isOver()) {
+            park(end);
         }
-        parked = null;
-    }
-
-    /** Ends the current attempt of a stream or a long poll, if it uses {@code endpoint}. */
-    synchronized void breakOff(Endpoint endpoint) {
-        if (lane == Lane.LONG && connection != null && connection.endpoint.equals(endpoint)) {
-            brokenOff = true;
-            connection.close();
-        }
-    }
-
-    /** Returns whether this process, and not the endpoint, has ended the last attempt. */
-    synchronized boolean wasAborted() {
-        return brokenOff || isPreempted();
-    }
-
-    /** Returns {@link #address}, even during the attempt. */
-    synchronized InetAddress currentAddress() {
-        return connection == null ? address : connection.address;
-    }
-
-    /** Sets the connection of the current attempt, or null between attempts. */
-    synchronized void attach(Connection current) {
-        connection = current;
-        if (isCancelled()) {
-            cancel();
-        }
-    }
-
-    /** Sets the request that prepares the attempt: the floor's check or the login. */
-    synchronized void beginStep(Call request) {
-        step = request;
-        if (isCancelled()) {
-            cancel();
-        }
-    }
-
-    synchronized void beginAttempt() {
-        brokenOff = false;
-        address = null;
-        connecting = 0;
-        if (retryBody != null && sentAt != 0) {
-            body = Arguments.utf8(retryBody.toString());
-            serverWait = 0;
-        }
-    }
-
-    /** Sleeps, but not beyond the deadline, a cancellation or a late outcome. */
-    void pause(long nanos) throws InterruptedException {
-        pause(nanos, () -> false);
-    }
-
-    /** Like {@link #pause(long)}, but also ends once {@code done} holds. Call {@link #wake} when that may be so. */
-    void pause(long nanos, BooleanSupplier done) throws InterruptedException {
-        waiters.await(
-                Math.min(Clock.after(nanos), deadline), () -> cancelled || !late.isEmpty() || done.getAsBoolean());
-    }
-
-    void wake() {
-        waiters.wake();
-        LockSupport.unpark(parked);
     }
 }

@@ -70,7 +70,7 @@ final class CallQueue {
             if (call.isOver() && withdraw(entry)) {
                 break;
             }
-            call.park();
+            call.park(Clock.NEVER);
         }
         return entry;
     }

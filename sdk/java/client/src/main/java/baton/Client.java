@@ -46,18 +46,21 @@ public final class Client implements AutoCloseable {
 
     /** Returns a lock. With further names, each hold covers all of these locks or none. */
     public DistributedLock lock(String name, String... also) {
-        return new DistributedLock(context, named("lock", name).with("also", List.of(also)), 0, ownedLocks);
+        return new DistributedLock(
+                context, named("lock", name).with("also", List.of(also)), HoldOptions.NESTED, ownedLocks);
     }
 
     /** Returns a semaphore. {@code limit} applies only if the semaphore has no limit yet. */
     public DistributedSemaphore semaphore(String name, int limit) {
         return new DistributedSemaphore(
-                context, named("semaphore", name).with("limit", Arguments.positive("limit", limit)), 0);
+                context,
+                named("semaphore", name).with("limit", Arguments.positive("limit", limit)),
+                HoldOptions.NESTED);
     }
 
     /** Returns a leader election. */
     public Election election(String name) {
-        return new Election(context, named("election", name), 0);
+        return new Election(context, named("election", name), HoldOptions.NESTED);
     }
 
     /** Returns a run-once task. The name must not contain a slash. */
@@ -272,7 +275,7 @@ public final class Client implements AutoCloseable {
             return this;
         }
 
-        /** Sets the timeout of a first connection attempt. X is DIAL_TIMEOUT, and the default is 1.5 s. */
+        /** Sets the timeout of a connection attempt. X is DIAL_TIMEOUT, and the default is the client's timeout. */
         public Builder dialTimeout(Duration timeout) {
             given.dialTimeout = timeout;
             return this;

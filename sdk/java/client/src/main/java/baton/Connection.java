@@ -19,8 +19,6 @@ import java.util.Locale;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
-import javax.net.ssl.SSLParameters;
-import javax.net.ssl.SSLSocket;
 
 /**
  * An HTTP/1.1 connection.
@@ -33,15 +31,10 @@ final class Connection {
     private static final int MAX_MESSAGE_BYTES = 256 << 20;
     private static final Pattern STATUS_LINE = Pattern.compile("HTTP/1\\.([01]) (\\d{3})( .*)?");
 
-    final Endpoint endpoint;
-    final long createdAt = Clock.now();
-    /** Null until {@link #connect} is called. */
-    volatile InetAddress address;
-
+    private final Endpoint endpoint;
     private final SocketChannel channel;
     private InputStream in;
     private OutputStream out;
-    private volatile boolean timedOut;
 
     private boolean keepAlive;
     private boolean chunked;
@@ -60,21 +53,14 @@ final class Connection {
         return out != null;
     }
 
-    /** Connects to one of the host's addresses, with TLS unless {@code tls} is null. TLS verifies the host's name. */
-    void connect(InetAddress chosen, SSLContext tls) throws IOException {
-        address = chosen;
+    /** Connects to one of the host's addresses. */
+    void connect(InetAddress address, Tls tls) throws IOException {
         Socket socket = channel.socket();
         socket.setTcpNoDelay(true);
+        SSLContext context = endpoint.tls() ? tls.context() : null;
         socket.connect(new InetSocketAddress(address, endpoint.port()));
-        if (tls != null) {
-            SSLSocket secure =
-                    (SSLSocket) tls.getSocketFactory().createSocket(socket, endpoint.host(), endpoint.port(), true);
-            SSLParameters parameters = secure.getSSLParameters();
-            parameters.setEndpointIdentificationAlgorithm("HTTPS");
-            parameters.setApplicationProtocols(new String[] {"http/1.1"});
-            secure.setSSLParameters(parameters);
-            secure.startHandshake();
-            socket = secure;
+        if (context != null) {
+            socket = tls.handshake(context, socket, endpoint);
         }
         in = new BufferedInputStream(socket.getInputStream());
         out = socket.getOutputStream();
@@ -227,15 +213,6 @@ final class Connection {
         } catch (IOException e) {
             return true;
         }
-    }
-
-    void timeOut() {
-        timedOut = true;
-        close();
-    }
-
-    boolean hasTimedOut() {
-        return timedOut;
     }
 
     /** Closes the channel without a TLS goodbye, which could block. */

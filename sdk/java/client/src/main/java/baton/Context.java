@@ -1,10 +1,13 @@
 package baton;
 
 import java.time.Duration;
+import java.util.ArrayList;
+import java.util.List;
 import java.util.Optional;
 import java.util.OptionalLong;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
@@ -16,12 +19,14 @@ final class Context {
     final Transport transport;
     final StateTracker states;
     final Shutdown shutdown = new Shutdown(this);
-    final Releases releases = new Releases();
     final CallOrder<JobQueue.Pushed> pushOrder = new CallOrder<>();
     /** Each returns an error while a worker is unhealthy. */
     final Set<Supplier<Optional<BatonException>>> healthChecks = ConcurrentHashMap.newKeySet();
 
     private final ReentrantLock opening = new ReentrantLock();
+    /** The sessions that the server may still have. */
+    private final List<Session> unexpired = new CopyOnWriteArrayList<>();
+
     private volatile Session session;
     private boolean sessionsClosed;
 
@@ -69,8 +74,24 @@ final class Context {
             opened.close(Set.of());
         }
         checkSessionsOpen();
+        unexpired.removeIf(earlier -> earlier.onServer.cause() != null);
+        unexpired.add(opened);
         session = opened;
         states.follow(opened);
+    }
+
+    /** Returns the field {@code releases} of an acquisition: the oldest pending releases that have one of its names. */
+    List<Json> releasesOf(List<String> names) {
+        List<Json> releases = new ArrayList<>();
+        int room = Releases.IDS_MAX;
+        for (Session each : unexpired) {
+            List<Long> ids = each.releases.idsOf(names, room);
+            if (!ids.isEmpty() && each.onServer.cause() == null) {
+                releases.add(each.request().with("ids", ids));
+                room -= ids.size();
+            }
+        }
+        return releases;
     }
 
     /** Reads the clock, and returns the state. */

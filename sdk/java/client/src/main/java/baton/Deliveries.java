@@ -17,8 +17,12 @@ final class Deliveries {
     }
 
     Json run(Call call) {
-        // Longer attempts help on a slow link, but would delay the recovery from an outage.
-        call.onBreak = call.onBreak.andThen(cause -> call.steady = context.state() != SessionState.CONNECTED);
+        Runnable refresh = call.refresh;
+        call.cleanup = context.state() != SessionState.CONNECTED;
+        call.refresh = () -> {
+            refresh.run();
+            call.cleanup = context.state() != SessionState.CONNECTED;
+        };
         synchronized (this) {
             running.add(call);
             if (limited) {

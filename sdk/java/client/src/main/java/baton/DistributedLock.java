@@ -9,14 +9,20 @@ import java.util.concurrent.locks.ReadWriteLock;
 public final class DistributedLock extends Acquirable {
     private final ThreadLocal<Map<String, ReentrantView.Entry>> owned;
 
-    DistributedLock(Context context, Json request, long maxHold, ThreadLocal<Map<String, ReentrantView.Entry>> owned) {
-        super(context, request, true, maxHold);
+    DistributedLock(
+            Context context, Json request, HoldOptions options, ThreadLocal<Map<String, ReentrantView.Entry>> owned) {
+        super(context, request, options);
         this.owned = owned;
     }
 
     @Override
     public DistributedLock maxHold(Duration limit) {
-        return new DistributedLock(context, request, maxHoldNanos(limit), owned);
+        return new DistributedLock(context, request, options.withMaxHold(limit), owned);
+    }
+
+    @Override
+    public DistributedLock backgroundRelease() {
+        return new DistributedLock(context, request, options.withBackgroundRelease(), owned);
     }
 
     /** Returns the read lock, which any number of clients hold together while none holds the exclusive lock. */
@@ -26,7 +32,7 @@ public final class DistributedLock extends Acquirable {
 
     /** Returns a view whose holders and waiters publish {@code value} to other clients. */
     public DistributedLock withValue(String value) {
-        return new DistributedLock(context, request.copy().with("value", value), maxHold, owned);
+        return new DistributedLock(context, request.copy().with("value", value), options, owned);
     }
 
     /**
@@ -49,7 +55,7 @@ public final class DistributedLock extends Acquirable {
     }
 
     private DistributedLock inMode(boolean shared) {
-        return new DistributedLock(context, request.copy().with("read", shared), maxHold, owned);
+        return new DistributedLock(context, request.copy().with("read", shared), options, owned);
     }
 
     private record Pair(Lock readLock, Lock writeLock) implements ReadWriteLock {}

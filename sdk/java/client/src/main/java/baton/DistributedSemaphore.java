@@ -4,19 +4,24 @@ import java.time.Duration;
 
 /** A counting semaphore. Each hold has one permit, unless it comes from {@link #permits}. */
 public final class DistributedSemaphore extends Acquirable {
-    DistributedSemaphore(Context context, Json request, long maxHold) {
-        super(context, request, true, maxHold);
+    DistributedSemaphore(Context context, Json request, HoldOptions options) {
+        super(context, request, options);
     }
 
     @Override
     public DistributedSemaphore maxHold(Duration limit) {
-        return new DistributedSemaphore(context, request, maxHoldNanos(limit));
+        return new DistributedSemaphore(context, request, options.withMaxHold(limit));
+    }
+
+    @Override
+    public DistributedSemaphore backgroundRelease() {
+        return new DistributedSemaphore(context, request, options.withBackgroundRelease());
     }
 
     /** Returns a view that acquires several permits at once. More than the limit throws {@link ConflictException}. */
     public DistributedSemaphore permits(int permits) {
         return new DistributedSemaphore(
-                context, request.copy().with("permits", Arguments.positive("permits", permits)), maxHold);
+                context, request.copy().with("permits", Arguments.positive("permits", permits)), options);
     }
 
     /** Changes the total number of permits for all clients. Lowering it revokes no permit that is held. */

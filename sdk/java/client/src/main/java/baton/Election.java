@@ -10,7 +10,7 @@ import java.util.function.Consumer;
 public final class Election {
     private final Context context;
     private final Json request;
-    private final long maxHold;
+    private final HoldOptions options;
 
     /**
      * The leader of one term.
@@ -21,15 +21,15 @@ public final class Election {
      */
     public record Leader(long token, String value, String label) {}
 
-    Election(Context context, Json request, long maxHold) {
+    Election(Context context, Json request, HoldOptions options) {
         this.context = context;
         this.request = request;
-        this.maxHold = maxHold;
+        this.options = options;
     }
 
     /** Returns a view whose terms have a {@linkplain Acquirable#maxHold maximum hold time}. */
     public Election maxHold(Duration limit) {
-        return new Election(context, request, Acquirable.maxHoldNanos(limit));
+        return new Election(context, request, options.withMaxHold(limit));
     }
 
     /**
@@ -40,12 +40,12 @@ public final class Election {
         if (priority < 0 || priority > 65535) {
             throw new InvalidException("invalid priority " + priority + ": must be from 0 to 65535");
         }
-        return new Election(context, request.copy().with("priority", priority), maxHold);
+        return new Election(context, request.copy().with("priority", priority), options);
     }
 
     /** Returns a candidacy for one term, such as {@code campaign(address).acquire()}. */
     public Acquirable campaign(String value) {
-        return new Acquirable(context, request.copy().with("value", value), true, maxHold);
+        return new Acquirable(context, request.copy().with("value", value), options);
     }
 
     /**

@@ -56,7 +56,7 @@ public final class ExpiringKey {
         } catch (BatonException e) {
             if (e.reason().equals("SESSION_EXPIRED")) {
                 String message = "the TTL of " + ttl.toMillis() + " ms passed before the write";
-                if (call.uncertain) {
+                if (call.isUncertain()) {
                     throw new OutcomeUnknownException(message + " was confirmed", "");
                 } else if (isRetry) {
                     throw new UnavailableException(message + "; raise the TTL", "");
@@ -65,7 +65,7 @@ public final class ExpiringKey {
             }
             // An unconfirmed creation is undone, because the caller gets no handle. Undoing an overwrite would leave
             // neither value.
-            if (!call.uncertain || createRevision == 0 && !conditions.isEmpty()) {
+            if (!call.isUncertain() || createRevision == 0 && !conditions.isEmpty()) {
                 revoke(newLease);
             }
             throw e;
@@ -86,8 +86,6 @@ public final class ExpiringKey {
             Call call = context.transport
                     .newCall("/v3/kv/txn", new Writes().delete(key).onlyIf(isOurs()))
                     .write();
-            // The key may be a lock, so the retries must notice the end of an outage soon.
-            call.onBreak = cause -> call.steady = true;
             Json response = context.transport.run(call);
             revoke(lease);
             return response.flag("succeeded");

@@ -249,9 +249,17 @@ public abstract sealed class Grant permits Hold, Job {
 
     /** Records that the application has finished its work. Returns false if that was known already. */
     final boolean end() {
+        return end(() -> {});
+    }
+
+    /** Like {@link #end()}, but runs {@code onEnd} before any other thread can see the end. */
+    final boolean end(Runnable onEnd) {
         loss();
         synchronized (monitor) {
             boolean first = !ended;
+            if (first) {
+                onEnd.run();
+            }
             ended = true;
             waiters.wake();
             return first;

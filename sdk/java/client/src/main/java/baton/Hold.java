@@ -28,12 +28,16 @@ public final class Hold extends Grant implements AutoCloseable {
     /** The body of the call that has requested the hold. */
     volatile Json acquireBody;
 
+    volatile boolean releasesInBackground;
+
     private final Json request;
     private final CompletableFuture<String> releaseRequested = new CompletableFuture<>();
     private final Session.Member member = new Session.Member() {
         @Override
         public void lose(LostException cause) {
             Hold.this.lose(cause);
+            // A hold that has ended ignores the loss, but its release stops waiting.
+            waiters.wake();
         }
 
         @Override
@@ -66,14 +70,16 @@ public final class Hold extends Grant implements AutoCloseable {
     private byte[] key;
     private boolean granted;
     private boolean exceedsLimit;
-    private boolean streamed;
     private boolean overdue;
-    /** A loss that the stream has reported during a surrender. */
+    /** A loss that was reported during a surrender. */
     private LostException withheld;
+    /** The loss that the response to the release has reported. */
+    private LostException lostBefore;
+
+    private String warning = "";
 
     private volatile Future<?> limitTimer;
     private volatile Observation observation = Observation.NONE;
-    private volatile String warning = "";
     private volatile boolean releaseFailed;
     private volatile boolean draining;
     private volatile Runnable onDraining = () -> {};
@@ -330,15 +336,14 @@ public final class Hold extends Grant implements AutoCloseable {
             }
             Period current = session.period();
             try {
-                Call call = acquireCall(until);
-                call.steady = true;
-                call.onBreak = cause -> {
+                Call call = acquireCall(acquireBody, until);
+                call.refresh = () -> {
                     if (isMoot.getAsBoolean()) {
                         call.cancel();
                     }
                 };
                 Json status = session.runInterruptibly(call, current);
-                merge(status, false);
+                merge(status);
                 if (status.text("state").equals("HELD") && status.number("fencing_token") == token()) {
                     return current;
                 } else if (!surrendered) {
@@ -351,9 +356,9 @@ public final class Hold extends Grant implements AutoCloseable {
         throw context.transport.unavailable("");
     }
 
-    Call acquireCall(long until) {
-        Call call = new Call("/v1/session/acquire", acquireBody, until);
-        call.mayBlock = request.has("priority");
+    Call acquireCall(Json body, long until) {
+        Call call = new Call("/v1/session/acquire", body, until);
+        call.lane = request.has("priority") ? Call.Lane.ALONE : Call.Lane.POOLED;
         return call;
     }
 
@@ -484,7 +489,7 @@ public final class Hold extends Grant implements AutoCloseable {
         } catch (Throwable e) {
             if (e instanceof LostException cause) {
                 lose(cause);
-            } else if (call.uncertain) {
+            } else if (call.isUncertain()) {
                 lose(new LostException(LostException.Code.RELEASED, path + " may have ended the hold"));
             }
             LostException reported;
@@ -508,7 +513,8 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /**
      * Releases the hold. Further calls do nothing. During an outage, the release continues in the background, after
-     * the client's timeout, or after 1 s if the work was interrupted or the hold is lost.
+     * the client's timeout, or after 1 s if the work was interrupted or the hold is lost. A {@linkplain
+     * Acquirable#backgroundRelease background release} does not wait.
      *
      * @throws LostException after the release, if the hold was lost at any time
      */
@@ -517,8 +523,8 @@ public final class Hold extends Grant implements AutoCloseable {
         boolean cancelled = Thread.currentThread().isInterrupted()
                 || failure instanceof InterruptedException
                 || knownLoss() != null;
-        LostException cause =
-                release(Math.min(context.settings.timeout, cancelled ? Transport.ALLOWANCE : Clock.NEVER));
+        long timeout = Math.min(context.settings.timeout, cancelled ? Transport.ALLOWANCE : Clock.NEVER);
+        LostException cause = release(releasesInBackground ? 0 : timeout);
         if (cause != null) {
             throw cause.about(this);
         }
@@ -526,19 +532,14 @@ public final class Hold extends Grant implements AutoCloseable {
 
     /** Ends the hold or the wait, and returns the cause if it had been lost. */
     LostException release(long timeout) {
-        return release(timeout, false);
-    }
-
-    LostException release(long timeout, boolean interruptible) {
         try {
-            // This precedes the end of the hold, which lets a candidate campaign again.
-            markReleasing();
-            if (!end()) {
+            // The end of the hold lets a candidate campaign again, and that acquisition must carry this release.
+            if (!end(this::markReleasing)) {
                 return null;
-            }
-            LostException reported = sendRelease(Clock.after(timeout), interruptible);
-            if (reported != null && !surrendered) {
-                recordLateLoss(reported);
+            } else if (timeout == 0) {
+                session.releases.start();
+            } else {
+                awaitRelease(Clock.after(timeout));
             }
             leave();
             return knownLoss();
@@ -550,61 +551,53 @@ public final class Hold extends Grant implements AutoCloseable {
         }
     }
 
-    /**
-     * Ends the hold on the server, and returns the loss that the server reports, or null. The
-     * release moves to the background at {@code until}, when the session is not live, or if {@code
-     * interruptible} after an interrupt.
-     */
-    private LostException sendRelease(long until, boolean interruptible) {
-        try {
-            Call call = session.releaseCall(id(), until);
-            Period live = session.period();
-            Json response = interruptible ? session.runInterruptibly(call, live) : session.run(call, live);
-            markReleased();
-            return response.has("lost") ? LostException.from(response.object("lost")) : null;
-        } catch (LostException e) {
-            markReleased();
-            return e;
-        } catch (InterruptedException e) {
-            releaseLater();
-            Thread.currentThread().interrupt();
-        } catch (BatonException e) {
-            releaseLater();
+    private void awaitRelease(long until) {
+        session.releases.await(this, until);
+        LostException ending = session.loss();
+        // A session that was revoked before its deadline may have ended during the work.
+        boolean revoked =
+                ending != null && ending != Session.CLOSED && ending.code() == LostException.Code.SESSION_EXPIRED;
+        LostException reported;
+        synchronized (monitor) {
+            reported = !isReleased() && revoked ? ending : lostBefore;
         }
-        return null;
+        if (reported != null && !surrendered) {
+            recordLateLoss(reported);
+        }
     }
 
     private void releaseLater() {
         markReleasing();
-        session.cleanUp(session.releaseCall(id(), Clock.NEVER), this::markReleased);
+        session.releases.start();
     }
 
-    private void markReleasing() {
+    /** Adds the hold to the session's pending releases, once. */
+    void markReleasing() {
         synchronized (monitor) {
             if (releasePhase == null) {
-                context.releases.add(this);
+                session.releases.add(id, this);
                 releasePhase = Phase.RELEASING;
             }
         }
     }
 
-    private void markReleased() {
+    /** Records that the server no longer has the hold. {@code loss} is null unless the hold had already ended. */
+    void markReleased(LostException loss) {
         synchronized (monitor) {
             releasePhase = Phase.RELEASED;
-            context.releases.remove(this);
+            lostBefore = loss;
             session.forgetHold(id);
             waiters.wake();
         }
     }
 
-    /** Waits until the hold is released, and returns false if the deadline passes first. */
-    boolean awaitRelease(long deadline) throws InterruptedException {
-        return waiters.await(deadline, () -> phase() == Phase.RELEASED);
+    boolean isReleased() {
+        return phase() == Phase.RELEASED;
     }
 
     /** Drops a hold without a call, because the server has refused it or its release is taken care of. */
     void discard() {
-        markReleased();
+        markReleased(null);
         leave();
     }
 
@@ -619,7 +612,7 @@ public final class Hold extends Grant implements AutoCloseable {
         finish();
     }
 
-    /** Takes the session's next ID. This precedes the request, because the stream can be faster than the response. */
+    /** Takes the session's next ID. This precedes the request, because a report can be faster than the response. */
     long register() {
         session.add(member);
         long next = session.addHold(this);
@@ -641,8 +634,8 @@ public final class Hold extends Grant implements AutoCloseable {
         }
     }
 
-    /** Applies a status from the stream or from the response to Acquire. The two can arrive in either order. */
-    void merge(Json status, boolean fromStream) {
+    /** Applies a status from a renewal, the stream or the response to Acquire, which can arrive in any order. */
+    void merge(Json status) {
         if (status.text("state").equals("LOST")) {
             LostException cause = LostException.from(status.object("lost"));
             if (cause.code() == LostException.Code.SESSION_EXPIRED) {
@@ -664,18 +657,9 @@ public final class Hold extends Grant implements AutoCloseable {
                 key = status.bytes("key");
                 granted = status.text("state").equals("HELD");
             }
-            if (fromStream || !streamed) {
-                exceedsLimit = status.flag("exceeds_limit");
-                draining = status.flag("draining");
-            }
-            streamed |= fromStream;
+            exceedsLimit = status.flag("exceeds_limit");
+            draining = status.flag("draining");
             waiters.wake();
-        }
-        if (fromStream && !status.text("warning").equals(warning)) {
-            warning = status.text("warning");
-            if (!warning.isEmpty()) {
-                Threads.LOG.log(Level.WARNING, "waiting for " + this + ": " + warning);
-            }
         }
         if (status.has("release_requested")) {
             context.threads.complete(
@@ -683,6 +667,20 @@ public final class Hold extends Grant implements AutoCloseable {
         }
         if (draining) {
             onDraining.run();
+        }
+    }
+
+    /** Logs the warning of a reported status, if its text has changed. */
+    void logWarning(Json status) {
+        String text = status.text("warning");
+        synchronized (monitor) {
+            if (text.equals(warning)) {
+                return;
+            }
+            warning = text;
+        }
+        if (!text.isEmpty()) {
+            Threads.LOG.log(Level.WARNING, "waiting for " + this + ": " + text);
         }
     }
 

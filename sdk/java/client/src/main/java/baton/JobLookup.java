@@ -77,7 +77,7 @@ final class JobLookup {
         Json waiting = request(id).with("wait_ms", TimeUnit.NANOSECONDS.toMillis(wait + Clock.millis(1) - 1));
         Call call = new Call("/v1/queue/wait", waiting, Clock.after(wait + Transport.SHORT)).longPoll(wait);
         // A retry that waited as long again would overrun the deadline.
-        call.retryBody = request(id);
+        call.retryWithoutWait(request(id));
         return new JobInfo(context.transport.runInterruptibly(call));
     }
 

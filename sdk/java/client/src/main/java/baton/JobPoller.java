@@ -123,7 +123,11 @@ final class JobPoller {
                     .toList();
             Json request = request(session, name).with("most", most).with("acknowledge", claims);
             Call call = nextCall(request, 0);
-            call.optional = true;
+            call.onBreak = cause -> {
+                if (!call.isUncertain()) {
+                    call.cancel();
+                }
+            };
             // A stop does not cancel the call, because only its response says what it has acknowledged and claimed.
             Json response = worker.deliveries.run(call);
             List<String> lost = response.list("lost", String.class);
@@ -189,7 +193,7 @@ final class JobPoller {
         } catch (BatonException e) {
             if (session.loss() != null) {
                 return List.of();
-            } else if (most > 0 && call.uncertain) {
+            } else if (most > 0 && call.isUncertain()) {
                 abandon(session, call, request);
             }
             throw e;
@@ -200,7 +204,7 @@ final class JobPoller {
 
     private Call nextCall(Json request, long waitMillis) {
         Call call = new Call("/v1/queue/next", request, Clock.NEVER).write().longPoll(Clock.millis(waitMillis));
-        call.onBreak = cause -> worker.outbox.close();
+        call.refresh = worker.outbox::close;
         return call;
     }
 

@@ -113,7 +113,7 @@ public final class KeyWatch implements AutoCloseable {
     private void follow() {
         Json create = keys.copy().with("start_revision", position + 1).with("progress_notify", true);
         Call stream = context.transport.newCall("/v3/watch", Json.of("create_request", create));
-        stream.stream(KEEPALIVE_INTERVAL, message -> receive(stream, message));
+        stream.stream(KEEPALIVE_INTERVAL, Clock.NEVER, message -> receive(stream, message));
         // The transport would reopen the stream at its old position.
         stream.onBreak = cause -> stream.cancel();
         try {

@@ -2,16 +2,12 @@ package baton;
 
 import java.io.IOException;
 import java.net.ProtocolException;
-import java.net.SocketTimeoutException;
 import java.util.Objects;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicReference;
-import java.util.concurrent.locks.ReentrantLock;
 
-/** The client's auth token. Concurrent calls share one login. */
+/** The client's auth token. */
 final class Login {
     private final Settings settings;
-    private final ReentrantLock loggingIn = new ReentrantLock();
     /** Null if a login is due, and empty if no token is needed. */
     private final AtomicReference<String> token;
     /** The most recent token, until the server rejects it for a renewal. */
@@ -32,38 +28,26 @@ final class Login {
         return path.equals("/v1/session/renew") || path.equals("/v1/shards/sync");
     }
 
-    /** Returns the token for {@code path}, after logging in if necessary. */
-    String token(String path, long deadline, Call.Sender sender) throws IOException, InterruptedException {
+    /** Returns the token for {@code path}, or null if a login is due. */
+    String current(String path) {
         String current = token.get();
-        if (current == null && isRenewal(path)) {
-            current = renewalToken.get();
-        }
-        if (current != null) {
-            return current;
-        } else if (!loggingIn.tryLock(Clock.until(deadline), TimeUnit.NANOSECONDS)) {
-            throw new SocketTimeoutException("no response to the login");
-        }
-        try {
-            current = token.get();
-            if (current == null) {
-                current = logIn(deadline, sender);
-                renewalToken.set(current);
-                token.set(current);
-            }
-            return current;
-        } finally {
-            loggingIn.unlock();
-        }
+        return current == null && isRenewal(path) ? renewalToken.get() : current;
     }
 
-    /** Returns the token, or "" if a login is due. */
-    String currentToken() {
-        return Objects.requireNonNullElse(token.get(), "");
+    /** Returns the token for {@code path}, after logging in if necessary. */
+    String token(String path, Call.Sender sender) throws IOException {
+        String current = current(path);
+        if (current == null) {
+            current = logIn(sender);
+            renewalToken.set(current);
+            token.set(current);
+        }
+        return current;
     }
 
-    private String logIn(long deadline, Call.Sender sender) throws IOException {
+    private String logIn(Call.Sender sender) throws IOException {
         Json credentials = Json.of("name", settings.user).with("password", settings.password);
-        Call call = new Call("/v3/auth/authenticate", credentials, deadline);
+        Call call = new Call("/v3/auth/authenticate", credentials, Clock.NEVER);
         try {
             String received = sender.send(call).text("token");
             if (!isValidToken(received)) {

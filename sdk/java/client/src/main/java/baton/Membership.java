@@ -37,7 +37,7 @@ public sealed class Membership implements AutoCloseable permits Registration {
             }
             Hold next;
             try {
-                next = Threads.uninterruptibly(new Acquirable(context, updated, false, 0)::acquire);
+                next = Threads.uninterruptibly(new Acquirable(context, updated, HoldOptions.DETACHED)::acquire);
             } catch (BatonException e) {
                 inDoubt |= !e.isPermanent();
                 throw e;

@@ -52,7 +52,8 @@ public final class Once {
 
     private <E extends Exception> byte[] runWithin(long timeout, Acquirable.Computation<byte[], E> task)
             throws E, InterruptedException {
-        Acquisition acquisition = new Acquisition(context, Json.of("lock", prefix + "line"), true, 0, timeout);
+        Acquisition acquisition =
+                new Acquisition(context, Json.of("lock", prefix + "line"), HoldOptions.NESTED, timeout);
         Json before;
         try {
             before = acquisition.read("/v3/kv/range", resultKey());

@@ -5,22 +5,50 @@ import java.util.Set;
 /**
  * The end of one attempt of a call.
  *
- * @param position the transport's failover count when the attempt began
- * @param token the auth token, or null if the attempt failed before it had one
- * @param request the call, or the batch or fork that was sent in its place
- * @param response null after a failure
+ * @param exchange the attempt, which may be that of the call's batch
+ * @param response the response or a message of a stream, or null after a failure
  * @param error an IOException or a BatonException, or null after a success
  */
-record Outcome(long position, String token, Call request, Json response, Exception error) {
-    private static final Set<String> INDEFINITE =
-            Set.of("UNAVAILABLE", "OUTCOME_UNKNOWN", "OVERLOADED", "SUPERSEDED", "INTERNAL");
+record Outcome(Exchange exchange, Json response, Exception error) {
+    private static final Set<String> RETRIED =
+            Set.of("UNAVAILABLE", "OUTCOME_UNKNOWN", "OVERLOADED", "SUPERSEDED", "UNSUPPORTED");
 
-    /** Returns whether this is a success or a refusal, as opposed to a failure of the endpoint. */
-    boolean isDefinite() {
-        return error == null || error instanceof BatonException refusal && !INDEFINITE.contains(refusal.reason());
+    /** Returns the server's reason for a refusal, or "". */
+    String reason() {
+        return error instanceof BatonException refusal ? refusal.reason() : "";
     }
 
-    Outcome with(Json ownResponse, Exception ownError) {
-        return new Outcome(position, token, request, ownResponse, ownError);
+    /** Returns whether this is a success, or a refusal that another endpoint would repeat. */
+    boolean isFinal(Call call) {
+        boolean retried = RETRIED.contains(reason()) || reason().equals("INTERNAL") && call.deadline == Clock.NEVER;
+        return error == null || error instanceof BatonException && !retried || Batch.wasRefused(this);
+    }
+
+    /** Returns whether a working member has asked for a retry. */
+    boolean asksToStay() {
+        return reason().equals("OVERLOADED") || reason().equals("SUPERSEDED");
+    }
+
+    /** Returns whether this process, and not the endpoint, has ended the attempt. */
+    boolean wasAborted() {
+        return error instanceof Exchange.Aborted;
+    }
+
+    /** Returns whether a failure may move the client. A proxy can refuse or cut a stream, and serve all other calls. */
+    boolean mayMove(Call call) {
+        return !call.cleanup && (call.stream == null || exchange.status == 0 || error instanceof BatonException);
+    }
+
+    String describe() {
+        return error instanceof BatonException || wasAborted()
+                ? error.getMessage()
+                : error.getClass().getSimpleName() + ": " + error.getMessage();
+    }
+
+    /** Keeps a failure for the error of a call that gives up. */
+    void record() {
+        if (!wasAborted()) {
+            exchange.route.addresses.failure = error == null ? null : describe();
+        }
     }
 }

@@ -1,30 +1,149 @@
 package baton;
 
-import java.util.ArrayList;
-import java.util.HashMap;
-import java.util.HashSet;
+import java.lang.System.Logger.Level;
+import java.util.Collections;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.Set;
+import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 
-/** The holds that a client is releasing, in any of its sessions, by name. */
+/** The pending releases of a session, which one call at a time sends. */
 final class Releases {
-    private final Map<String, Set<Hold>> byName = new HashMap<>();
+    /** Maximum number of IDs in a request. */
+    static final int IDS_MAX = 1000;
 
-    synchronized void add(Hold hold) {
-        hold.names.forEach(
-                name -> byName.computeIfAbsent(name, absent -> new HashSet<>()).add(hold));
+    private final Context context;
+    private final Session session;
+    /** By ID, oldest first. Call no method of a hold under this object's monitor, which holds take under theirs. */
+    private final Map<Long, Hold> pending = new LinkedHashMap<>();
+
+    private final AtomicBoolean sending = new AtomicBoolean();
+    /** Number of threads that wait for a release. */
+    private final AtomicInteger callers = new AtomicInteger();
+
+    Releases(Context context, Session session) {
+        this.context = context;
+        this.session = session;
     }
 
-    synchronized void remove(Hold hold) {
-        for (String name : hold.names) {
-            byName.computeIfPresent(name, (same, holds) -> holds.remove(hold) && holds.isEmpty() ? null : holds);
+    /** Adds a hold. Follow it with {@link #start} or {@link #await}. */
+    synchronized void add(long id, Hold hold) {
+        pending.put(id, hold);
+    }
+
+    synchronized List<Long> ids() {
+        return pending.keySet().stream().limit(IDS_MAX).toList();
+    }
+
+    /** Returns the oldest IDs whose holds have one of the names. */
+    synchronized List<Long> idsOf(List<String> names, int limit) {
+        if (pending.isEmpty()) {
+            return List.of();
+        }
+        return pending.entrySet().stream()
+                .filter(entry -> !Collections.disjoint(entry.getValue().names, names))
+                .limit(limit)
+                .map(Map.Entry::getKey)
+                .toList();
+    }
+
+    private synchronized boolean isEmpty() {
+        return pending.isEmpty();
+    }
+
+    private synchronized Hold remove(long id) {
+        return pending.remove(id);
+    }
+
+    /** Waits for a release, until the deadline or while the session is live. An interrupt stays set. */
+    void await(Hold hold, long until) {
+        Period live = session.period();
+        callers.incrementAndGet();
+        try {
+            // Without a call in flight, the caller makes the first one itself, which saves two thread switches.
+            if (live.cause() == null && !hold.isReleased() && sending.compareAndSet(false, true)) {
+                try {
+                    send(until, live);
+                } finally {
+                    sending.set(false);
+                }
+            }
+            start();
+            Threads.uninterruptibly(() -> hold.waiters.await(
+                    until, () -> hold.isReleased() || live.cause() != null || context.transport.isClosed()));
+        } finally {
+            callers.decrementAndGet();
         }
     }
 
-    synchronized List<Hold> of(List<String> names) {
-        List<Hold> found = new ArrayList<>();
-        names.forEach(name -> found.addAll(byName.getOrDefault(name, Set.of())));
-        return found;
+    /** Sends the set in the background, for as long as the server may have the session. */
+    void start() {
+        if (isDue() && sending.compareAndSet(false, true)) {
+            try {
+                context.threads.request(context.threads.supervised(this::sendAll));
+            } catch (Throwable e) {
+                sending.set(false);
+                throw e;
+            }
+        }
+    }
+
+    private boolean isDue() {
+        return !isEmpty() && session.onServer.cause() == null && !context.transport.isClosed();
+    }
+
+    private void sendAll() {
+        int failures = 0;
+        while (isDue()) {
+            String failure = send(Clock.NEVER, session.onServer);
+            if (failure == null) {
+                failures = 0;
+            } else if (isDue()) {
+                if (failures++ == 0 && session.loss() == null) {
+                    Threads.LOG.log(Level.WARNING, "cannot release, retrying: " + failure);
+                }
+                LockSupport.parkNanos(Transport.backoff(failures));
+            }
+        }
+        sending.set(false);
+        // Another thread may have added a hold since the last check.
+        start();
+    }
+
+    /** Makes the last calls of a closing client. */
+    void flush(long until) {
+        String failure = null;
+        while (failure == null && !isEmpty()) {
+            failure = send(until, new Period());
+        }
+        if (failure != null) {
+            Threads.LOG.log(Level.DEBUG, "cannot release the unused holds, so they will expire: " + failure);
+        }
+    }
+
+    /** Makes one call, and drops the IDs that it confirms. Returns null if there are any, and otherwise the cause. */
+    private String send(long until, Period span) {
+        Call call = new Call("/v1/session/release", new Json(), until);
+        call.lane = Call.Lane.URGENT;
+        call.refresh = () -> {
+            call.setBody(session.request().with("ids", ids()));
+            call.cleanup = until == Clock.NEVER && callers.get() == 0;
+        };
+        call.refresh.run();
+        String failure = "the response lists no hold as released";
+        try {
+            for (Json released : session.run(call, span).list("released", Json.class)) {
+                Hold hold = remove(released.number("id"));
+                if (hold != null) {
+                    hold.markReleased(released.has("lost") ? LostException.from(released.object("lost")) : null);
+                    failure = null;
+                }
+            }
+            return failure;
+        } catch (BatonException e) {
+            return e.getMessage();
+        }
     }
 }

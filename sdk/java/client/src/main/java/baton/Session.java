@@ -8,6 +8,7 @@ import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
+import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
@@ -26,7 +27,11 @@ final class Session {
     private static final LostException RESTORED =
             new LostException(LostException.Code.SESSION_EXPIRED, "the cluster was reset or restored");
 
+    static final LostException CLOSED = new LostException(LostException.Code.SESSION_EXPIRED, "the client was closed");
+
     final long id;
+    final Releases releases;
+    final SessionWatch watch;
     final Claims claims = new Claims();
     /** Time between the deadline and the earliest expiry on the server. */
     final long stopMargin;
@@ -49,12 +54,15 @@ final class Session {
     /** Ends when the session is lost or expired. */
     private final Period lifetime = new Period();
     /** Ends when the session is expired, which makes its cleanup unnecessary. */
-    private final Period onServer = new Period();
+    final Period onServer = new Period();
 
     private final Waiters awaitingVerdict = new Waiters();
     private final CountDownLatch ended = new CountDownLatch(1);
     /** Ends with a suspension or the loss. A renewal that confirms a suspended session begins a new one. */
     private volatile Period period = new Period();
+
+    /** The cursor of the latest renewal. */
+    private volatile String cursor = "";
 
     private Future<?> timer;
     private long lastHoldId;
@@ -84,7 +92,7 @@ final class Session {
         /** Gives up a member that is still suspended, or still running, a grace period after {@code suspended}. */
         default void endGrace(Period suspended) {}
 
-        /** Completes a release that an unexpected failure has cut short. Called before each renewal. */
+        /** Completes a release that an unexpected failure has cut short. Called before each attempt to renew. */
         default void resumeRelease() {}
 
         /** Whether this is a job whose handler has yet to produce an outcome. */
@@ -107,6 +115,8 @@ final class Session {
         renewalInterval = (long) (ttl / 3 * Math.min(1, (double) (ttl - stopMargin) / safe));
         incarnation = opened.text("cluster_incarnation");
         grace = context.settings.sessionGrace;
+        releases = new Releases(context, this);
+        watch = new SessionWatch(this, transport, ttl);
         countFrom(sentAt, opened);
     }
 
@@ -121,7 +131,7 @@ final class Session {
         Session session = new Session(opened, call.sentAt, context);
         Threads threads = context.threads;
         session.watchClock();
-        threads.create("session", threads.supervised(session::watch)).start();
+        threads.create("session", threads.supervised(session.watch::run)).start();
         // Renewals start last, so that they never run alone.
         threads.create("renew", threads.supervised(() -> session.renew(call.sentAt)))
                 .start();
@@ -217,31 +227,22 @@ final class Session {
 
     private void renew(long openedAt) {
         long due = openedAt + renewalInterval;
-        long took = 0;
         while (!awaitEnd(due)) {
-            members().forEach(Member::resumeRelease);
-            boolean live = isLive();
-            if (!live) {
-                // The thread that suspended the session may have failed halfway, and this thread is supervised.
-                refresh();
-            }
-            Call call = renewalCall(live ? deadline() : Clock.NEVER);
-            // Otherwise every renewal on a slow cluster would fail over, which keeps the watch closed.
-            call.attemptTimeout *= took > call.attemptTimeout ? 2 : 1;
+            Call call = renewalCall(Clock.NEVER);
             try {
                 Json renewed = run(call);
                 see(renewed.number("revision"));
-                took = Clock.now() - call.sentAt;
-                transport.slow = took > Http.ATTEMPT_TIMEOUT;
                 extend(call.sentAt, renewed);
                 states.update();
+                watch.noteRenewal();
+                apply(renewed);
+                cursor = renewed.text("cursor");
                 due = call.sentAt + renewalInterval;
             } catch (BatonException e) {
                 report("cannot renew the session", e);
                 due = Clock.after(isLive() ? ttl / 10 : Math.min(ttl / 10, Task.RETRY_PAUSE));
             }
         }
-        transport.slow = false;
         // The thread that ended the session may have failed halfway, and this thread is supervised.
         signalLoss();
         renewForHandlers();
@@ -252,15 +253,38 @@ final class Session {
         seen.accumulateAndGet(revision, Math::max);
     }
 
-    private Call renewalCall(long until) {
-        Json body = request()
-                .with("seen_revision", seen.get())
-                .with("cluster_incarnation", incarnation.isEmpty() ? "0" : incarnation);
-        Call call = new Call("/v1/session/renew", body, until);
+    Call renewalCall(long until) {
+        Call call = new Call("/v1/session/renew", new Json(), until);
         call.lane = Call.Lane.RENEWAL;
-        call.steady = true;
-        call.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
+        call.refresh = () -> {
+            repair();
+            describeRenewal(call);
+        };
+        call.refresh.run();
         return call;
+    }
+
+    /** Completes the work of threads that have failed halfway. The threads of a renewal are supervised. */
+    private void repair() {
+        members().forEach(Member::resumeRelease);
+        releases.start();
+        if (!isLive()) {
+            refresh();
+        }
+    }
+
+    private void describeRenewal(Call call) {
+        List<Long> pending = releases.ids();
+        call.setBody(request()
+                .with("cursor", cursor)
+                .with("releases", pending.isEmpty() ? null : pending)
+                .with("seen_revision", seen.get())
+                .with("cluster_incarnation", incarnation.isEmpty() ? "0" : incarnation));
+        // The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for something is in a
+        // hurry to leave a hung member.
+        boolean waits = watch.hasWaitingHolds() || transport.isPolling();
+        double share = waits ? 0 : ThreadLocalRandom.current().nextDouble(0.45, 0.65);
+        call.hedging = new Call.Hedging((long) (share * Clock.until(deadline())), ttl / 5);
     }
 
     /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. */
@@ -329,34 +353,25 @@ final class Session {
         atRiskFrom = sentAt + safe / 2;
     }
 
-    private void watch() {
-        long keepalive = Math.min(ttl / 3, Clock.millis(10_000));
-        do {
-            try {
-                run(new Call("/v1/session/watch", request(), Clock.NEVER).stream(keepalive, this::dispatch));
-            } catch (BatonException e) {
-                report("cannot watch the session", e);
-            }
-        } while (!awaitEnd(Clock.after(ttl / 10)));
-    }
-
-    private boolean dispatch(Json news) {
+    /** Applies the changes that a renewal or the stream reports. */
+    void apply(Json news) {
         for (Json status : news.list("holds", Json.class)) {
             Hold hold = holds.get(status.number("id"));
             if (hold != null) {
-                hold.merge(status, true);
+                hold.logWarning(status);
+                hold.merge(status);
             }
         }
         if (news.has("claims")) {
             claims.reconcile(news.object("claims")).forEach(stray -> threads.background(() -> giveBack(stray)));
         }
-        return true;
     }
 
     private void giveBack(Claims.Key claim) {
-        Json request = claim.toRequest();
+        Call call = transport.newCall("/v1/queue/return", claim.toRequest()).write();
+        call.cleanup = true;
         try {
-            run(transport.newCall("/v1/queue/return", request).write());
+            run(call);
         } catch (BatonException e) {
             // The job may have finished since the report. Otherwise the next report lists it again.
             Threads.LOG.log(Level.DEBUG, "cannot return an unknown claim: " + e.getMessage());
@@ -439,11 +454,11 @@ final class Session {
     }
 
     /**
-     * Delivers a release in the background, even after the session is lost. A new Raft leader extends every lease, so
+     * Delivers a call in the background, even after the session is lost. A new Raft leader extends every lease, so
      * whatever the client leaves behind blocks others for another TTL.
      */
-    void cleanUp(Call call, Runnable onEnd) {
-        call.steady = true;
+    void cleanUp(Call call) {
+        call.cleanup = true;
         threads.cleanUp(() -> {
             try {
                 run(call, onServer);
@@ -451,16 +466,10 @@ final class Session {
                 // A live session keeps what it has not released, so it retries a refusal too.
                 if (loss() == null && !(e instanceof LostException)) {
                     report("cannot release, retrying", e);
-                    threads.schedule(Task.RETRY_PAUSE, () -> cleanUp(call, onEnd));
-                    return;
+                    threads.schedule(Task.RETRY_PAUSE, () -> cleanUp(call));
                 }
             }
-            onEnd.run();
         });
-    }
-
-    Call releaseCall(long holdId, long until) {
-        return new Call("/v1/session/release", request().with("id", holdId), until);
     }
 
     /** Ends the session: signals the loss to all members, and stops its threads and calls. */
@@ -499,6 +508,7 @@ final class Session {
         }
         members().forEach(member -> member.lose(cause));
         awaitingVerdict.wake();
+        watch.wake();
         states.update();
     }
 
@@ -517,24 +527,13 @@ final class Session {
 
     /** Ends the session and releases its holds. If some are still in use, it leaves those to expire with the lease. */
     void close(Set<Grant> inUse) {
-        Set<Long> unused = new HashSet<>(holds.keySet());
-        boolean needed = false;
-        for (Grant grant : inUse) {
-            needed |= grant.session == this;
-            if (grant.session == this && grant instanceof Hold hold) {
-                unused.remove(hold.id());
-            }
-        }
-        stop(new LostException(LostException.Code.SESSION_EXPIRED, "the client was closed"));
-        if (!needed) {
-            revoke(transport, id, Clock.after(Transport.SHORT));
-            return;
-        }
+        stop(CLOSED);
         long until = Clock.after(Transport.SHORT);
-        try {
-            unused.forEach(holdId -> transport.run(releaseCall(holdId, until)));
-        } catch (BatonException e) {
-            Threads.LOG.log(Level.DEBUG, "cannot release the unused holds, so they will expire: " + e.getMessage());
+        if (inUse.stream().noneMatch(grant -> grant.session == this)) {
+            revoke(transport, id, until);
+        } else {
+            holds.values().stream().filter(hold -> !inUse.contains(hold)).forEach(Hold::markReleasing);
+            releases.flush(until);
         }
     }
 
@@ -542,7 +541,7 @@ final class Session {
     static boolean revoke(Transport transport, long session, long until) {
         Call call = new Call("/v1/session/close", Json.of("session", session), until);
         if (until == Clock.NEVER) {
-            call.steady = true;
+            call.cleanup = true;
             call.lane = Call.Lane.RENEWAL;
         }
         try {

@@ -109,8 +109,8 @@ final class Settings {
         user = name;
         password = secret;
 
-        dialTimeout = nanos("dialTimeout", given.dialTimeout, env, env.find("DIAL_TIMEOUT"), 1500);
         timeout = nanos("timeout", given.timeout, env, env.find("COMMAND_TIMEOUT"), 10_000);
+        dialTimeout = nanos("dialTimeout", given.dialTimeout, env, env.find("DIAL_TIMEOUT"), timeout / Clock.millis(1));
         ttl = nanos("ttl", given.ttl, env, "BATON_TTL", 10_000);
         Duration closing =
                 or(given.closeTimeout, () -> env.duration("BATON_CLOSE_TIMEOUT", true), Duration.ofSeconds(30));

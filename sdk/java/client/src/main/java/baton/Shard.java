@@ -34,11 +34,9 @@ public final class Shard {
         this.deadline = deadline;
         hold = new Hold(context, session, Json.of("lock", "baton.recipes/shards/" + group + "/owners/" + id), this);
         hold.registerShard();
-        hold.merge(
-                Json.of("state", "HELD")
-                        .with("fencing_token", listed.number("fencing_token"))
-                        .with("key", listed.text("key")),
-                false);
+        hold.merge(Json.of("state", "HELD")
+                .with("fencing_token", listed.number("fencing_token"))
+                .with("key", listed.text("key")));
     }
 
     /** Returns the name of the shard. Counted shards are named "0", "1" and so on. */

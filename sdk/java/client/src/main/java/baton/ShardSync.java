@@ -103,8 +103,8 @@ final class ShardSync {
         Json waiting = request.copy().with("wait_ms", TimeUnit.NANOSECONDS.toMillis(wait));
         poll = new Call("/v1/shards/sync", waiting, Clock.NEVER).longPoll(wait);
         // A retry does not wait, because the deadline is approaching.
-        poll.retryBody = request;
-        poll.attemptTimeout = Math.min(ttl / 5, Clock.millis(1500));
+        poll.retryWithoutWait(request);
+        poll.hedging = new Call.Hedging(0, ttl / 5);
         cancelPollIfDone();
         return poll;
     }
@@ -204,7 +204,7 @@ final class ShardSync {
                     session.run(releaseCall(shards, error), release.shard().hold.period);
                 } catch (BatonException e) {
                     // An outage is not the worker's failure, and must not make the server delay the shards.
-                    session.cleanUp(releaseCall(shards, e.isRefusal() ? error : null), () -> {});
+                    session.cleanUp(releaseCall(shards, e.isRefusal() ? error : null));
                 }
             }
             batch.forEach(unreleased::remove);

@@ -155,7 +155,8 @@ public final class ShardWorker implements AutoCloseable {
         while (!task.isStopping()) {
             try {
                 context.transport.run(task.track(group.preparation()));
-                membership = Threads.uninterruptibly(new Acquisition(context, request, false, 0, Clock.NEVER)::run);
+                membership = Threads.uninterruptibly(
+                        new Acquisition(context, request, HoldOptions.DETACHED, Clock.NEVER)::run);
                 if (task.isStopping()) {
                     membership.lose(STOPPING);
                 }

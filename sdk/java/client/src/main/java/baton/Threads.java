@@ -16,17 +16,19 @@ import java.util.stream.Stream;
 final class Threads {
     static final System.Logger LOG = new SafeLogger(System.getLogger("baton"));
 
-    /** Limits how long {@link #close} waits for a thread that is stuck in a callback or a DNS lookup. */
+    /** Limits how long {@link #close} waits for a thread that is stuck in a callback. */
     private static final long JOIN_TIMEOUT = Clock.millis(5000);
 
     private static final long EXIT_CHECK_INTERVAL = Clock.millis(500);
+
+    private static final int CLEANUPS_MAX = 8;
 
     private final Set<Thread> threads = ConcurrentHashMap.newKeySet();
     private final Supervisor supervisor;
     private final ScheduledThreadPoolExecutor timer =
             new ScheduledThreadPoolExecutor(1, new ThreadPoolExecutor.DiscardPolicy());
     private final ExecutorService background = pool("background", 1);
-    private final ThreadPoolExecutor cleanups = pool("cleanup", Batch.CALLS_MAX);
+    private final ThreadPoolExecutor cleanups = pool("cleanup", CLEANUPS_MAX);
     private final ExecutorService callbacks = pool("callbacks", 1);
     private final ExecutorService listeners = pool("listeners", 1);
     private final ExecutorService requests = new ThreadPoolExecutor(
@@ -91,7 +93,7 @@ final class Threads {
         background.execute(supervised(task));
     }
 
-    /** Runs a release in the background. Enough of them run concurrently to fill a batch. */
+    /** Runs a call that nobody waits for. */
     void cleanUp(Runnable task) {
         cleanups.execute(supervised(task));
     }

@@ -10,20 +10,29 @@ import java.nio.file.Path;
 import java.security.GeneralSecurityException;
 import java.security.KeyStore;
 import java.security.cert.Certificate;
+import java.security.cert.CertificateParsingException;
 import java.security.cert.X509Certificate;
+import java.util.Collection;
+import java.util.HashMap;
 import java.util.List;
-import java.util.Objects;
-import java.util.stream.Stream;
+import java.util.Map;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLEngine;
+import javax.net.ssl.SSLException;
+import javax.net.ssl.SSLParameters;
+import javax.net.ssl.SSLPeerUnverifiedException;
+import javax.net.ssl.SSLSocket;
 import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509ExtendedTrustManager;
 
-/** The TLS settings. The files are read again after they change, so certificates can be rotated. */
+/** The TLS settings. Each new connection reads the files again, so certificates can be rotated. */
 final class Tls {
+    /** The type of a DNS name among the subject alternative names of a certificate. */
+    private static final int DNS_NAME = 2;
+
     private final Path caCert;
     private final Path cert;
     private final Path key;
@@ -31,7 +40,7 @@ final class Tls {
     private final SSLContext custom;
 
     private SSLContext loaded;
-    private List<Long> loadedVersions;
+    private Map<Path, ByteBuffer> loadedFiles;
 
     Tls(Path caCert, Path cert, Path key, boolean skipVerify, SSLContext custom) {
         if ((cert == null) != (key == null)) {
@@ -70,57 +79,94 @@ final class Tls {
         }
     }
 
-    synchronized SSLContext context() {
+    /** Reads the files. Once they have been valid, a failure is an IOException, because a file may be half-written. */
+    synchronized SSLContext context() throws IOException {
         if (custom != null) {
             return custom;
         }
-        List<Long> versions = Stream.of(caCert, cert, key)
-                .filter(Objects::nonNull)
-                .map(file -> file.toFile().lastModified())
-                .toList();
-        if (!versions.equals(loadedVersions)) {
-            try {
-                loaded = load();
-            } catch (InvalidException e) {
-                if (loaded == null) {
-                    throw e;
-                }
-                Threads.LOG.log(Level.WARNING, "keeping the previous TLS certificates: " + e.getMessage());
+        try {
+            Map<Path, ByteBuffer> files = new HashMap<>();
+            read("cacert", skipVerify ? null : caCert, files);
+            read("cert", cert, files);
+            read("key", key, files);
+            if (!files.equals(loadedFiles)) {
+                loaded = load(files);
+                loadedFiles = files;
             }
-            loadedVersions = versions;
+            return loaded;
+        } catch (InvalidException e) {
+            if (loaded == null) {
+                throw e;
+            }
+            throw new SSLException(e.getMessage());
         }
-        return loaded;
     }
 
-    private SSLContext load() {
+    /** Begins TLS on a connected socket, and verifies the endpoint's name. */
+    Socket handshake(SSLContext context, Socket plain, Endpoint endpoint) throws IOException {
+        String host = endpoint.host();
+        // The JDK's check rejects any name with an underscore, which container runtimes hand out.
+        boolean checksName = host.contains("_");
+        SSLSocket secure = (SSLSocket) context.getSocketFactory().createSocket(plain, host, endpoint.port(), true);
+        SSLParameters parameters = secure.getSSLParameters();
+        parameters.setEndpointIdentificationAlgorithm(checksName ? null : "HTTPS");
+        parameters.setApplicationProtocols(new String[] {"http/1.1"});
+        secure.setSSLParameters(parameters);
+        secure.startHandshake();
+        if (checksName && (custom != null || !skipVerify)) {
+            checkName((X509Certificate) secure.getSession().getPeerCertificates()[0], host);
+        }
+        return secure;
+    }
+
+    private static void checkName(X509Certificate certificate, String host) throws SSLException {
+        try {
+            Collection<List<?>> names = certificate.getSubjectAlternativeNames();
+            if (names == null
+                    || names.stream()
+                            .noneMatch(name -> name.get(0).equals(DNS_NAME) && covers((String) name.get(1), host))) {
+                throw new SSLPeerUnverifiedException("no subject alternative DNS name matches " + host);
+            }
+        } catch (CertificateParsingException e) {
+            throw new SSLException(e);
+        }
+    }
+
+    /** Returns whether a DNS name of a certificate is valid for a host. A wildcard stands for the first label. */
+    static boolean covers(String name, String host) {
+        String relative = host.replaceFirst("\\.$", "");
+        return name.equalsIgnoreCase(relative) || name.equalsIgnoreCase(relative.replaceFirst("^[^.]+\\.", "*."));
+    }
+
+    private SSLContext load(Map<Path, ByteBuffer> files) {
         try {
             SSLContext context = SSLContext.getInstance("TLS");
-            context.init(cert == null ? null : keyManagers(), trustManagers(), null);
+            context.init(cert == null ? null : keyManagers(files), trustManagers(files), null);
             return context;
         } catch (GeneralSecurityException | IOException e) {
             throw new InvalidException("invalid TLS settings: " + e.getMessage());
         }
     }
 
-    private KeyManager[] keyManagers() throws GeneralSecurityException, IOException {
-        Certificate[] chain = read("cert", cert, Pem::certificates);
+    private KeyManager[] keyManagers(Map<Path, ByteBuffer> files) throws GeneralSecurityException, IOException {
+        Certificate[] chain = parse("cert", cert, files, Pem::certificates);
         String algorithm = chain[0].getPublicKey().getAlgorithm();
         char[] password = {};
         KeyStore store = emptyStore();
-        store.setKeyEntry("client", read("key", key, pem -> Pem.privateKey(pem, algorithm)), password, chain);
+        store.setKeyEntry("client", parse("key", key, files, pem -> Pem.privateKey(pem, algorithm)), password, chain);
         KeyManagerFactory factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
         factory.init(store, password);
         return factory.getKeyManagers();
     }
 
-    private TrustManager[] trustManagers() throws GeneralSecurityException, IOException {
+    private TrustManager[] trustManagers(Map<Path, ByteBuffer> files) throws GeneralSecurityException, IOException {
         if (skipVerify) {
             return new TrustManager[] {new TrustAll()};
         }
         KeyStore store = null;
         if (caCert != null) {
             store = emptyStore();
-            for (Certificate authority : read("cacert", caCert, Pem::certificates)) {
+            for (Certificate authority : parse("cacert", caCert, files, Pem::certificates)) {
                 store.setCertificateEntry("ca" + store.size(), authority);
             }
         }
@@ -140,16 +186,31 @@ final class Tls {
         T parse(byte[] pem) throws GeneralSecurityException;
     }
 
-    private static <T> T read(String setting, Path file, Parser<T> parser) {
+    /** Adds the content of a file, unless {@code file} is null. */
+    private static void read(String setting, Path file, Map<Path, ByteBuffer> files) {
+        if (file == null) {
+            return;
+        }
         try (InputStream in = new FileInputStream(file.toFile())) {
-            byte[] pem = in.readNBytes(64 << 20);
+            files.put(file, ByteBuffer.wrap(in.readNBytes(64 << 20)));
             if (in.read() != -1) {
                 throw new IOException("the content exceeds the limit of 64 MiB: check that this is the intended file");
             }
-            return parser.parse(pem);
-        } catch (GeneralSecurityException | IOException e) {
-            throw new InvalidException("invalid " + setting + " \"" + file + "\": " + e.getMessage());
+        } catch (IOException e) {
+            throw invalid(setting, file, e);
         }
+    }
+
+    private static <T> T parse(String setting, Path file, Map<Path, ByteBuffer> files, Parser<T> parser) {
+        try {
+            return parser.parse(files.get(file).array());
+        } catch (GeneralSecurityException e) {
+            throw invalid(setting, file, e);
+        }
+    }
+
+    private static InvalidException invalid(String setting, Path file, Exception cause) {
+        return new InvalidException("invalid " + setting + " \"" + file + "\": " + cause.getMessage());
     }
 
     /** Accepts every certificate and host name. */

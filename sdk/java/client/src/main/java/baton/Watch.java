@@ -59,7 +59,8 @@ public final class Watch<T> implements AutoCloseable {
                 Call call =
                         new Call(path, request, started.isDone() ? Clock.NEVER : Clock.after(context.settings.timeout));
                 call.onBreak = this::onBreak;
-                context.transport.run(task.track(call.stream(message -> accept(message, call.maxSilence))));
+                context.transport.run(
+                        task.track(call.stream(Clock.NEVER, message -> accept(message, call.stream.maxSilence()))));
             } catch (Throwable e) {
                 currentUntil = 0;
                 failure = e;

@@ -10,6 +10,7 @@ import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import java.io.IOException;
+import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.Callable;
@@ -39,9 +40,7 @@ class BatchTest {
     private Future<Json> secondResult;
 
     private static Call call(String counter) {
-        Call call = new Call("/v1/counter", Json.of("counter", counter), Clock.NEVER).write();
-        call.attemptTimeout = Clock.millis(60_000);
-        return call;
+        return new Call("/v1/counter", Json.of("counter", counter), Clock.NEVER).write();
     }
 
     private static Thread spawn(Runnable task) {
@@ -75,7 +74,7 @@ class BatchTest {
             }
             return response(200, "{'value':'1'}");
         });
-        client = clientOf(server).build();
+        client = MockCluster.patient(clientOf(server).build());
         Transport transport = client.shards("g").context.transport;
         for (int i = 0; i < Transport.PATH_REQUESTS_MAX; i++) {
             spawn(new FutureTask<>(() -> transport.run(call("blocked"))));
@@ -155,9 +154,35 @@ class BatchTest {
         Batch batch = new Batch();
         batch.add(call);
         assertNull(batch.leave(call));
-        batch.request.onSend.accept(batch.request);
-        assertFalse(call.uncertain);
-        assertEquals(Json.of("calls", List.of()).size(), batch.request.body.length);
+        assertEquals(Json.of("calls", List.of()).size(), batch.request.body.get().length);
+        assertFalse(call.isUncertain());
+    }
+
+    @Test
+    void aBatchEndsOnceAllOfItsCallsHaveGivenUp() {
+        Batch batch = new Batch();
+        batch.add(first);
+        batch.add(second);
+        batch.request.body.get();
+        batch.leave(first);
+        assertFalse(batch.request.isCancelled());
+        batch.leave(second);
+        assertTrue(batch.request.isCancelled());
+    }
+
+    @Test
+    void aBatchIsHedgedAsAWhole() throws Exception {
+        MockCluster.hedgeAfter(Duration.ofMillis(50), client);
+        sendBatch();
+        arrived.acquire();
+        // A hedge that has overtaken the first attempt may take a response, and be dropped.
+        while (!firstResult.isDone()) {
+            respond(SEVEN, SEVEN);
+            Thread.sleep(10);
+        }
+        List<MockServer.Request> sent = server.requestsTo("/v1/counter/batch");
+        assertEquals(sent.get(0).body().toString(), sent.get(1).body().toString());
+        assertEquals(7, firstResult.get().number("value"));
     }
 
     @Test

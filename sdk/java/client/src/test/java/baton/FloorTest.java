@@ -41,7 +41,7 @@ class FloorTest {
     void start() throws IOException {
         cluster = new MockCluster(600_000);
         server = cluster.server;
-        client = clientOf(server).timeout(LONG).build();
+        client = MockCluster.patient(clientOf(server).timeout(LONG).build());
     }
 
     @AfterEach
@@ -58,7 +58,7 @@ class FloorTest {
     private static Call patientCall() {
         Call call = new Call("/v1/counter", new Json(), Clock.NEVER);
         call.lane = Call.Lane.URGENT;
-        call.attemptTimeout = Clock.nanos(LONG);
+        call.hedging = new Call.Hedging(Clock.nanos(LONG), Clock.NEVER);
         return call;
     }
 
@@ -180,7 +180,7 @@ class FloorTest {
     }
 
     @Test
-    void aHungCheckDoesNotDelayACallThatHasFailedOver() throws Exception {
+    void aHungCheckDoesNotDelayAHedge() throws Exception {
         server.capabilities = () -> SILENCE;
         try (MockServer next = new MockServer(request -> response(200, "{'value':'7'}"));
                 Client other = clientOf(server, next).timeout(LONG).build()) {

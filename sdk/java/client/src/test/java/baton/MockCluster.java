@@ -4,11 +4,14 @@ import static baton.MockServer.response;
 
 import java.io.IOException;
 import java.lang.reflect.Field;
+import java.time.Duration;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Function;
 
 /** A server that grants every hold, and whose responses a test can replace at any time. */
@@ -30,6 +33,7 @@ final class MockCluster implements AutoCloseable {
         respond("session/renew", session(ttlMillis, "1"));
         respond("session/watch", MockServer.stream("{}"));
         respond("session/acquire", HELD);
+        respond("session/release", MockServer::released);
         server = new MockServer(
                 request -> responses.getOrDefault(request.path(), any -> OK).apply(request));
     }
@@ -60,11 +64,33 @@ final class MockCluster implements AutoCloseable {
         session.loss();
     }
 
-    /** Returns the hold ID of each request to a session's RPC. */
     List<Long> ids(String rpc) {
-        return server.requestsTo("/v1/session/" + rpc).stream()
-                .map(request -> request.body().number("id"))
-                .toList();
+        return server.ids(rpc);
+    }
+
+    static Transport transportOf(Client client) {
+        return client.lock("a").context.transport;
+    }
+
+    /** Sets the hedge delay of the client's calls. */
+    static Client hedgeAfter(Duration delay, Client client) {
+        transportOf(client).hedgeDelay = Clock.nanos(delay);
+        return client;
+    }
+
+    /** Returns the client without hedges, which a stall of the test would otherwise add to the requests. */
+    static Client patient(Client client) {
+        return hedgeAfter(Duration.ofHours(1), client);
+    }
+
+    /** Holds back each response until the client has started another attempt. */
+    static Function<MockServer.Request, String> late(String response) {
+        AtomicReference<CompletableFuture<String>> latest = new AtomicReference<>(new CompletableFuture<>());
+        return request -> {
+            CompletableFuture<String> own = new CompletableFuture<>();
+            latest.getAndSet(own).complete(response);
+            return own.join();
+        };
     }
 
     void awaitRequests(String rpc, int count) throws InterruptedException {

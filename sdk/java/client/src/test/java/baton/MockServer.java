@@ -59,6 +59,24 @@ final class MockServer implements AutoCloseable {
         return response(400, "{'code':2,'message':'refused','reason':'" + reason + "'}");
     }
 
+    /** Returns the response that confirms all IDs of a release. */
+    static String released(Request request) {
+        List<Json> released = request.body().list("ids", String.class).stream()
+                .map(id -> Json.of("id", id))
+                .toList();
+        return response(200, Json.of("released", released).toString());
+    }
+
+    /** Returns the hold IDs in the requests to a session's RPC. */
+    List<Long> ids(String rpc) {
+        return requestsTo("/v1/session/" + rpc).stream()
+                .map(Request::body)
+                .flatMap(body -> body.has("ids")
+                        ? body.list("ids", String.class).stream().map(Long::valueOf)
+                        : Stream.of(body.number("id")))
+                .toList();
+    }
+
     /** Returns the start of a stream that stays open. */
     static String stream(String... results) {
         StringBuilder out = new StringBuilder("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n");

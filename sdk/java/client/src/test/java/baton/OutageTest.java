@@ -4,6 +4,7 @@ import static baton.MockCluster.REFUSAL;
 import static baton.MockCluster.SILENCE;
 import static baton.MockCluster.WAITING;
 import static org.junit.jupiter.api.Assertions.assertEquals;
+import static org.junit.jupiter.api.Assertions.assertFalse;
 import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 
@@ -13,6 +14,7 @@ import java.util.List;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.TimeUnit;
+import java.util.function.Function;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
@@ -28,8 +30,8 @@ class OutageTest {
     @BeforeEach
     void start() throws IOException {
         cluster = new MockCluster(3_600_000);
-        client =
-                MockServer.clientOf(cluster.server).timeout(Duration.ofHours(1)).build();
+        client = MockCluster.patient(
+                MockServer.clientOf(cluster.server).timeout(Duration.ofHours(1)).build());
     }
 
     @AfterEach
@@ -56,9 +58,65 @@ class OutageTest {
     @Test
     void aWaiterWhoseWithdrawalIsUnansweredIsNotBusy() throws Exception {
         client.health(Duration.ofMinutes(1));
-        cluster.respond("session/acquire", WAITING);
-        cluster.respond("session/release", SILENCE);
+        respondToTheWithdrawal(request -> SILENCE);
         assertThrows(UnavailableException.class, () -> client.lock("a").acquire(Duration.ofSeconds(2)));
+        cluster.awaitRequests("session/release", 1);
+    }
+
+    private void respondToTheWithdrawal(Function<MockServer.Request, String> script) {
+        cluster.respond("session/acquire", request -> request.body().flag("no_wait") ? script.apply(request) : WAITING);
+    }
+
+    /** Repeats a timed acquisition whose allowance a stall of the test has used up. */
+    private Hold acquireBriefly() throws InterruptedException {
+        while (true) {
+            try {
+                return client.lock("a").acquire(Duration.ofMillis(200));
+            } catch (UnavailableException e) {
+                cluster.server.requests.clear();
+            }
+        }
+    }
+
+    @Test
+    void aWaiterKeepsAGrantThatOnlyItsWithdrawalReports() throws Exception {
+        respondToTheWithdrawal(request -> MockCluster.HELD);
+        acquireBriefly().check();
+    }
+
+    @Test
+    void aWaiterThatTheServerWithdrawsIsBusyAndSendsNoRelease() throws Exception {
+        respondToTheWithdrawal(request -> MockServer.error("BUSY"));
+        assertThrows(BusyException.class, this::acquireBriefly);
+        long withdrawn = cluster.ids("acquire").getLast();
+        cluster.respond("session/acquire", MockCluster.HELD);
+        client.lock("b").acquire().close();
+        assertFalse(cluster.ids("release").contains(withdrawn));
+    }
+
+    @Test
+    void aReportedGrantDoesNotCountDuringTheWithdrawal() throws Exception {
+        Session session = client.lock("a").context.session(Clock.NEVER);
+        respondToTheWithdrawal(request -> {
+            session.apply(Json.of(
+                    "holds", List.of(Json.of("id", request.body().number("id")).with("state", "HELD"))));
+            return MockServer.error("BUSY");
+        });
+        assertThrows(BusyException.class, this::acquireBriefly);
+    }
+
+    @Test
+    void aStaleWithdrawalIsRepeatedWithANewId() {
+        respondToTheWithdrawal(
+                request -> MockServer.error(request.body().number("id") % 2 == 1 ? "STALE_HOLD_ID" : "BUSY"));
+        assertThrows(BusyException.class, this::acquireBriefly);
+    }
+
+    @Test
+    void aTryThatTheServerQueuesIsReleasedAndNotBusy() throws Exception {
+        cluster.respond("session/acquire", WAITING);
+        assertThrows(UnavailableException.class, client.lock("a")::tryAcquire);
+        cluster.awaitRequests("session/release", 1);
     }
 
     @Test
@@ -74,23 +132,6 @@ class OutageTest {
                 InterruptedException.class,
                 assertThrows(ExecutionException.class, waiter::get).getCause());
         cluster.awaitRequests("session/release", 1);
-    }
-
-    @Test
-    void aRetriedRequestDoesNotOvertakeTheReleaseOfItsFirstAttempt() throws Exception {
-        cluster.respond("session/acquire", WAITING);
-        cluster.respond("session/release", REFUSAL);
-        cluster.respond("session/close", REFUSAL);
-        Session session = client.lock("a").context.session(Clock.NEVER);
-        FutureTask<Hold> waiter = MockCluster.inThread(() -> client.lock("a").acquire(Duration.ofMinutes(1)));
-        cluster.awaitRequests("session/acquire", 1);
-        session.end(LOSS);
-        cluster.awaitRequests("session/release", 4);
-        assertEquals(1, cluster.ids("acquire").size());
-        cluster.respond("session/acquire", MockCluster.HELD);
-        cluster.respond("session/release", MockCluster.OK);
-        cluster.respond("session/close", MockCluster.OK);
-        waiter.get().close();
     }
 
     @Test

@@ -5,27 +5,22 @@ import static baton.MockCluster.OK;
 import static baton.MockCluster.REFUSAL;
 import static baton.MockCluster.SILENCE;
 import static baton.MockCluster.inThread;
+import static baton.MockCluster.late;
 import static baton.MockServer.error;
 import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
-import static org.junit.jupiter.api.Assertions.assertInstanceOf;
 import static org.junit.jupiter.api.Assertions.assertThrows;
-import static org.junit.jupiter.api.Assertions.assertTrue;
 
 import baton.LostException.Code;
 import java.io.IOException;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
-import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
-import java.util.concurrent.TimeUnit;
-import java.util.concurrent.atomic.AtomicReference;
-import java.util.function.Function;
+import java.util.logging.Logger;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.BeforeEach;
@@ -34,7 +29,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 
-/** How leaders, renewals and releases get through an outage and a slow recovery. */
+/** How leaders and renewals get through an outage and a slow recovery. */
 class RecoveryTest {
     private static final int HOUR_MILLIS = 3_600_000;
     private static final String RENEWED = MockCluster.session(HOUR_MILLIS, "1");
@@ -46,7 +41,7 @@ class RecoveryTest {
     @BeforeEach
     void start() throws IOException {
         cluster = new MockCluster(HOUR_MILLIS);
-        client = builder().build();
+        client = MockCluster.patient(builder().build());
     }
 
     @AfterEach
@@ -70,16 +65,6 @@ class RecoveryTest {
         Hold hold = client.lock("a").acquire();
         MockCluster.passDeadline(client);
         return hold;
-    }
-
-    /** Holds back each response until the client has started another attempt. */
-    private static Function<MockServer.Request, String> late(String response) {
-        AtomicReference<CompletableFuture<String>> latest = new AtomicReference<>(new CompletableFuture<>());
-        return request -> {
-            CompletableFuture<String> own = new CompletableFuture<>();
-            latest.getAndSet(own).complete(response);
-            return own.join();
-        };
     }
 
     /** Runs a leader whose first run does {@code first}, and returns the hold ID of each run. */
@@ -177,34 +162,6 @@ class RecoveryTest {
     }
 
     @Test
-    void aLateRenewalOfALiveSessionCountsAndDoublesTheNextTimeout() throws Exception {
-        cluster.respond("session/open", MockCluster.session(6000, "1"));
-        cluster.respond("session/renew", late(MockCluster.session(6000, "1")));
-        Hold hold = client.lock("a").acquire();
-        cluster.awaitRequests("session/renew", 3);
-        List<String> timeouts = cluster.server.requestsTo("/v1/session/renew").stream()
-                .map(request -> request.headers().get("grpc-metadata-baton-attempt-timeout"))
-                .toList();
-        assertEquals(List.of("1200m", "1200m", "2400m"), timeouts.subList(0, 3));
-        hold.check();
-    }
-
-    @Test
-    void aSlowRenewalDoublesTheTimeoutOfOtherCalls() throws Exception {
-        cluster.respond("session/open", MockCluster.session(9000, "1"));
-        client.lock("a").acquire();
-        cluster.respond("session/renew", late(MockCluster.session(9000, "1")));
-        cluster.awaitRequests("session/renew", 3);
-        cluster.respond(
-                "session/acquire",
-                request -> new CompletableFuture<String>()
-                        .completeOnTimeout(HELD, 1700, TimeUnit.MILLISECONDS)
-                        .join());
-        client.lock("b").acquire();
-        assertEquals(List.of(1L, 2L), cluster.ids("acquire"));
-    }
-
-    @Test
     void aLateRefusalEndsASuspension() throws Exception {
         Hold hold = suspendedHold();
         cluster.respond("session/renew", late(error("SESSION_EXPIRED")));
@@ -216,6 +173,7 @@ class RecoveryTest {
     @Test
     void aLateConfirmationResumesAHold() throws Exception {
         Hold hold = suspendedHold();
+        MockCluster.hedgeAfter(Duration.ofMillis(100), client);
         cluster.respond("session/acquire", late(HELD));
         cluster.respond("session/renew", RENEWED);
         hold.resume();
@@ -224,111 +182,10 @@ class RecoveryTest {
     @Test
     void aLateResponseToAWorkersOutcomeCountsWhileTheSessionIsNotConnected() throws Exception {
         Context context = suspendedHold().context;
+        MockCluster.hedgeAfter(Duration.ofMillis(100), client);
         cluster.respond("queue/acknowledge", late(OK));
         Call call = new Call("/v1/queue/acknowledge", new Json(), Clock.NEVER).write();
         inThread(() -> new Deliveries(context).run(call)).get();
-    }
-
-    private Call sendSteadily(String rpc) {
-        Call call = new Call("/v1/" + rpc, new Json(), Clock.NEVER);
-        call.steady = true;
-        call.attemptTimeout = Clock.millis(100);
-        client.lock("a").context.transport.run(call);
-        return call;
-    }
-
-    @Test
-    void aLateResponseCountsFromWhenItsOwnAttemptWasSent() throws Exception {
-        List<Long> arrivals = new CopyOnWriteArrayList<>();
-        Function<MockServer.Request, String> late = late(OK);
-        cluster.respond("session/renew", request -> {
-            arrivals.add(Clock.now());
-            return late.apply(request);
-        });
-        Call call = inThread(() -> sendSteadily("session/renew")).get();
-        assertTrue(call.sentAt < arrivals.get(arrivals.size() - 2));
-    }
-
-    @Test
-    void aLateResponseToABatchCountsForItsCalls() throws Exception {
-        cluster.respond("session/release", SILENCE);
-        CompletableFuture<Void> retried = new CompletableFuture<>();
-        AtomicReference<MockServer.Request> first = new AtomicReference<>();
-        cluster.respond("session/release/batch", request -> {
-            if (!first.compareAndSet(null, request)) {
-                retried.complete(null);
-                return SILENCE;
-            }
-            retried.join();
-            int size = request.body().list("calls", Json.class).size();
-            return response(200, "{'results':[" + "{'result':{}},".repeat(size - 1) + "{'result':{}}]}");
-        });
-        List<CompletableFuture<Call>> calls = Stream.generate(() -> CompletableFuture.supplyAsync(
-                        () -> sendSteadily("session/release"), task -> new Thread(task).start()))
-                .limit(3 * Transport.PATH_REQUESTS_MAX)
-                .toList();
-        CompletableFuture.anyOf(calls.toArray(CompletableFuture[]::new)).get();
-    }
-
-    @Test
-    void aSteadyCallKeepsAtMostEightAttemptsOpen() {
-        Call call = new Call("/v1/session/renew", new Json(), Clock.NEVER);
-        List<Call> forks = Stream.generate(() -> call.fork(8)).limit(10).toList();
-        assertEquals(
-                forks.subList(0, 2), forks.stream().filter(Call::isCancelled).toList());
-    }
-
-    private void releaseInTheBackground(Acquirable lock) throws InterruptedException {
-        cluster.respond("session/release", error("INTERNAL"));
-        lock.acquire().close();
-    }
-
-    @ParameterizedTest
-    @ValueSource(strings = {"a", "b"})
-    void aTryLockWaitsForItsClientsRelease(String name) throws Exception {
-        releaseInTheBackground(client.lock("a", "b"));
-        FutureTask<Optional<Hold>> attempt = inThread(client.lock(name)::tryAcquire);
-        cluster.awaitRequests("session/release", 6);
-        assertEquals(List.of(1L), cluster.ids("acquire"));
-        cluster.respond("session/release", OK);
-        assertTrue(attempt.get().isPresent());
-    }
-
-    @Test
-    void neitherAnotherNameNorAnUntimedAcquisitionWaitsForARelease() throws Exception {
-        releaseInTheBackground(client.lock("a"));
-        assertTrue(client.lock("b").tryAcquire().isPresent());
-        client.lock("a").acquire();
-    }
-
-    @Test
-    void aWaitForAReleaseThatRunsOutIsUnavailable() throws Exception {
-        releaseInTheBackground(client.lock("a"));
-        assertThrows(UnavailableException.class, () -> client.lock("a").tryAcquire(Duration.ofNanos(1)));
-    }
-
-    @Test
-    void closingTheClientEndsTheWaitForARelease() throws Exception {
-        client = builder().timeout(Duration.ofHours(1)).build();
-        releaseInTheBackground(client.lock("a"));
-        FutureTask<Optional<Hold>> attempt = inThread(client.lock("a")::tryAcquire);
-        cluster.awaitRequests("session/release", 6);
-        client.close();
-        assertInstanceOf(
-                ClosedException.class,
-                assertThrows(ExecutionException.class, attempt::get).getCause());
-    }
-
-    @Test
-    void aNewSessionWaitsForTheReleaseOfALostOneUntilThatIsClosed() throws Exception {
-        cluster.respond("session/release", REFUSAL);
-        cluster.respond("session/close", REFUSAL);
-        Hold hold = client.lock("a").acquire();
-        hold.session.end(new LostException(Code.RENEWAL_FAILED, "test"));
-        assertThrows(LostException.class, hold::close);
-        assertThrows(UnavailableException.class, () -> client.lock("a").tryAcquire(Duration.ofNanos(1)));
-        cluster.respond("session/close", OK);
-        assertTrue(client.lock("a").detached().tryAcquire().isPresent());
     }
 
     @ParameterizedTest
@@ -371,6 +228,35 @@ class RecoveryTest {
         CompletableFuture<Json> renewal = renewalThatHasSeen("9", "9");
         client.lock("a").acquire();
         renewal.get();
+    }
+
+    @Test
+    void aWaiterWithoutAStreamGetsItsGrantFromTheRenewalThatHasTheCursor() throws Exception {
+        shortenTtl();
+        cluster.respond("session/watch", SILENCE);
+        cluster.respond("session/acquire", request -> cluster.ids("acquire").size() == 1 ? MockCluster.WAITING : HELD);
+        cluster.respond("session/renew", request -> {
+            boolean resumes = request.body().text("cursor").equals("c");
+            String holds = resumes ? "{'id':'1','state':'HELD','fencing_token':'5'}" : "";
+            return response(200, "{'safe_ms':3000,'cursor':'c','holds':[" + holds + "]}");
+        });
+        assertEquals(5, client.lock("a").acquire().token());
+    }
+
+    @Test
+    void aStreamThatDoesNotOpenLogsAWarningAboutProxies() throws Exception {
+        CompletableFuture<String> warning = new CompletableFuture<>();
+        Logger logger = Logger.getLogger("baton");
+        logger.setFilter(entry -> entry.getMessage().contains("buffers") && warning.complete(entry.getMessage()));
+        try {
+            shortenTtl();
+            cluster.respond("session/renew", MockCluster.session(3000, "1"));
+            cluster.respond("session/watch", response(502, "<html>"));
+            client.health(Duration.ofMinutes(1));
+            warning.get();
+        } finally {
+            logger.setFilter(null);
+        }
     }
 
     @Test

@@ -36,20 +36,16 @@ class SessionTest {
                 response(200, "{'session':'1','ttl_ms':" + safeMillis + ",'safe_ms':" + safeMillis + "}");
             case "/v1/session/watch" -> MockServer.stream("{}");
             case "/v1/session/acquire" -> HELD;
+            case "/v1/session/release" -> MockServer.released(request);
             default -> response(200, "{}");
         });
-    }
-
-    private static List<Long> ids(MockServer server, String rpc) {
-        return server.requestsTo("/v1/session/" + rpc).stream()
-                .map(request -> request.body().number("id"))
-                .toList();
     }
 
     @Test
     void aFirstLockUsesOneConnection() throws Exception {
         try (MockCluster cluster = new MockCluster(60_000);
-                Client client = clientOf(cluster.server).user("root", "s3cret").build()) {
+                Client client = MockCluster.patient(
+                        clientOf(cluster.server).user("root", "s3cret").build())) {
             // The session's stream gets every chance to take the idle connection.
             client.health();
             cluster.awaitRequests("session/watch", 1);
@@ -101,23 +97,12 @@ class SessionTest {
     }
 
     @Test
-    void aCampaignWithAPriorityWaitsForAnUnconfirmedRelease() throws Exception {
-        try (MockServer server = server(60_000, "release", () -> error("INTERNAL"));
-                Client client = clientOf(server).timeout(Duration.ofMillis(500)).build()) {
-            Acquirable candidacy = client.election("e").priority(1).campaign("");
-            candidacy.acquire().close();
-            assertThrows(UnavailableException.class, candidacy::acquire);
-            assertEquals(List.of(1L), ids(server, "acquire"));
-        }
-    }
-
-    @Test
     void aSurrenderWithholdsAStreamedLoss() throws Exception {
         CompletableFuture<Hold> term = new CompletableFuture<>();
         AtomicBoolean heldMeanwhile = new AtomicBoolean(true);
         try (MockServer server = server(60_000, "surrender", () -> {
                     heldMeanwhile.set(term.join().isHeld());
-                    term.join().merge(Json.of("state", "LOST"), true);
+                    term.join().merge(Json.of("state", "LOST"));
                     return response(200, "{}");
                 });
                 Client client = clientOf(server).build()) {
@@ -179,10 +164,10 @@ class SessionTest {
         AtomicInteger calls = new AtomicInteger();
         try (MockServer server =
                         server(60_000, "acquire", () -> calls.getAndIncrement() == 0 ? error("STALE_HOLD_ID") : HELD);
-                Client client = clientOf(server).build()) {
+                Client client = MockCluster.patient(clientOf(server).build())) {
             client.lock("a").acquire().close();
-            assertEquals(List.of(1L, 2L), ids(server, "acquire"));
-            assertEquals(List.of(2L), ids(server, "release"));
+            assertEquals(List.of(1L, 2L), server.ids("acquire"));
+            assertEquals(List.of(2L), server.ids("release"));
         }
     }
 
@@ -191,7 +176,7 @@ class SessionTest {
         try (MockServer server = server(60_000, "acquire", () -> null);
                 Client client = clientOf(server).timeout(Duration.ofSeconds(3)).build()) {
             assertThrows(UnavailableException.class, () -> client.lock("a").acquire());
-            while (!ids(server, "release").contains(1L)) {
+            while (!server.ids("release").contains(1L)) {
                 Thread.sleep(10);
             }
         }
@@ -206,7 +191,7 @@ class SessionTest {
                 return error("UNAVAILABLE");
             }
             delivered.countDown();
-            return response(200, "{}");
+            return response(200, "{'released':[{'id':'1'}]}");
         };
         try (MockServer server = server(60_000, "release", release);
                 Client client = clientOf(server).timeout(Duration.ofSeconds(2)).build()) {
@@ -230,7 +215,7 @@ class SessionTest {
             assertThrows(InternalError.class, () -> hold.lose(new LostException(LostException.Code.RELEASED, "")));
             assertThrows(InternalError.class, hold::close);
             failing.end();
-            while (ids(server, "release").isEmpty()) {
+            while (server.ids("release").isEmpty()) {
                 Thread.sleep(10);
             }
         }
@@ -238,7 +223,10 @@ class SessionTest {
 
     @Test
     void aLossThatOnlyTheReleaseReportsIsThrown() throws Exception {
-        try (MockServer server = server(60_000, "release", () -> response(200, "{'lost':{'code':'RELEASED'}}"));
+        try (MockServer server = server(
+                        60_000,
+                        "release",
+                        () -> response(200, "{'released':[{'id':'1','lost':{'code':'RELEASED'}}]}"));
                 Client client = clientOf(server).build()) {
             Hold hold = client.lock("a").acquire();
             assertEquals(
@@ -254,9 +242,9 @@ class SessionTest {
             Hold hold = client.lock("a").acquire();
             assertEquals(
                     LostException.Code.RENEWAL_FAILED, hold.whenLost().get().code());
-            assertEquals(List.of(), ids(server, "close"));
+            assertEquals(List.of(), server.ids("close"));
             assertThrows(LostException.class, hold::close);
-            while (ids(server, "close").isEmpty()) {
+            while (server.ids("close").isEmpty()) {
                 Thread.sleep(10);
             }
         }

@@ -6,6 +6,7 @@ import static baton.MockServer.response;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 
 import java.io.IOException;
+import java.time.Duration;
 import java.util.HashSet;
 import java.util.Map;
 import java.util.Set;
@@ -43,7 +44,7 @@ class SpreadingTest {
             streams.add(member);
             return MockServer.stream("{}");
         }
-        return response(200, "{'session':'1','ttl_ms':600000,'safe_ms':600000,'value':" + member + "}");
+        return response(200, "{'session':'1','ttl_ms':3000,'safe_ms':3000,'value':" + member + "}");
     }
 
     private String endpoints(boolean shareAName) {
@@ -51,7 +52,7 @@ class SpreadingTest {
     }
 
     private static void failBack(Client client) {
-        client.shards("g").context.transport.failBack();
+        client.shards("g").context.transport.routes.failBack();
     }
 
     @ParameterizedTest
@@ -86,12 +87,18 @@ class SpreadingTest {
     @Test
     void aFailbackMovesTheSessionsStream() throws Exception {
         firstIsDown = true;
-        try (Client client = clientOf(first, second).build()) {
+        try (Client client =
+                clientOf(first, second).sessionGrace(Duration.ofHours(1)).build()) {
+            // The stream reopens after a renewal.
             client.shards("g").context.session(Clock.NEVER);
             assertEquals(2, streams.take());
             firstIsDown = false;
             failBack(client);
-            assertEquals(1, streams.take());
+            // A stream that falls silent reopens where it is.
+            int member = streams.take();
+            while (member != 1) {
+                member = streams.take();
+            }
         }
     }
 }

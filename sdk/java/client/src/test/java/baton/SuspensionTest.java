@@ -46,10 +46,10 @@ class SuspensionTest {
                 return operation.kind() == Kind.HOLD ? (outcome, error) -> holdOutcomes.add(outcome) : null;
             }
         };
-        return MockServer.clientOf(cluster.server)
+        return MockCluster.patient(MockServer.clientOf(cluster.server)
                 .sessionGrace(grace)
                 .hook(hook)
-                .build();
+                .build());
     }
 
     @AfterEach
@@ -86,7 +86,7 @@ class SuspensionTest {
         assertEquals(List.of(1L, 1L), cluster.ids("acquire"));
         CompletableFuture<LostException> after = hold.whenLost();
         assertFalse(after.isDone());
-        hold.merge(Json.of("state", "LOST"), true);
+        hold.merge(Json.of("state", "LOST"));
         after.get();
     }
 

@@ -22,6 +22,7 @@ import java.util.function.Function;
 import java.util.stream.Stream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.MethodSource;
 
 class TransportTest {
@@ -52,8 +53,10 @@ class TransportTest {
         try (MockServer bad = new MockServer(request -> failure);
                 MockServer good = new MockServer(request -> SEVEN);
                 Client client = clientOf(bad, good).build()) {
-            // On a reused connection, some of the failures would first be retried at the same endpoint.
-            bad.capabilities = () -> MockServer.CAPABILITIES.replaceFirst("\r\n", "\r\nConnection: close\r\n");
+            // A member that has just responded to the check would keep its client.
+            MockCluster.transportOf(client)
+                    .floor
+                    .check("/v1/counter", step -> JsonParser.parse("{\"version\":\"0.2.0\",\"feature_level\":22}"));
             assertEquals(7, client.counter("c").add(1));
             assertEquals(7, client.counter("c").add(1));
             assertEquals(1, bad.requests.size());
@@ -89,10 +92,9 @@ class TransportTest {
     void anAttemptThatTheDeadlineCutsShortKeepsTheEarlierFailure() throws Exception {
         AtomicInteger calls = new AtomicInteger();
         String[] responses = {SEVEN, response(502, "<html>"), ""};
-        Duration belowOneAttempt = Duration.ofMillis(1400);
         try (MockServer server = new MockServer(request -> responses[Math.min(calls.getAndIncrement(), 2)]);
                 Client warmUp = clientOf(server).build();
-                Client client = clientOf(server).timeout(belowOneAttempt).build()) {
+                Client client = clientOf(server).timeout(SHORT).build()) {
             warmUp.counter("c").get();
             Counter counter = client.counter("c");
             String message =
@@ -138,7 +140,7 @@ class TransportTest {
         AtomicInteger calls = new AtomicInteger();
         try (MockServer first = new MockServer(request -> calls.incrementAndGet() == 2 ? null : SEVEN);
                 MockServer second = new MockServer(request -> SEVEN);
-                Client client = clientOf(first, second).build()) {
+                Client client = MockCluster.patient(clientOf(first, second).build())) {
             client.counter("c").get();
             client.counter("c").get();
             assertEquals(List.of(), second.requests);
@@ -190,7 +192,6 @@ class TransportTest {
             client.lock("a").acquire();
             held.countDown();
             assertEquals("/v1/session/renew", paths.take());
-            // After a slow connect, the stream waits long enough for further renewals.
             String next = paths.take();
             while (next.equals("/v1/session/renew")) {
                 next = paths.take();
@@ -220,22 +221,34 @@ class TransportTest {
     }
 
     @Test
-    void aFailoverMovesToTheAddressThatFailedLongestAgo() throws Exception {
+    void eachFailoverMovesToTheNextAddress() throws Exception {
         List<String> tried = new CopyOnWriteArrayList<>();
-        // The first login hangs, and the later failures leave reusable connections.
-        String[] responses = {"", error("UNAVAILABLE"), response(200, "{'token':'t'}"), error("UNAVAILABLE"), SEVEN};
+        String[] responses = {null, error("UNAVAILABLE"), response(200, "{'token':'t'}"), error("UNAVAILABLE"), SEVEN};
         Function<String, String> respond = server -> {
             tried.add(server);
             return responses[tried.size() - 1];
         };
         try (MockServer second = new MockServer(request -> respond.apply("second"));
                 MockServer first = new MockServer("127.0.0.2", second.port(), request -> respond.apply("first"));
-                Client client = clientOf()
+                Client client = MockCluster.patient(clientOf()
                         .endpoints("members.test:" + first.port())
                         .user("u", "p")
-                        .build()) {
+                        .build())) {
+            first.capabilities = () -> MockServer.CAPABILITIES.replaceFirst("\r\n", "\r\nConnection: close\r\n");
             assertEquals(7, client.counter("c").get());
             assertEquals(List.of("first", "second", "first", "first", "second"), tried);
         }
+    }
+
+    @ParameterizedTest
+    @CsvSource({
+        "a_b.test, A_B.test., true",
+        "*.test, a_b.test, true",
+        "*.test, a_b.c.test, false",
+        "*, a_b, false",
+        "ab.test, a_b.test, false"
+    })
+    void aCertificateCoversANameWithAnUnderscore(String name, String host, boolean covers) {
+        assertEquals(covers, Tls.covers(name, host));
     }
 }

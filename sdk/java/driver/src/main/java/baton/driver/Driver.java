@@ -216,6 +216,9 @@ public final class Driver {
         if (command.flag("shared")) {
             lock = lock.shared();
         }
+        if (command.flag("background_release")) {
+            lock = lock.backgroundRelease();
+        }
         Optional<Duration> timeout = command.flag("try") ? Optional.of(Duration.ZERO) : command.millis("timeout_ms");
         if (command.flag("blind")) {
             try (Hold hold = timeout.isPresent() ? lock.acquire(timeout.get()) : lock.acquire()) {

@@ -18,7 +18,7 @@ import org.springframework.boot.context.properties.ConfigurationProperties;
  *     0, which disables suspension.
  * @param label Text that operators see beside the holds. The default has the user, host, PID and program.
  * @param commandTimeout Timeout of a call, including its retries. The default is 10s.
- * @param dialTimeout Timeout of a first connection attempt. The default is 1.5s.
+ * @param dialTimeout Timeout of a connection attempt. The default is the timeout of a call.
  * @param closeTimeout How long the closing client waits for running work. May be 0. The default is 30s.
  * @param cacert PEM file of the CAs that verify servers. The default is the JVM's trust store.
  * @param cert PEM file of the client certificate.
