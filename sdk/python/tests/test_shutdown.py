@@ -44,7 +44,8 @@ def test_close_timeout_signals_the_work_and_releases_only_the_rest(proxy, baton_
         assert [record for record in caplog.messages if "still running" in record and repr(name) in record]
         assert proxy.seen("/v1/session/close") + proxy.seen("/v1/shards/release") + proxy.seen("/v1/queue/return") == []
         # A shard worker also leaves its group.
-        assert len({each.body["id"] for each in proxy.seen("/v1/session/release")}) == (2 if kind == "shard" else 1)
+        released = {hold for each in proxy.seen("/v1/session/release") for hold in each.body["ids"]}
+        assert len(released) == (2 if kind == "shard" else 1)
 
     run_under(client, kind, name, work)
 
