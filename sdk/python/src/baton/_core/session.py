@@ -52,9 +52,8 @@ class Session:
         self._waiters = 0
         # Includes `open`.
         self._renewals = 1
+        self._renewed, self._waiter_added = Signal(), Signal()
         self._cursor = ""
-        # Pulses when a hold begins to wait, and after each renewal.
-        self._stream_due = Signal()
         self.command_timeout = config.command_timeout
         self._transport = transport
         self._spawn = spawn
@@ -67,7 +66,6 @@ class Session:
         self.grace = config.session_grace
         self.period = Period()
         self._deadline = self._at_risk = -math.inf
-        self._extended = Signal()
         safe = self.move_deadline(sent, opened)
         # Time between the deadline and the earliest expiry on the server.
         self.stop_margin = self._ttl - safe
@@ -160,9 +158,8 @@ class Session:
         if is_suspended and now() < self._deadline:
             self.period = Period()
             log.info("the cluster has confirmed the suspended session %s", self)
-        self._extended._pulse()
         self._renewals += 1
-        self._stream_due._pulse()
+        self._renewed._pulse()
         self._apply(response, is_renewal=True)
         self._cursor = response.get("cursor", "")
 
@@ -224,7 +221,7 @@ class Session:
     async def await_verdict(self, deadline: float, *until: Signal) -> None:
         """Waits while the session is suspended."""
         while self.phase() == "suspended":
-            if not await wait_any(deadline, self._extended, self.ended, *until):
+            if not await wait_any(deadline, self._renewed, self.ended, *until):
                 raise Unavailable(f"the session is suspended: {self._transport.describe_failures()}")
             if any(signal.is_set() for signal in until):
                 raise Interrupted
@@ -255,7 +252,7 @@ class Session:
     async def await_grant(self, entry: Entry, deadline: float, stop: Signal) -> bool:
         """Waits until the entry is no longer just waiting. Returns False at the deadline."""
         self._waiters += 1
-        self._stream_due._pulse()
+        self._waiter_added._pulse()
         try:
             return await wait_any(deadline, entry.granted, entry.lost, entry.exceeds_limit, stop)
         finally:
@@ -321,7 +318,7 @@ class Session:
                 due = self._at_risk if now() < self._at_risk else self._deadline
             self._report_state()
             due = min(due, now() + CLOCK_INTERVAL)
-            await wait_any(due, self.ended, self._extended)
+            await wait_any(due, self.ended, self._renewed)
             stall = max(stall, now() - due) if now() >= self._at_risk else 0.0
         self.end(error)
         if error.code == "RENEWAL_FAILED":
@@ -398,7 +395,7 @@ class Session:
                     await self.ended.wait(_BLOCKED_STREAM_DELAY * entropy.uniform(1, 2))
             # The clients of a failed member reconnect one by one, with their renewals, unless they are waiting.
             if not self._waiters:
-                await wait_any(math.inf, self._stream_due, self.ended)
+                await wait_any(math.inf, self._renewed, self._waiter_added, self.ended)
             await self.ended.wait(backoff(failures) + entropy.uniform(0, REOPEN_JITTER))
 
     def _apply(self, message: Json, *, is_renewal: bool = False) -> bool:
