@@ -7,7 +7,7 @@ use baton_proto::mvccpb::KeyValue;
 use baton_proto::v1 as pb;
 use baton_recipes_core::txn::{delete, nested};
 use baton_recipes_core::wait_queue::lock::force_release;
-use baton_recipes_core::wait_queue::status::succession;
+use baton_recipes_core::wait_queue::status::{Status, succession};
 use baton_recipes_core::wait_queue::txn::{put_if_created, request_release};
 use baton_recipes_core::wait_queue::{election, semaphore};
 use batond_replication::core::admission::txn_cost;
@@ -74,7 +74,12 @@ impl Coordinator {
         reason: String,
         fencing_token: i64,
     ) -> Result<pb::AskToReleaseResponse, RpcError> {
-        let status = self.read_queue_for_write(caller, of).await?;
+        // After a semaphore's limit was lowered, any key can show that the older ones still hold.
+        let has_all_holders =
+            |it: &Status| it.limit().is_none() && it.queue().any(|entry| entry.position() > 0);
+        let status = self
+            .read_queue_for_write(caller, of, has_all_holders)
+            .await?;
         let holders = status.front().map(|entry| entry.pair);
         let is_meant = |pair: &&KeyValue| {
             pair.lease != 0 && (fencing_token == 0 || pair.create_revision == fencing_token)
@@ -158,7 +163,11 @@ impl Coordinator {
         fencing_token: i64,
         value: String,
     ) -> Result<(), RpcError> {
-        let status = self.read_queue_for_write(caller, of).await?;
+        let reaches_token = |it: &Status| {
+            it.queue()
+                .any(|it| it.pair.create_revision >= fencing_token)
+        };
+        let status = self.read_queue_for_write(caller, of, reaches_token).await?;
         let own = status
             .queue()
             .find(|it| it.pair.create_revision == fencing_token);
@@ -186,7 +195,8 @@ impl Coordinator {
             return Err(RpcError::NoElection);
         }
         let of = QueueName::Election(election.clone());
-        let status = self.read_queue_for_write(caller, of).await?;
+        let has_leader = |it: &Status| it.queue().next().is_some();
+        let status = self.read_queue_for_write(caller, of, has_leader).await?;
         let leader = status.queue().next().map(|entry| entry.pair);
         let leader = leader.filter(|leader| leader.create_revision == fencing_token);
         let leader = &leader.ok_or(RpcError::StaleLeaderToken)?.key;

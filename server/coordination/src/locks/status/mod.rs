@@ -21,8 +21,8 @@ use super::wait_queue::{first_created, limit_of};
 use crate::rpc::error::RpcError;
 use crate::{Coordinator, check_election, check_lock};
 
-/// Number of waiters among which a fencing token is looked for first.
-const FENCE_FRONT: u16 = 32;
+/// Numbers of waiters that [`Coordinator::read_until`] tries before it reads all.
+const FRONTS: [u16; 3] = [2, 32, 512];
 
 /// Maximum number of foreign keys that `Line` lists. A name can have any number of nested keys.
 const FOREIGN_MAX: usize = 100;
@@ -112,9 +112,23 @@ impl QueueName {
 }
 
 impl Coordinator {
-    /// Reads a wait queue, without its candidates with a priority.
-    async fn read_queue(&self, caller: &Caller, of: QueueName) -> Result<Status, RpcError> {
-        Ok(self.read_front(caller, of, None).await?.0)
+    /// Reads ever more of a wait queue, oldest first and without its candidates with a priority,
+    /// until that `is_enough` or is the whole queue.
+    async fn read_until(
+        &self,
+        caller: &Caller,
+        of: QueueName,
+        is_enough: impl Fn(&Status) -> bool,
+    ) -> Result<(Status, ReadBarrier<'_>), RpcError> {
+        for max in FRONTS {
+            let front = self.read_front(caller, of.clone(), Some(max));
+            let (status, is_truncated, barrier) = front.await?;
+            if !is_truncated || is_enough(&status) {
+                return Ok((status, barrier));
+            }
+        }
+        let (status, _, barrier) = self.read_front(caller, of, None).await?;
+        Ok((status, barrier))
     }
 
     /// Reads at least the oldest `max` waiters. The cost then does not depend on the length or the history of the queue. Also
@@ -150,13 +164,14 @@ impl Coordinator {
         Ok((status, is_truncated, barrier))
     }
 
-    /// Like [`read_queue`](Self::read_queue), but also requires write permission on the queue.
+    /// Like [`read_until`](Self::read_until), but also requires write permission on the queue.
     pub(super) async fn read_queue_for_write(
         &self,
         caller: &Caller,
         of: QueueName,
+        is_enough: impl Fn(&Status) -> bool,
     ) -> Result<Status, RpcError> {
-        let (status, _, barrier) = self.read_front(caller, of, None).await?;
+        let (status, barrier) = self.read_until(caller, of, is_enough).await?;
         let prefix = Bytes::from(keys::prefix(status.name()));
         barrier.state().may_write(Some(caller), &prefix)?;
         Ok(status)
@@ -219,7 +234,7 @@ impl Coordinator {
         of: QueueName,
     ) -> Result<pb::LineResponse, RpcError> {
         let is_election = matches!(of, QueueName::Election(_));
-        let mut status = self.read_queue(caller, of.clone()).await?;
+        let (mut status, ..) = self.read_front(caller, of.clone(), None).await?;
         if is_election {
             status.set_candidates(self.readable_candidates(caller, status.name()).await?);
         }
@@ -250,12 +265,11 @@ impl Coordinator {
                 .front()
                 .any(|it| it.pair.create_revision == fencing_token)
         };
-        let (front, is_truncated, _) = self
-            .read_front(caller, of.clone(), Some(FENCE_FRONT))
-            .await?;
-        if holds(&front) || !is_truncated {
-            return Ok(holds(&front));
-        }
-        Ok(holds(&self.read_queue(caller, of).await?))
+        let has_ended = |status: &Status| {
+            let mut tokens = status.queue().map(|it| it.pair.create_revision);
+            tokens.find(|token| *token >= fencing_token) > Some(fencing_token)
+        };
+        let is_decided = |status: &Status| holds(status) || has_ended(status);
+        Ok(holds(&self.read_until(caller, of, is_decided).await?.0))
     }
 }
