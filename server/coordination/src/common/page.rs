@@ -8,7 +8,7 @@ use batond_replication::core::{Core, scan};
 
 use crate::rpc::error::RpcError;
 
-/// Number of keys in one read of [`visit`].
+/// Maximum number of keys in one read of [`visit`].
 const KEYS_PER_READ: i64 = 1000;
 
 /// A case-insensitive substring filter. The empty one matches everything.
@@ -75,18 +75,21 @@ pub(crate) async fn read(core: &Core, range: RangeRequest) -> Result<Vec<KeyValu
 }
 
 /// Passes each key of a range to `each` until that returns false, without authorization and in bounded memory.
+/// The range's `limit`, if it has one, sizes only the first read.
 pub(crate) async fn visit(
     core: &Core,
     mut range: RangeRequest,
     mut each: impl FnMut(KeyValue) -> bool,
 ) -> Result<(), RpcError> {
-    range.limit = KEYS_PER_READ;
+    if !(1..KEYS_PER_READ).contains(&range.limit) {
+        range.limit = KEYS_PER_READ;
+    }
     loop {
         let found = read(core, range.clone()).await?;
-        let last = found.get(KEYS_PER_READ as usize - 1);
+        let last = found.get(range.limit as usize - 1);
         let resume = last.map(|last| [&last.key[..], b"\0"].concat());
         match (found.into_iter().all(&mut each), resume) {
-            (true, Some(key)) => range.key = key.into(),
+            (true, Some(key)) => (range.key, range.limit) = (key.into(), KEYS_PER_READ),
             _ => return Ok(()),
         }
         tokio::task::yield_now().await;

@@ -151,6 +151,7 @@ async fn entries<E: Entry>(
     if !after.is_empty() {
         range.key = [&prefix, after.as_bytes(), b"\0"].concat().into();
     }
+    range.limit = page_size(limit) as i64 + 1;
     let (mut found, mut bytes, mut next) = (Vec::<(E, KeyValue)>::new(), 0, String::new());
     visit(viewer.core(), range, |pair| {
         let entry = E::decode(&prefix, &pair).filter(|_| str::from_utf8(&pair.key).is_ok());

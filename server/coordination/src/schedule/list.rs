@@ -14,7 +14,7 @@ use bytes::Bytes;
 use prost::Message;
 use tokio::task::yield_now;
 
-use super::{invalid, keys_after, now, read};
+use super::{KEYS_PER_READ, invalid, keys_after, now, read};
 use crate::Coordinator;
 use crate::job_queue::manage::queues;
 use crate::rpc::error::RpcError;
@@ -120,7 +120,7 @@ struct Page<'a> {
 impl Page<'_> {
     /// Adds the entries under `prefix`. Sets the cursor if one does not fit.
     async fn fill(&mut self, prefix: &Bytes) -> Result<(), RpcError> {
-        let mut keys = keys_after(self.core, prefix, &self.after).await?;
+        let mut keys = keys_after(self.core, prefix, &self.after, self.most + 1).await?;
         while let Some(last) = keys.last().cloned() {
             for key in keys {
                 if self.may_read(single(&key)).is_err() || str::from_utf8(&key).is_err() {
@@ -141,7 +141,7 @@ impl Page<'_> {
                 }
                 yield_now().await;
             }
-            keys = keys_after(self.core, prefix, &last).await?;
+            keys = keys_after(self.core, prefix, &last, KEYS_PER_READ).await?;
         }
         Ok(())
     }

@@ -127,8 +127,13 @@ async fn read(core: &Core, keys: &Keys) -> Result<(Stored, i64), RpcError> {
     Ok((Stored::new(keys.clone(), &response), revision))
 }
 
-/// Returns the next keys under `prefix` that follow the key `after`, without authorization. Empty at the end.
-async fn keys_after(core: &Core, prefix: &Bytes, after: &[u8]) -> Result<Vec<Bytes>, RpcError> {
+/// Returns up to `limit` keys under `prefix` that follow the key `after`, without authorization. Empty at the end.
+async fn keys_after(
+    core: &Core,
+    prefix: &Bytes,
+    after: &[u8],
+    limit: usize,
+) -> Result<Vec<Bytes>, RpcError> {
     let all = txn::prefix(prefix);
     let start = Bytes::from([after, b"\0"].concat()).max(all.key.clone());
     if start >= all.range_end || core.stale_state().count_keys(&under(prefix.clone())) == 0 {
@@ -137,7 +142,7 @@ async fn keys_after(core: &Core, prefix: &Bytes, after: &[u8]) -> Result<Vec<Byt
     let request = RangeRequest {
         key: start,
         keys_only: true,
-        limit: KEYS_PER_READ as i64,
+        limit: limit as i64,
         ..all
     };
     let (response, _) =

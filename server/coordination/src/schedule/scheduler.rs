@@ -21,7 +21,7 @@ use tokio::time::sleep;
 use tonic::Status;
 
 use super::list::tally;
-use super::{keys_after, now, read};
+use super::{KEYS_PER_READ, keys_after, now, read};
 use crate::Coordinator;
 use crate::common::leader_task::while_leader;
 use crate::job_queue::manage::queues;
@@ -135,11 +135,11 @@ impl Scheduler<'_> {
         let core = self.coordinator.core();
         for queue in queues(core, None) {
             let prefix = specs(&queue);
-            let mut keys = keys_after(core, &prefix, b"").await?;
+            let mut keys = keys_after(core, &prefix, b"", KEYS_PER_READ).await?;
             while let Some(last) = keys.last().cloned() {
                 keys.into_iter()
                     .for_each(|key| agenda.insert(key, Entry::default()));
-                keys = keys_after(core, &prefix, &last).await?;
+                keys = keys_after(core, &prefix, &last, KEYS_PER_READ).await?;
             }
             yield_now().await;
         }
