@@ -1,13 +1,16 @@
 //! The ListSessions and DescribeSession RPCs.
 
 use std::collections::BTreeSet;
+use std::iter::successors;
+use std::ops::Bound;
 
 use baton_proto::log::Caller;
 use baton_proto::v1 as pb;
 use baton_proto::v1::resource::Kind;
 use baton_recipes_core::job_queue::manage::page_size;
 use baton_recipes_core::recovery;
-use baton_recipes_core::wait_queue::keys::LeaseHex;
+use baton_recipes_core::txn::prefix_end;
+use baton_recipes_core::wait_queue::keys::{self, LeaseHex};
 use baton_recipes_core::wait_queue::{Position, lock};
 use bytes::Bytes;
 use tokio::task::consume_budget;
@@ -25,7 +28,7 @@ use crate::rpc::error::RpcError;
 const LISTED_USES: usize = 4;
 const DESCRIBED_USES: usize = 1000;
 
-/// Number of keys of one session that a list and a description look at. Most keys of a client-renewed session are not uses.
+/// Number of keys of one session that a list and a description look at.
 const LISTED_KEYS: usize = 1000;
 const DESCRIBED_KEYS: usize = 100_000;
 
@@ -89,24 +92,34 @@ pub async fn describe(
     Ok(session)
 }
 
-/// Returns the first `limit` keys of a lease, or `None` if the lease does not exist.
-fn keys_of(viewer: &Viewer<'_>, id: i64, limit: usize) -> Option<Vec<Bytes>> {
-    let state = viewer.state();
-    Some(state.lease(id)?.keys.iter().take(limit).cloned().collect())
+/// Returns the keys of a lease, but not a session's private keys: it has some for each hold, and
+/// none is a use. Locks the state for one key at a time.
+fn keys_of(viewer: &Viewer<'_>, id: i64) -> impl Iterator<Item = Bytes> + Send {
+    let private = keys::lanes(id) + "/";
+    let end = prefix_end(private.as_bytes());
+    let next = move |start: Bound<&Bytes>| {
+        let state = viewer.state();
+        let keys = &state.lease(id)?.keys;
+        let first = |start| keys.range::<Bytes, _>((start, Bound::Unbounded)).next();
+        match first(start)? {
+            key if key.starts_with(private.as_bytes()) => first(Bound::Included(&end)).cloned(),
+            key => Some(key.clone()),
+        }
+    };
+    successors(next(Bound::Unbounded), move |key| {
+        next(Bound::Excluded(key))
+    })
 }
 
 fn is_visible(viewer: &Viewer<'_>, id: i64) -> bool {
+    let mut keys = keys_of(viewer, id).take(LISTED_KEYS);
     if viewer.sees_everything {
         // The leases with which a recovered cluster times its waits belong to no client.
-        let is_wait = |key: &Bytes| key.starts_with(recovery::WAITS.as_bytes());
-        return keys_of(viewer, id, 1).is_some_and(|keys| !keys.iter().any(is_wait));
+        let is_wait = |key: Bytes| key.starts_with(recovery::WAITS.as_bytes());
+        return !keys.next().is_some_and(is_wait) && viewer.state().lease(id).is_some();
     }
-    let keys = keys_of(viewer, id, LISTED_KEYS).unwrap_or_default();
     // Every role that may use sessions may read their own keys, so those do not count.
-    let is_use = |key: &&Bytes| LeasedKey::parse(key, id).is_some();
-    keys.iter()
-        .filter(is_use)
-        .any(|key| viewer.may_read_key(key))
+    keys.any(|key| LeasedKey::parse(&key, id).is_some() && viewer.may_read_key(&key))
 }
 
 async fn add_uses(
@@ -115,9 +128,11 @@ async fn add_uses(
     keys_max: usize,
     uses_max: usize,
 ) -> Result<(), RpcError> {
-    let keys = keys_of(viewer, session.session, keys_max + 1).unwrap_or_default();
-    session.truncated = keys.len() > keys_max;
-    for key in keys {
+    for (index, key) in keys_of(viewer, session.session).enumerate() {
+        if index == keys_max {
+            session.truncated = true;
+            break;
+        }
         consume_budget().await;
         let Some(found) = use_of(viewer, &key, session.session).await? else {
             continue;
