@@ -3,7 +3,7 @@
 //! A hold begins when its key becomes first in the queue and ends when the key stops being first, whichever client caused that.
 //! Times come from the log entries.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use baton_proto::log::StoredHold;
 use baton_proto::log::stored_hold::End;
@@ -19,6 +19,8 @@ pub(crate) struct Holds {
     /// Number of finished holds to keep. 0 disables recording.
     count: u32,
     finished: BTreeMap<u64, StoredHold>,
+    /// Lock name and number of each finished hold.
+    finished_by_lock: BTreeSet<(Bytes, u64)>,
     /// Current holds and their numbers, by lock name.
     active: BTreeMap<Bytes, (u64, StoredHold)>,
     /// Lock names of the current holds, by number.
@@ -55,6 +57,26 @@ impl Holds {
         })
     }
 
+    /// Returns the holds of one lock with a number in `first..=last`, oldest first.
+    pub fn of_lock(
+        &self,
+        lock: Bytes,
+        first: u64,
+        last: u64,
+    ) -> impl DoubleEndedIterator<Item = (u64, &StoredHold)> {
+        let active = self.active(&lock).map(|(number, hold)| (*number, hold));
+        let bounds = (first <= last).then(|| (lock.clone(), first)..=(lock, last));
+        let finished = bounds.map(|bounds| self.finished_by_lock.range(bounds));
+        let finished = finished.unwrap_or_default().counted();
+        let finished = finished.map(|(_, number)| (*number, &self.finished[number]));
+        finished.chain(active.filter(|(number, _)| (first..=last).contains(number)))
+    }
+
+    fn add_finished(&mut self, number: u64, hold: StoredHold) {
+        self.finished_by_lock.insert((hold.lock.clone(), number));
+        self.finished.insert(number, hold);
+    }
+
     /// Loads a stored hold.
     pub fn restore(&mut self, number: u64, hold: StoredHold) {
         self.last = self.last.max(number);
@@ -62,7 +84,7 @@ impl Holds {
             self.active_locks.insert(number, hold.lock.clone());
             self.active.insert(hold.lock.clone(), (number, hold));
         } else {
-            self.finished.insert(number, hold);
+            self.add_finished(number, hold);
         }
     }
 
@@ -87,8 +109,9 @@ impl Holds {
     /// Drops the oldest finished holds beyond `count`.
     fn trim(&mut self, changes: &mut Changes) {
         while self.finished.len() > self.count as usize
-            && let Some((number, _)) = self.finished.pop_first()
+            && let Some((number, hold)) = self.finished.pop_first()
         {
+            self.finished_by_lock.remove(&(hold.lock, number));
             changes.rows.push(rows::hold(number, None));
         }
     }
@@ -100,7 +123,7 @@ impl Holds {
             hold.until = time.max(hold.from);
             hold.set_end(end);
             changes.rows.push(rows::hold(number, Some(&hold)));
-            self.finished.insert(number, hold);
+            self.add_finished(number, hold);
             self.trim(changes);
         }
     }

@@ -194,6 +194,16 @@ impl State {
         self.holds.after(after)
     }
 
+    /// Returns the recorded holds of one lock with a number in `first..=last`, oldest first.
+    pub fn holds_of(
+        &self,
+        lock: Bytes,
+        first: u64,
+        last: u64,
+    ) -> impl DoubleEndedIterator<Item = (u64, &StoredHold)> {
+        self.holds.of_lock(lock, first, last)
+    }
+
     /// The keys of etcd's v2 API.
     pub fn v2(&self) -> &v2::Tree {
         &self.v2

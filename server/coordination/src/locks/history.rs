@@ -51,16 +51,24 @@ pub async fn read(
     };
     let state = coordinator.core().read_barrier().await?.state();
     state.may_read(Some(caller), &range)?;
-    let is_requested = |hold: &StoredHold| lock.is_empty() || hold.lock == lock;
-    let holds = state.holds_after(if newest_first { 0 } else { after });
-    let holds = holds.filter(|(_, hold)| is_requested(hold));
-    let holds: Vec<_> = match newest_first {
-        true => {
-            let is_older = |(number, _): &(u64, _)| after == 0 || *number < after;
-            let older: Vec<_> = holds.take_while(is_older).collect();
-            older.into_iter().rev().take(PAGE).collect()
+    let (first, last) = match newest_first {
+        true => (0, after.checked_sub(1).unwrap_or(u64::MAX)),
+        false => (after.saturating_add(1), u64::MAX),
+    };
+    let holds: Vec<_> = match (lock.is_empty(), newest_first) {
+        (true, true) => {
+            let older = state.holds_after(0).take_while(|it| it.0 <= last);
+            Vec::from_iter(older).into_iter().rev().take(PAGE).collect()
         }
-        false => holds.take(PAGE).collect(),
+        (true, false) => state.holds_after(after).take(PAGE).collect(),
+        (false, true) => {
+            let holds = state.holds_of(lock.into(), first, last);
+            holds.rev().take(PAGE).collect()
+        }
+        (false, false) => {
+            let holds = state.holds_of(lock.into(), first, last);
+            holds.take(PAGE).collect()
+        }
     };
     Ok(pb::HistoryResponse {
         holds: holds
