@@ -70,7 +70,9 @@ impl Member {
         let Ok(Action::Serve(config)) = config::load(&FLAGS.map(str::to_owned), &[]) else {
             panic!("the flags are invalid");
         };
-        let (runtime, options) = (sim::runtime(SEED), sim::options(&config, 1, 1, SEED));
+        let (runtime, mut options) = (sim::runtime(SEED), sim::options(&config, 1, 1, SEED));
+        // The simulation's tiny value cache would overflow only with the large state.
+        options.values = config.values;
         let millis = Arc::new(AtomicU64::new(1_800_000_000_000));
         clock::simulate(Arc::clone(&millis));
         runtime.spawn(async move {
