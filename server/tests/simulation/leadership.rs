@@ -310,6 +310,30 @@ fn a_new_leader_can_transfer_leadership_at_once() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn the_successor_of_an_isolated_leader_can_transfer_leadership_at_once() {
+    with_seeds(60, |seed, cluster| async move {
+        let old = cluster.leader();
+        let others = [old % MEMBERS + 1, (old + 1) % MEMBERS + 1];
+        let delay = |step: u64| ELECTION / 200 * u32::try_from(step % 8).unwrap();
+        cluster.disks(others[0]).slow_down(delay(seed));
+        cluster.disks(others[1]).slow_down(delay(seed / 8));
+        cluster.isolate(old);
+        let leads = |id: &u64| cluster.core(*id).unwrap().membership().is_leader();
+        while !others.iter().any(leads) {
+            sleep(Duration::from_millis(1)).await;
+        }
+        let (leader, target) = match leads(&others[0]) {
+            true => (others[0], others[1]),
+            false => (others[1], others[0]),
+        };
+        let leader = cluster.core(leader).unwrap();
+        let next = leader.membership().transfer_leader(target).await;
+        assert_eq!(next, Ok(target), "seed {seed}");
+    });
+}
+
+#[test]
 fn forwarded_proposals_succeed_across_connection_resets() {
     with_seeds(5, |seed, cluster| async move {
         let leader = cluster.leader();
