@@ -357,7 +357,17 @@ impl Cluster {
         );
         let status = self.client(target, credentials.clone())?.status().await?;
         let id = status.header.unwrap_or_default().member_id;
-        self.client(leader, credentials)?.move_leader(id).await?;
+        let started = Instant::now();
+        loop {
+            let leader = self.leader().await?;
+            let client = self.client(leader, credentials.clone())?;
+            match client.move_leader(id).await {
+                // The target can lose its election, and a test relies on the result.
+                Err(baton_client::Error::Unknown { .. }) if started.elapsed() < TIMEOUT => {}
+                Err(error) => return Err(error.into()),
+                Ok(_) => break,
+            }
+        }
         self.wait_until_ready().await
     }
 
