@@ -98,7 +98,7 @@ enum Command {
     Queues(queues::Options),
     /// Checks that a job costs the server little more with many tenants, or in a large set.
     JobRelations(queues::relations::Options),
-    /// Checks that SDK sessions keep their locks through a leader kill and a rolling restart, and measures the cost of a session.
+    /// Checks that SDK sessions keep their locks through a pause, a leader kill and a rolling restart, and measures the cost of a session.
     Sessions(acceptance::sessions::Options),
     /// A generator process of `sessions` and `mixed`.
     #[command(hide = true)]

@@ -1,4 +1,5 @@
-//! The `sessions` command: many sessions or leases, each holding a lock, through a leader kill and a rolling restart.
+//! The `sessions` command: many sessions or leases, each holding a lock, through a pause of all members, a leader kill
+//! and a rolling restart.
 
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
@@ -44,7 +45,7 @@ pub struct Options {
     /// Number of connections that share etcd's leases. Default: 1000. Ignored with --client-renewed.
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     connections: Option<u32>,
-    /// TTL of the leases, in seconds. The pauses between restarts are proportional to it.
+    /// TTL of the leases, in seconds. The pause of all members (3 s by default) and the waits between faults are proportional to it.
     #[arg(long, default_value_t = 10, value_parser = value_parser!(u64).range(2..=3600))]
     ttl: u64,
     /// Duration of the steady state, in seconds.
@@ -105,6 +106,13 @@ impl Clients {
         }
     }
 
+    fn dials(&self) -> Option<u64> {
+        match self {
+            Self::Sdk(fleet) => Some(fleet.dials()),
+            Self::Etcd(_) => None,
+        }
+    }
+
     fn usage(&self) -> Result<Usage> {
         match self {
             Self::Sdk(fleet) => Usage::of(&fleet.pids()),
@@ -122,10 +130,11 @@ impl Clients {
     }
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Setup,
     Steady,
+    Pause,
     LeaderKill,
     RollingRestart,
 }
@@ -135,6 +144,7 @@ impl Phase {
         match self {
             Self::Setup => "Setup",
             Self::Steady => "Steady state",
+            Self::Pause => "Pause",
             Self::LeaderKill => "Leader kill",
             Self::RollingRestart => "Rolling restart",
         }
@@ -146,6 +156,8 @@ struct Sample {
     phase: Phase,
     seconds: f64,
     renewals: u64,
+    /// Connection attempts of the SDK clients.
+    dials: Option<u64>,
     cpu_seconds: Vec<f64>,
     own_cpu_seconds: f64,
     longest_gap: Duration,
@@ -184,13 +196,14 @@ pub async fn run(options: &Options) -> Result<()> {
     let (_, outcome) = &results[0];
     outcome.costs.print();
     let samples = || outcome.samples.iter();
-    verdict::judge(&[
+    let is_lossless = |s: &Sample| s.lost.leases + s.lost.locks == 0;
+    let mut criteria = vec![
         (
             outcome.acquired == leases as usize,
             format!("all {leases} locks were acquired"),
         ),
         (
-            samples().all(|s| s.lost.leases + s.lost.locks == 0),
+            samples().all(is_lossless),
             "no lease or lock was lost".to_owned(),
         ),
         (
@@ -201,7 +214,12 @@ pub async fn run(options: &Options) -> Result<()> {
             (outcome.peak_mib.iter()).all(|mib| *mib <= f64::from(options.memory_mib)),
             format!("every member stayed within {} MiB", options.memory_mib),
         ),
-    ])
+    ];
+    if let Some(pause) = samples().find(|s| s.phase == Phase::Pause) {
+        let criterion = "every lease and lock outlasted the pause of all members";
+        criteria.push((is_lossless(pause), criterion.to_owned()));
+    }
+    verdict::judge(&criteria)
 }
 
 async fn measure(program: &Program, options: &Options) -> Result<Outcome> {
@@ -212,11 +230,12 @@ async fn measure(program: &Program, options: &Options) -> Result<Outcome> {
     let mut samples = Vec::new();
     let mut phases = vec![Phase::Setup, Phase::Steady];
     if !options.no_faults {
-        phases.extend([Phase::LeaderKill, Phase::RollingRestart]);
+        phases.extend([Phase::Pause, Phase::LeaderKill, Phase::RollingRestart]);
     }
     for phase in phases {
         println!("{}", phase.name());
         let (started, renewals) = (Instant::now(), clients.counts().renewals);
+        let dials = clients.dials();
         let (cpu_before, own_before) = (monitor.cpu_seconds(), clients.usage()?);
         tokio::select! {
             ended = perform(phase, &mut deployment, &mut costs, &clients, &monitor, options) => ended?,
@@ -227,6 +246,7 @@ async fn measure(program: &Program, options: &Options) -> Result<Outcome> {
             phase,
             seconds: started.elapsed().as_secs_f64(),
             renewals: clients.counts().renewals - renewals,
+            dials: clients.dials().zip(dials).map(|(now, before)| now - before),
             cpu_seconds: cpu
                 .iter()
                 .zip(cpu_before)
@@ -289,6 +309,14 @@ async fn perform(
             costs.sessions = counts.acquired.saturating_sub(counts.expired) as f64;
             costs.streams = clients.streams(deployment)?;
         }
+        Phase::Pause => {
+            for (signal, time) in [(Signal::STOP, ttl * 3 / 10), (Signal::CONT, ttl * 3 / 2)] {
+                for member in &deployment.cluster.members {
+                    member.signal(signal);
+                }
+                sleep(time).await;
+            }
+        }
         Phase::LeaderKill => {
             let leader = deployment.leader().await?;
             println!("  killing m{leader}");
@@ -349,7 +377,11 @@ impl Outcome {
                     row("renewals per second", digits(rate / sample.seconds));
                     row("CPU of the generator, %", format!("{:.0}", percent(own)));
                 }
-                Phase::LeaderKill | Phase::RollingRestart => {}
+                Phase::Pause | Phase::LeaderKill | Phase::RollingRestart => {
+                    if let Some(dials) = sample.dials {
+                        row("connection attempts", dials.to_string());
+                    }
+                }
             }
             let (Lost { leases, locks }, gap) = (sample.lost, sample.longest_gap);
             row(

@@ -1,5 +1,6 @@
 //! Lock holders that each behave like a process with an SDK. They run in several child processes, more if the open file limit requires it.
 
+mod call;
 pub mod http;
 pub mod process;
 mod session;
@@ -28,7 +29,7 @@ use super::holders::{Counts, Lost, PREFIX};
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Descriptors that a member reserves or uses for files, threads and peers.
 const RESERVED_FILES: u64 = 300;
-/// The renewal connection, the stream and a failback probe.
+/// The renewal connection, the stream, and a hedge or failback probe.
 const FILES_PER_CLIENT: u64 = 3;
 /// On saturated cores, one thread's share of the CPU time is too small for the handshakes of a failover. Real clients have a process each.
 const PROCESSES_MIN: usize = 4;
@@ -49,6 +50,8 @@ pub struct Plan {
 #[derive(Default, Serialize, Deserialize)]
 pub struct Report {
     counts: Counts,
+    /// Connection attempts, including the refused ones.
+    dials: u64,
     is_set_up: bool,
     /// Longest time between two successful renewals of a session since the previous report.
     longest_gap: Duration,
@@ -127,6 +130,10 @@ impl Fleet {
             total.renewals += counts.renewals;
         }
         total
+    }
+
+    pub fn dials(&self) -> u64 {
+        self.0.iter().map(|it| it.latest.lock().dials).sum()
     }
 
     /// Returns the number of open WatchSession streams at `endpoint`.

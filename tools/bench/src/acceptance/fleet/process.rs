@@ -33,22 +33,24 @@ pub struct Process {
     pub streams: BTreeMap<SocketAddr, Rc<()>>,
 }
 
+impl Process {
+    pub fn new(plan: Plan) -> Result<Rc<Self>> {
+        let streams = plan.endpoints.iter().map(|it| (*it, Rc::default()));
+        Ok(Rc::new(Self {
+            tls: plan.ca.as_deref().map(connector).transpose()?,
+            report: RefCell::default(),
+            streams: streams.collect(),
+            plan,
+        }))
+    }
+}
+
 /// Runs the clients of a JSON-encoded plan until the parent stops reading.
 pub async fn run(plan: &str) -> Result<()> {
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit)?;
-    let plan: Plan = serde_json::from_str(plan)?;
-    let process = Rc::new(Process {
-        tls: plan.ca.as_deref().map(connector).transpose()?,
-        report: RefCell::default(),
-        streams: plan
-            .endpoints
-            .iter()
-            .map(|it| (*it, Rc::default()))
-            .collect(),
-        plan,
-    });
+    let process = Process::new(serde_json::from_str(plan)?)?;
     let tasks = LocalSet::new();
     let setup = tasks.spawn_local(timeout(
         process.plan.setup_limit,

@@ -1,20 +1,19 @@
 //! One client: opens a session, acquires a lock, and then renews on one connection and watches on another.
 
-use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinSet;
+use tokio::sync::{Notify, OwnedSemaphorePermit};
+use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use super::transport::{Lane, RENEW, Refusal, Retries, Transport, WATCH, is_result};
+use super::call::{Call, RENEW, Refusal, WATCH, is_result};
+use super::transport::{Lane, Transport};
 use crate::acceptance::holders::PREFIX;
 
-const WATCH_DEFERRAL: Duration = Duration::from_secs(3);
 const KEEPALIVE_INTERVAL_MAX: Duration = Duration::from_secs(10);
 
 #[derive(Deserialize)]
@@ -23,56 +22,64 @@ struct Opened {
     safe_ms: u64,
 }
 
+#[derive(Default, Deserialize)]
+struct Renewed {
+    #[serde(default)]
+    cursor: String,
+}
+
 struct Session {
-    transport: Transport,
+    transport: Rc<Transport>,
     id: String,
-    is_renewing: Cell<bool>,
+    renewed: Notify,
 }
 
 /// Runs client `number` until its session is lost. Releases `turn` once it holds the lock.
-pub async fn run(transport: Transport, number: u32, turn: OwnedSemaphorePermit) -> Result<()> {
+pub async fn run(transport: Rc<Transport>, number: u32, turn: OwnedSemaphorePermit) -> Result<()> {
     let (mut calls, mut renewals) = (Lane::default(), Lane::default());
     transport.log_in(&mut calls).await?;
     let label = format!("bench@load-generator pid {number}: baton-bench");
-    let body =
-        json!({"ttl_ms": transport.process.plan.ttl.as_millis(), "label": label}).to_string();
-    let (response, sent) = transport
-        .call(&mut renewals, "/v1/session/open", &body)
-        .await?;
+    let body = json!({"ttl_ms": transport.process.plan.ttl.as_millis(), "label": label});
+    let open = Call::new("/v1/session/open", &body);
+    let (response, sent) = transport.call(&mut renewals, &open).await?;
     let opened: Opened = serde_json::from_slice(&response)?;
     let safe = Duration::from_millis(opened.safe_ms);
     let session = Rc::new(Session {
         transport,
         id: opened.session,
-        is_renewing: Cell::new(false),
+        renewed: Notify::new(),
     });
 
     // Separate tasks, so that an event polls only the future that it concerns.
     let (mut tasks, renewer, mover) = (JoinSet::new(), session.clone(), session.clone());
+    let holder = session.clone();
     tasks.spawn_local(async move { renewer.renew(renewals, sent, safe).await });
     tasks.spawn_local(async move { mover.transport.fail_back().await });
     tasks.spawn_local(async move {
-        session.acquire(&mut calls, number).await?;
+        holder.acquire(&mut calls, number).await?;
         drop(turn);
-        match number.is_multiple_of(session.transport.process.plan.watch_every) {
-            true => session.watch(calls).await,
+        match number.is_multiple_of(holder.transport.process.plan.watch_every) {
+            true => holder.watch(calls).await,
             false => Ok(()),
         }
     });
     while let Some(ended) = tasks.join_next().await {
-        ended??;
+        if let Err(error) = ended? {
+            // A refusal means that the session has expired, and needs no cleanup.
+            if !error.is::<Refusal>() {
+                spawn_local(async move { session.transport.close(&session.id).await });
+            }
+            return Err(error);
+        }
     }
     Ok(())
 }
 
 impl Session {
     async fn acquire(&self, lane: &mut Lane, number: u32) -> Result<()> {
-        let body =
-            json!({"session": self.id, "id": 1, "lock": format!("{PREFIX}{number}")}).to_string();
-        let (response, _) = self
-            .transport
-            .call(lane, "/v1/session/acquire", &body)
-            .await?;
+        let body = json!({"session": self.id, "id": 1, "lock": format!("{PREFIX}{number}")});
+        let acquire = Call::new("/v1/session/acquire", &body);
+        let (response, _) = self.transport.call(lane, &acquire).await?;
         let status: Value = serde_json::from_slice(&response)?;
         ensure!(status["state"] == "HELD", "the lock is not free");
         self.transport.process.report.borrow_mut().counts.acquired += 1;
@@ -80,77 +87,59 @@ impl Session {
     }
 
     async fn renew(&self, mut lane: Lane, mut sent: Instant, safe: Duration) -> Result<()> {
-        let (process, body) = (
-            &self.transport.process,
-            json!({"session": self.id}).to_string(),
-        );
+        let (process, mut latest) = (&self.transport.process, Renewed::default());
         loop {
             sleep_until(sent + process.plan.ttl / 3).await;
-            self.is_renewing.set(true);
-            let renewed =
-                timeout_at(sent + safe, self.transport.call(&mut lane, RENEW, &body)).await;
-            self.is_renewing.set(false);
+            let mut call = Call::new(RENEW, &json!({"session": self.id, "cursor": latest.cursor}));
+            call.deadline = Some(sent + safe);
+            let renewed = timeout_at(sent + safe, self.transport.call(&mut lane, &call)).await;
             let (gap, mut report) = (sent.elapsed(), process.report.borrow_mut());
             report.longest_gap = report.longest_gap.max(gap);
             let renewed = renewed.ok().filter(|_| gap < safe);
-            (_, sent) = renewed.context("the session was not renewed before its deadline")??;
+            let (response, at) =
+                renewed.context("the session was not renewed before its deadline")??;
+            (latest, sent) = (serde_json::from_slice(&response)?, at);
             report.counts.renewals += 1;
+            self.renewed.notify_waiters();
         }
     }
 
     async fn watch(&self, mut lane: Lane) -> Result<()> {
-        let (transport, body) = (&self.transport, json!({"session": self.id}).to_string());
-        let mut retries = Retries::default();
+        let transport = &self.transport;
         loop {
-            self.defer().await;
-            if transport
-                .attempt(&mut lane, WATCH, &body, &mut retries)
-                .await?
-                .is_none()
-            {
-                continue;
-            }
-            retries = Retries::default();
+            transport.follow(&mut lane);
             let route = lane.route;
-            tokio::select! {
+            let ended = tokio::select! {
                 biased;
-                () = transport.left(route) => {}
-                () = self.read_stream(std::mem::take(&mut lane)) => {}
+                () = transport.left(route) => Ok(()),
+                ended = self.read_stream(&mut lane) => ended,
+            };
+            if let Err(error) = ended {
+                transport.react(&mut lane, error).await?;
             }
+            // Spreads the handshakes of a failed member's clients over a renewal interval.
+            self.renewed.notified().await;
             sleep(Duration::from_millis(rand::random_range(25..225))).await;
         }
     }
 
-    /// Lets a renewal go first after a failover.
-    async fn defer(&self) {
-        loop {
-            let served = self.transport.route_where(|it| it.settled.is_some());
-            if let Ok(route) = timeout(WATCH_DEFERRAL, served).await
-                && let Some(settled) = route.settled
-            {
-                if timeout_at(settled, self.transport.left(route))
-                    .await
-                    .is_err()
-                {
-                    return;
-                }
-            } else if !self.is_renewing.get() {
-                return;
-            }
-        }
-    }
-
-    /// Reads keepalives until the stream ends, and fails over if the member is at fault.
-    async fn read_stream(&self, lane: Lane) {
+    /// Opens the stream, and reads keepalives until it ends. Silence is not an error, nor is a
+    /// connection that breaks after the first message, because they do not move the client.
+    async fn read_stream(&self, lane: &mut Lane) -> Result<()> {
         let (transport, process) = (&self.transport, &self.transport.process);
-        let mut connection = lane.connection.expect("the stream has opened");
-        let _counted = process.streams[&transport.endpoint(lane.route)].clone();
         let silence = 2 * KEEPALIVE_INTERVAL_MAX.min(process.plan.ttl / 3) + Duration::from_secs(1);
+        let call = Call::new(WATCH, &json!({"session": self.id}));
+        let Ok(opened) = timeout(silence, transport.attempt(lane, &call, silence)).await else {
+            return Ok(());
+        };
+        opened?;
+        let mut connection = lane.connection.take().expect("the stream has opened");
+        let _counted = process.streams[&transport.endpoint(lane.route)].clone();
         loop {
             match timeout(silence, connection.chunk()).await {
                 Ok(Ok(message)) if is_result(&message) => {}
-                Ok(Ok(end)) if end.is_empty() || !Refusal::parse(&end).causes_failover() => return,
-                _ => return transport.fail_over(lane.route),
+                Ok(Ok(end)) if !end.is_empty() => return Err(Refusal::parse(&end).into()),
+                _ => return Ok(()),
             }
         }
     }
