@@ -5,8 +5,8 @@
 //! short-lived, so they never make the member refuse a session or a connection. A small payload is
 //! covered by [`CALL_BYTES`](client_capacity::CALL_BYTES), so renewals and releases keep working.
 
-use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock};
 
 use metrics::counter;
 
@@ -26,7 +26,8 @@ const JSON_COPIES: u64 = 5;
 
 static REQUEST_BYTES: AtomicU64 = AtomicU64::new(0);
 static RESPONSE_BYTES: AtomicU64 = AtomicU64::new(0);
-static WATCH_BYTES: AtomicU64 = AtomicU64::new(0);
+static STREAM_BYTES: AtomicU64 = AtomicU64::new(0);
+static REFUSED_RESPONSES: AtomicU64 = AtomicU64::new(0);
 static LOGGED: LazyLock<LogThrottle<&str>> = LazyLock::new(LogThrottle::default);
 
 tokio::task_local! {
@@ -102,7 +103,7 @@ impl ResponseCharge {
     }
 
     /// Covers a response of `length`. Responses may use two thirds of the free budget, minus the
-    /// requests and watch batches in flight.
+    /// requests and stream messages in flight.
     ///
     /// # Errors
     /// There is no room.
@@ -111,11 +112,12 @@ impl ResponseCharge {
             return Ok(());
         }
         check_response(length)?;
-        let max = response_share(REQUEST_BYTES.load(Relaxed) + WATCH_BYTES.load(Relaxed));
-        match try_grow(&RESPONSE_BYTES, &mut self.0, response_bytes(length), max) {
-            true => Ok(()),
-            false => Err(refuse("response", length, NoMemory::Busy)),
+        let max = response_share(REQUEST_BYTES.load(Relaxed) + STREAM_BYTES.load(Relaxed));
+        if try_grow(&RESPONSE_BYTES, &mut self.0, response_bytes(length), max) {
+            return Ok(());
         }
+        REFUSED_RESPONSES.fetch_add(1, Relaxed);
+        Err(refuse("response", length, NoMemory::Busy))
     }
 }
 
@@ -125,40 +127,102 @@ impl Drop for ResponseCharge {
     }
 }
 
-/// RAII guard for the memory of a batch of watch events. The default is empty.
+/// RAII guard for the memory of the message that a stream is sending.
 ///
-/// A client that stops reading keeps its batch, so batches have their own share and leave room for
-/// responses. The last batch may exceed that share, because a revision of any size must be sent.
-#[derive(Debug, Default)]
-pub struct WatchCharge(u64);
+/// A client that stops reading keeps its message for some seconds, so streams have their own share
+/// and leave room for responses. The last message may exceed that share, because a revision of any
+/// size must be sent.
+#[derive(Debug)]
+pub struct StreamCharge {
+    held: StreamMemory,
+    copies: u64,
+}
 
-impl WatchCharge {
-    /// Whether the share has room for another large batch.
-    pub fn has_room() -> bool {
-        WATCH_BYTES.load(Relaxed) < watch_share()
+impl StreamCharge {
+    /// Creates an empty charge for the call that is being polled.
+    pub fn of_call() -> Self {
+        Self {
+            held: StreamMemory(Arc::default()),
+            copies: response_bytes(1),
+        }
     }
 
-    /// Covers a batch of `length` instead of the previous one. Returns `false` if there is no room.
-    pub fn try_resize(&mut self, length: usize, is_json: bool) -> bool {
+    /// Whether the share has room for another large message.
+    pub fn has_room() -> bool {
+        STREAM_BYTES.load(Relaxed) < stream_share()
+    }
+
+    /// Returns the extension that the stream's response must carry.
+    pub fn memory(&self) -> StreamMemory {
+        self.held.clone()
+    }
+
+    /// Whether this charge helps to keep other streams from sending large messages.
+    pub fn is_contended(&self) -> bool {
+        self.held.is_contended()
+    }
+
+    /// Covers a message of `length` instead of the previous one. Returns `false` if there is no room.
+    pub fn try_resize(&mut self, length: usize) -> bool {
         if length as u64 <= BRIEF_BYTES {
-            *self = Self::default();
+            self.clear();
             return true;
         }
-        let bytes = length as u64 * if is_json { JSON_COPIES } else { GRPC_COPIES };
-        let (held, max) = (self.0, watch_share());
+        let bytes = length as u64 * self.copies;
+        let (held, max) = (self.held.0.load(Relaxed), stream_share());
         let replace = |total: u64| (total - held < max).then_some(total - held + bytes);
-        let has_room = WATCH_BYTES.try_update(Relaxed, Relaxed, replace).is_ok();
+        let has_room = STREAM_BYTES.try_update(Relaxed, Relaxed, replace).is_ok();
         if has_room {
-            self.0 = bytes;
+            self.held.0.store(bytes, Relaxed);
         }
         has_room
     }
+
+    /// Like [`try_resize`](Self::try_resize), for a message that cannot wait.
+    ///
+    /// # Errors
+    /// There is no room.
+    pub fn resize(&mut self, length: usize) -> Result<(), NoMemory> {
+        match self.try_resize(length) {
+            true => Ok(()),
+            false => Err(refuse("stream message", length, NoMemory::Busy)),
+        }
+    }
+
+    /// Releases the memory.
+    pub fn clear(&mut self) {
+        if self.held.is_charged() {
+            release(&STREAM_BYTES, self.held.0.swap(0, Relaxed));
+        }
+    }
 }
 
-impl Drop for WatchCharge {
+impl Drop for StreamCharge {
     fn drop(&mut self) {
-        release(&WATCH_BYTES, self.0);
+        self.clear();
     }
+}
+
+/// Response extension: a view of a [`StreamCharge`], with which the transport aborts a stream whose
+/// client does not read.
+#[derive(Clone, Debug)]
+pub struct StreamMemory(Arc<AtomicU64>);
+
+impl StreamMemory {
+    /// Whether the stream holds a part of the share.
+    pub fn is_charged(&self) -> bool {
+        self.0.load(Relaxed) > 0
+    }
+
+    /// Whether the stream holds a part of the share, and the share is full.
+    pub fn is_contended(&self) -> bool {
+        self.is_charged() && !StreamCharge::has_room()
+    }
+}
+
+/// Returns the number of responses that were refused because other payloads used the memory.
+pub fn refused_responses() -> u64 {
+    REFUSED_RESPONSES.load(Relaxed)
 }
 
 /// Returns the maximum length of a response to the call that is being polled.
@@ -194,14 +258,14 @@ pub fn is_listing() -> bool {
 
 /// Returns the memory that is charged for all payloads.
 pub(crate) fn charged_bytes() -> u64 {
-    REQUEST_BYTES.load(Relaxed) + RESPONSE_BYTES.load(Relaxed) + WATCH_BYTES.load(Relaxed)
+    REQUEST_BYTES.load(Relaxed) + RESPONSE_BYTES.load(Relaxed) + STREAM_BYTES.load(Relaxed)
 }
 
 fn response_bytes(length: usize) -> u64 {
     length as u64 * IS_JSON.try_with(|_| JSON_COPIES).unwrap_or(GRPC_COPIES)
 }
 
-fn watch_share() -> u64 {
+fn stream_share() -> u64 {
     (client_capacity::free_bytes() / 4).max(SHARE_BYTES_MIN)
 }
 

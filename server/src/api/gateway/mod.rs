@@ -25,7 +25,7 @@ use std::sync::Arc;
 use baton_proto::v1::error::Reason;
 use batond_base::ack_timeout::AckTimeout;
 use batond_base::core_thread::pausable;
-use batond_base::payload;
+use batond_base::payload::{self, StreamMemory};
 use batond_base::telemetry::audit::Origin;
 use batond_coordination::rpc::metadata::{TIMEOUT_FORMAT, parse_timeout};
 use batond_coordination::rpc::reason::with_reason;
@@ -83,6 +83,7 @@ struct Responses {
     metadata: HeaderMap,
     ack_timeout: Option<AckTimeout>,
     reservation: Option<Reservation>,
+    memory: Option<StreamMemory>,
     first: Option<Bytes>,
     rest: Streaming<Bytes>,
     permit: Option<OwnedSemaphorePermit>,
@@ -246,6 +247,7 @@ impl Gateway {
             metadata: head.headers,
             ack_timeout: head.extensions.remove(),
             reservation: head.extensions.remove(),
+            memory: head.extensions.remove(),
             first: rest.message().await?,
             rest,
             permit,
@@ -291,12 +293,16 @@ impl Responses {
     fn into_lines(mut self) -> HttpResponse {
         let metadata = std::mem::take(&mut self.metadata);
         let (ack_timeout, reservation) = (self.ack_timeout, self.reservation.take());
+        let memory = self.memory.take();
         let lines = self.into_results().map(|response| {
             let text = text(response, true);
             [&text, &b"\n"[..]].concat().into()
         });
         let mut response = streamed_response(metadata, lines);
         disable_proxy_buffering(&mut response);
+        if let Some(memory) = memory {
+            response.extensions_mut().insert(memory);
+        }
         if let Some(max) = ack_timeout {
             response.extensions_mut().insert(max);
         }

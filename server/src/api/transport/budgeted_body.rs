@@ -1,7 +1,8 @@
 //! A response body that holds its share of the response budget until it is written, and gives it up if the client stops reading.
 //!
 //! hyper does not poll a body while the client reads nothing, so a separate task frees it. Only that response fails: closing the
-//! connection would also end the client's renewals.
+//! connection would also end the client's renewals. Over HTTP/2, the stream is reset with `INTERNAL_ERROR`, after which etcd's
+//! clients resume a watch.
 
 use std::convert::Infallible;
 use std::pin::Pin;
@@ -9,6 +10,7 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use batond_base::payload::StreamMemory;
 use batond_replication::core::overload::Reservation;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
@@ -57,14 +59,19 @@ impl AsRef<[u8]> for Piece {
 
 impl BudgetedBody {
     pub(super) fn new(body: tonic::body::Body, reservation: Reservation) -> Self {
-        Self::watched(body, move || reservation.is_contended())
+        Self::watched(body, Bytes::new(), move || reservation.is_contended())
     }
 
-    /// Aborts `body` if it stalls while `is_contended`. Drops that closure once the body is written or aborted.
-    fn watched(body: tonic::body::Body, is_contended: impl Fn() -> bool + Send + 'static) -> Self {
+    /// Sends `rest` and then `body`, and aborts them if they stall while `is_contended`. Drops that
+    /// closure once the body is written or aborted.
+    fn watched(
+        body: tonic::body::Body,
+        rest: Bytes,
+        is_contended: impl Fn() -> bool + Send + 'static,
+    ) -> Self {
         let unsent = Arc::new(Mutex::new(Some(Unsent {
             body,
-            rest: Bytes::new(),
+            rest,
             is_polled: true,
             is_pending: false,
         })));
@@ -74,6 +81,12 @@ impl BudgetedBody {
             unsent,
             share: Arc::new(share),
         }
+    }
+
+    /// Takes the inner body back, unless it was aborted or a chunk of it is still unsent.
+    fn take_body(&self) -> Option<tonic::body::Body> {
+        let unsent = self.unsent.lock().take_if(|unsent| unsent.rest.is_empty());
+        unsent.map(|unsent| unsent.body)
     }
 }
 
@@ -140,6 +153,69 @@ impl Body for BudgetedBody {
     }
 }
 
+/// The body of a stream, which is a [`BudgetedBody`] only while the stream holds memory. Small
+/// messages thus need no lock and no copy.
+pub(super) struct BudgetedStream {
+    /// Empty while `watched` has the body.
+    body: tonic::body::Body,
+    watched: Option<BudgetedBody>,
+    memory: StreamMemory,
+}
+
+impl BudgetedStream {
+    pub(super) fn new(body: tonic::body::Body, memory: StreamMemory) -> Self {
+        let mut stream = Self {
+            body,
+            watched: None,
+            memory,
+        };
+        // The gateway reads the first message before it responds.
+        if stream.memory.is_charged() {
+            stream.watch(Bytes::new());
+        }
+        stream
+    }
+
+    fn watch(&mut self, rest: Bytes) -> &mut BudgetedBody {
+        let (body, memory) = (std::mem::take(&mut self.body), self.memory.clone());
+        let watched = BudgetedBody::watched(body, rest, move || memory.is_contended());
+        self.watched.insert(watched)
+    }
+}
+
+impl Body for BudgetedStream {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let this = self.get_mut();
+        if let Some(watched) = &mut this.watched {
+            let polled = Pin::new(&mut *watched).poll_frame(context);
+            if !this.memory.is_charged()
+                && let Some(body) = watched.take_body()
+            {
+                (this.body, this.watched) = (body, None);
+            }
+            return polled;
+        }
+        let polled = Pin::new(&mut this.body).poll_frame(context);
+        if !this.memory.is_charged() {
+            return polled;
+        }
+        let rest = match polled {
+            Poll::Pending => Bytes::new(),
+            Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
+                frame.into_data().unwrap_or_default()
+            }
+            end @ Poll::Ready(_) => return end,
+        };
+        Pin::new(this.watch(rest)).poll_frame(context)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use http_body_util::{BodyExt, Full};
@@ -154,7 +230,8 @@ mod tests {
         let is_contended = Arc::new(is_contended);
         let share = Arc::downgrade(&is_contended);
         let body = tonic::body::Body::new(Full::<Bytes>::from(vec![7; LENGTH]));
-        (BudgetedBody::watched(body, move || *is_contended), share)
+        let body = BudgetedBody::watched(body, Bytes::new(), move || *is_contended);
+        (body, share)
     }
 
     #[tokio::test(start_paused = true)]

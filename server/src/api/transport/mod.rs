@@ -34,6 +34,7 @@ use batond_base::ack_timeout::AckTimeout;
 use batond_base::client_capacity::{Charge, HTTP2_BYTES, TLS_BYTES};
 use batond_base::config::Config;
 use batond_base::congestion::Congestion;
+use batond_base::payload::StreamMemory;
 use batond_base::telemetry::metrics::Calls;
 use batond_base::tls::Tls;
 use batond_coordination::rpc::reason::with_reason;
@@ -62,7 +63,7 @@ pub use batond_base::auth::ClientCertificate;
 use authority::Repaired;
 #[cfg(fuzzing)]
 pub use authority::fuzz;
-use budgeted_body::BudgetedBody;
+use budgeted_body::{BudgetedBody, BudgetedStream};
 use connection_limit::{CallInProgress, Slot};
 pub use connection_limit::{ConnectionLimiter, TooFewFiles};
 use listen::Socket;
@@ -422,11 +423,12 @@ where
         };
         Either::Right(response.map(move |mut response| {
             let reservation = response.extensions_mut().remove::<Reservation>();
+            let memory = response.extensions_mut().remove::<StreamMemory>();
             if let Some(max) = response.extensions().get::<AckTimeout>() {
                 ack_timeout.limit(*max);
             }
             Ok(response.map(|content: Content| Body {
-                content: content.within(reservation),
+                content: content.within(reservation, memory),
                 _call: call,
             }))
         }))
@@ -566,17 +568,27 @@ enum Content {
     Grpc(grpc::Counted),
     Http(UnsyncBoxBody<Bytes, Infallible>),
     Budgeted(BudgetedBody),
+    Stream(BudgetedStream),
 }
 
 impl Content {
-    /// Makes the body hold its `reservation` until it is written.
-    fn within(self, reservation: Option<Reservation>) -> Self {
-        let (body, reservation) = match (self, reservation) {
-            (Self::Grpc(body), Some(reservation)) => (tonic::body::Body::new(body), reservation),
-            (Self::Http(body), Some(reservation)) => (tonic::body::Body::new(body), reservation),
-            (content, _) => return content,
-        };
-        Self::Budgeted(BudgetedBody::new(body, reservation))
+    /// Makes the body hold its `reservation` until it is written, and give up that or the `memory`
+    /// of a stream if the client stops reading.
+    fn within(self, reservation: Option<Reservation>, memory: Option<StreamMemory>) -> Self {
+        match (reservation, memory) {
+            (Some(reservation), _) => Self::Budgeted(BudgetedBody::new(self.boxed(), reservation)),
+            (None, Some(memory)) => Self::Stream(BudgetedStream::new(self.boxed(), memory)),
+            (None, None) => self,
+        }
+    }
+
+    fn boxed(self) -> tonic::body::Body {
+        match self {
+            Self::Grpc(body) => tonic::body::Body::new(body),
+            Self::Http(body) => tonic::body::Body::new(body),
+            Self::Budgeted(body) => tonic::body::Body::new(body),
+            Self::Stream(body) => tonic::body::Body::new(body),
+        }
     }
 }
 
@@ -591,6 +603,7 @@ impl hyper::body::Body for Body {
         match &mut self.get_mut().content {
             Content::Grpc(body) => Pin::new(body).poll_frame(context),
             Content::Budgeted(body) => Pin::new(body).poll_frame(context),
+            Content::Stream(body) => Pin::new(body).poll_frame(context),
             Content::Http(body) => Pin::new(body)
                 .poll_frame(context)
                 .map_err(|never| match never {}),
@@ -602,6 +615,7 @@ impl hyper::body::Body for Body {
             Content::Grpc(body) => body.is_end_stream(),
             Content::Http(body) => body.is_end_stream(),
             Content::Budgeted(body) => body.is_end_stream(),
+            Content::Stream(body) => body.is_end_stream(),
         }
     }
 
@@ -610,6 +624,7 @@ impl hyper::body::Body for Body {
             Content::Grpc(body) => body.size_hint(),
             Content::Http(body) => body.size_hint(),
             Content::Budgeted(body) => body.size_hint(),
+            Content::Stream(body) => body.size_hint(),
         }
     }
 }

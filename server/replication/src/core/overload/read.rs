@@ -25,12 +25,13 @@ pub struct Reservation {
     /// The memory is freed first, because the permit wakes the next read.
     _room: Arc<(ResponseCharge, Permit)>,
     budget: Arc<FairSemaphore>,
+    refused_before: u64,
 }
 
 impl Reservation {
-    /// Whether other responses are waiting for the budget.
+    /// Whether other responses are waiting for the budget, or were refused while this one held memory.
     pub fn is_contended(&self) -> bool {
-        self.budget.has_waiters()
+        self.budget.has_waiters() || payload::refused_responses() > self.refused_before
     }
 }
 
@@ -118,6 +119,7 @@ impl Overload {
         Reservation {
             _room: Arc::new((memory, permit)),
             budget: Arc::clone(&self.responses.semaphore),
+            refused_before: payload::refused_responses(),
         }
     }
 }

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use baton_proto::etcdserverpb::WatchRequest;
 use batond_base::client_capacity::{self, Demand};
+use batond_base::payload::StreamCharge;
 use batond_base::telemetry::audit::Origin;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::table::watch as rpcs;
@@ -51,13 +52,13 @@ impl WatchServer {
         let caller = self.rpc.admit::<rpcs::Watch>(&request)?;
         client_capacity::admit(Demand::Watch).map_err(|_| RpcError::TooManyWatchers)?;
         let requires_leader = metadata::requires_leader(request.metadata());
-        let origin = request.extensions().get::<Origin>();
-        let is_http = origin.is_some_and(|origin| origin.is_http);
-        let progress = self.progress_for(is_http);
+        let progress = self.progress_for(request.extensions().get());
         let end = metadata::stream_end(core.clone(), requires_leader);
         let rejected = request.extensions().get::<RejectedToken>();
         let token_error = rejected.map(|it| it.0.clone());
         let requests = request.into_inner();
+        let charge = StreamCharge::of_call();
+        let memory = charge.memory();
         let session = Session::new(
             &self.rpc,
             caller,
@@ -65,17 +66,20 @@ impl WatchServer {
             requests,
             end,
             progress,
-            is_http,
+            charge,
         );
         // Boxed, because `unfold` moves its state for every message.
         let frames = stream::unfold(Box::new(session), |mut session| async move {
             let frame = session.next().await?;
             Some((frame, session))
         });
-        Ok(Response::new(Box::pin(frames)))
+        let mut response = Response::<Frames>::new(Box::pin(frames));
+        response.extensions_mut().insert(memory);
+        Ok(response)
     }
 
-    fn progress_for(&self, is_keepalive: bool) -> Progress {
+    fn progress_for(&self, origin: Option<&Origin>) -> Progress {
+        let is_keepalive = origin.is_some_and(|origin| origin.is_http);
         let mut interval = self.rpc.limits.watch_progress_interval;
         if is_keepalive {
             interval = interval.min(HTTP_PROGRESS_INTERVAL);

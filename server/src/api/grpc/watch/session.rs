@@ -25,7 +25,7 @@ use baton_state_machine::State;
 use batond_base::chaos::{Point, reach};
 use batond_base::client_capacity::{self, Charge, Demand, WATCHER_BYTES};
 use batond_base::core_thread::BRIEF_BYTES;
-use batond_base::payload::WatchCharge;
+use batond_base::payload::StreamCharge;
 use batond_coordination::rpc;
 use batond_coordination::rpc::error::RpcError;
 use batond_coordination::rpc::header;
@@ -127,8 +127,7 @@ pub(super) struct Session {
     behind: VecDeque<i64>,
     outbox: VecDeque<Frame>,
     /// Covers the last batch until the connection asks for the response after it.
-    memory: WatchCharge,
-    is_json: bool,
+    memory: StreamCharge,
     events: Counter,
     /// Batches read since client requests were last polled.
     batches_since_input: usize,
@@ -170,7 +169,7 @@ impl Session {
         requests: Streaming<WatchRequest>,
         end: impl Future<Output = RpcError> + Send + 'static,
         progress: Progress,
-        is_json: bool,
+        memory: StreamCharge,
     ) -> Self {
         gauge!("etcd_debugging_mvcc_watch_stream_total").increment(1);
         Self {
@@ -187,8 +186,7 @@ impl Session {
             next_id: 0,
             behind: VecDeque::new(),
             outbox: VecDeque::new(),
-            memory: WatchCharge::default(),
-            is_json,
+            memory,
             batches_since_input: 0,
             events: counter!("etcd_debugging_mvcc_events_total"),
             progress_request: None,
@@ -209,7 +207,13 @@ impl Session {
             if let Some(frame) = self.outbox.pop_front() {
                 return Some(Ok(frame));
             }
-            self.memory = WatchCharge::default();
+            let is_contended = self.memory.is_contended();
+            self.memory.clear();
+            if is_contended {
+                // Otherwise a stream with a backlog would take the memory back before a waiter polls.
+                tokio::time::sleep(2 * MEMORY_POLL_INTERVAL).await;
+                continue;
+            }
             if self.is_closed {
                 return None;
             }
@@ -528,8 +532,8 @@ impl Session {
         let position = watch.cursor.next();
         // Replays take turns in the middle of a batch, so each reserves its memory first.
         let has_room = match watch.is_replaying {
-            true => self.memory.try_resize(BATCH_BYTES, self.is_json),
-            false => WatchCharge::has_room(),
+            true => self.memory.try_resize(BATCH_BYTES),
+            false => StreamCharge::has_room(),
         };
         if !has_room && watch.starved_at == Some(position) {
             self.behind.push_back(watch_id);
@@ -542,7 +546,7 @@ impl Session {
         });
         let source = core.watch_source();
         match watch.cursor.read(&watch.watcher, source).await {
-            Read::Events(batch) if !self.memory.try_resize(batch.bytes, self.is_json) => {
+            Read::Events(batch) if !self.memory.try_resize(batch.bytes) => {
                 watch.cursor.rewind(position);
                 // After a full-size batch, a small one may still fit.
                 watch.starved_at = (!has_room).then_some(position);
