@@ -8,11 +8,12 @@ use baton_proto::log::{QueueFinish, QueuePush, QueueStep};
 use baton_recipes_core::job_queue::policy::BATCH_MAX;
 use baton_recipes_core::job_queue::step::{PROMOTE_MAX, View, is_plain};
 use baton_recipes_core::job_queue::{Dir, Keys, Policy};
+use bytes::Bytes;
 
 use super::view::QueueView;
 use crate::State;
 use crate::archive::NoArchive;
-use crate::cost::{ROW, UNIT_BYTES, of_values};
+use crate::cost::{ROW, UNIT_BYTES, of_values, sum};
 
 /// Rows that a claim writes for each job: the claim and the attempt.
 const CLAIM_ROWS: u64 = 2;
@@ -66,13 +67,32 @@ impl State {
             .iter()
             .filter(|finish| matches!(finish.action(), Action::Fail | Action::Expire));
         let failed = failed.map(|finish| keys.key(Dir::Job, &finish.id));
-        let claimed = (claimed > 0).then(|| self.available_jobs(keys).take(claimed));
-        let claimed = claimed.into_iter().flatten().map(|job| match job.is_plain {
+        let claimed = (claimed > 0).then(|| self.next_payloads(keys).take(claimed));
+        let payloads = failed.chain(claimed.into_iter().flatten());
+        of_values(payloads.filter_map(|key| self.index.find(&key)), limit)
+    }
+
+    /// Estimates the size of the payloads that `step` claims, up to `limit`, from the jobs that are
+    /// available now.
+    pub fn claimed_bytes(&self, step: &QueueStep, limit: u64) -> u64 {
+        let wanted: usize = step.claims.iter().map(|claim| claim.most as usize).sum();
+        let Ok(keys) = Keys::new(&step.queue) else {
+            return 0;
+        };
+        let row_bytes = |key: Bytes, _| {
+            let payload = self.index.find(&key);
+            payload.map_or(0, |payload| u64::from(payload.newest().row_bytes))
+        };
+        let bytes = sum(self.next_payloads(&keys).take(wanted), limit, row_bytes);
+        bytes.min(limit)
+    }
+
+    /// Returns the keys that have the payloads of the available jobs.
+    fn next_payloads<'a>(&'a self, keys: &'a Keys) -> impl Iterator<Item = Bytes> {
+        self.available_jobs(keys).map(|job| match job.is_plain {
             true => job.key,
             false => keys.key(Dir::Body, &job.id),
-        });
-        let payloads = failed.chain(claimed);
-        of_values(payloads.filter_map(|key| self.index.find(&key)), limit)
+        })
     }
 }
 

@@ -58,7 +58,7 @@ pub(super) const MEDIUM_READ: Size = Size {
     keys: 32 << 10,
     bytes: 4 << 20,
 };
-/// A light write with up to this many reads returns no more than a medium read, as a lock does.
+/// A light acquisition or release with up to this many reads returns no more than a medium read.
 pub(super) const FEW_READS: usize = 2;
 /// Minimum number of seats of each size, so that one read cannot block all others.
 pub(super) const READ_SEATS_MIN: usize = 2;

@@ -6,7 +6,7 @@ use baton_proto::log::Caller;
 use baton_proto::log::command::Op;
 use baton_recipes_core::priority::{Priority, QueueWork, SMALL_BYTES};
 use baton_state_machine::{State, cost};
-use batond_base::core_thread;
+use batond_base::core_thread::{self, BRIEF_BYTES};
 use batond_base::fair_semaphore::{Demand, Permit, Shed};
 use batond_base::payload::{self, ResponseCharge};
 use futures_util::FutureExt;
@@ -44,14 +44,23 @@ impl Core {
         let cost = self.stale_state().cost(op, 4 * cost::LIGHT);
         let (bytes, work) = (op.encoded_len() as u64, QueueWork::of(op));
         let is_heavy = cost >= cost::LIGHT || State::reads_history(op);
-        let response_bytes = match State::reads_of(op) {
-            0 => None,
-            reads if reads <= FEW_READS && !is_heavy => None,
+        let is_bulk = priority == Priority::Bulk;
+        let response_bytes = match (op, State::reads_of(op)) {
+            // A step that also finishes or pushes jobs is not refused for its claims.
+            (Op::QueueStep(step), _) if step.finish.is_empty() && step.push.is_empty() => {
+                // With this cap, any job fits once other responses are sent.
+                let bytes = self
+                    .stale_state()
+                    .claimed_bytes(step, MEDIUM_READ.bytes as u64);
+                (bytes > BRIEF_BYTES).then_some(bytes as usize)
+            }
+            (_, 0) => None,
+            (_, reads) if reads <= FEW_READS && !is_heavy && !is_bulk => None,
             _ => {
                 if is_heavy {
                     core_thread::leave().await;
                 }
-                self.large_response_bytes(op)
+                self.large_response_bytes(op, is_bulk)
             }
         };
         if let Some(bytes) = response_bytes {
@@ -82,10 +91,15 @@ impl Core {
     }
 
     /// Estimates the response to `op`, if it is large. An applied write cannot be refused any more.
-    fn large_response_bytes(&self, op: &Op) -> Option<usize> {
+    /// Locks and releases may return more than bulk writes, so that they work while memory is short.
+    fn large_response_bytes(&self, op: &Op, is_bulk: bool) -> Option<usize> {
         let limit = payload::response_length_max() + 1;
         let bytes = self.stale_state().response_bytes(op, limit) as usize;
-        (bytes > MEDIUM_READ.bytes).then_some(bytes)
+        let small = match is_bulk {
+            true => BRIEF_BYTES as usize,
+            false => MEDIUM_READ.bytes,
+        };
+        (bytes > small).then_some(bytes)
     }
 
     /// Like [`admit_op`](Self::admit_op), for an acquisition of one key with `bytes` that is yet to be built.
