@@ -2,22 +2,31 @@
 
 use baton_proto::MEMORY_BUSY;
 use baton_proto::etcdserverpb as pb;
+use baton_proto::v1::baton_client::BatonClient;
+use baton_proto::v1::{FollowRequest, TakeJobsRequest};
 use baton_recipes_core::txn;
+use baton_test_cluster::client::Client;
 use baton_test_cluster::process::{Cluster, Member};
 use baton_test_cluster::watcher::{Stream, create_request};
+use futures_util::future::{join_all, select_ok};
 use futures_util::{SinkExt, StreamExt};
+use http::uri::PathAndQuery;
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 use tokio_tungstenite::client_async;
-use tonic::{Code, Response, Status};
+use tonic::client::Grpc;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Request, Response, Status, Streaming};
+use tonic_prost::ProstCodec;
 
 use crate::baton;
 use crate::support::auth::AuthServer;
-use crate::support::http::{base64, post};
+use crate::support::http::{base64, post, until_metric};
 use crate::support::requests::{get, leased_put, range};
 use crate::support::{
-    acquire, assert_fails, grant, next_response, renew, start_cluster, unlock, until,
+    TIMEOUT, acquire, assert_fails, grant, next_response, renew, start_cluster, unlock, until,
 };
 
 /// Leaves room for a response of 16 MiB over gRPC, or of 6 MiB over HTTP.
@@ -26,6 +35,8 @@ const TOO_LARGE: &str = "baton: the response would not fit into this member's me
     pages, omit `prev_kv`, or raise --memory-limit-bytes";
 /// The length of a value whose upload may be refused.
 const LARGE: usize = 100_000;
+/// Number of values that a watcher replays, which exceed its flow control window.
+const REPLAYED: usize = 6;
 
 /// Starts a member with `count` values of 1 MiB, which [`all`] reads.
 async fn start_with_values(count: usize) -> Cluster {
@@ -40,6 +51,11 @@ async fn start_with_values(count: usize) -> Cluster {
 
 fn all() -> pb::RangeRequest {
     range("k/", "k0")
+}
+
+fn put_and_read() -> pb::TxnRequest {
+    let put = txn::put(&"written".into(), "".into(), 0);
+    txn::when(Vec::new(), vec![put, txn::range(get("k/0"))])
 }
 
 #[track_caller]
@@ -78,6 +94,83 @@ async fn stall_uploads(member: &Member) -> Vec<TcpStream> {
         }
     }
     uploads
+}
+
+async fn watch_all(client: &Client, start_revision: i64) -> Stream {
+    let create = create_request(pb::WatchCreateRequest {
+        key: all().key,
+        range_end: all().range_end,
+        start_revision,
+        ..pb::WatchCreateRequest::default()
+    });
+    Stream::open(client, create).await.unwrap()
+}
+
+/// Opens more replaying watchers than the share of streams has batches, and reads none of them.
+async fn stall_watchers(member: &Member) -> Vec<(Client, Stream)> {
+    let mut watchers = Vec::new();
+    for _ in 0..24 {
+        let client = member.client();
+        let stream = watch_all(&client, 1).await;
+        watchers.push((client, stream));
+    }
+    watchers
+}
+
+async fn until_aborted(member: &Member) {
+    until_metric(member, "baton_responses_aborted_total", |count| count > 0.0).await;
+}
+
+/// Reads a replay to its end, and resumes an aborted stream as etcd's client does.
+async fn assert_replays((client, mut stream): (Client, Stream)) {
+    let (mut keys, mut revision) = (Vec::new(), 0);
+    while keys.len() < REPLAYED {
+        match timeout(TIMEOUT, stream.responses.message()).await.unwrap() {
+            Ok(response) => {
+                for event in response.unwrap().events {
+                    let kv = event.kv.unwrap();
+                    revision = kv.mod_revision;
+                    keys.push(kv.key);
+                }
+            }
+            Err(status) => {
+                assert_eq!(status.code(), Code::Internal, "{status:?}");
+                stream = watch_all(&client, revision + 1).await;
+            }
+        }
+    }
+    let expected: Vec<_> = (0..REPLAYED).map(|number| format!("k/{number}")).collect();
+    assert_eq!(keys, expected);
+}
+
+/// Repeats a unary call that returns 1 MiB until it is refused for lack of memory. Returns the
+/// connection and its unread responses.
+async fn stall_responses<T: prost::Message + Clone + 'static>(
+    member: &Member,
+    path: &'static str,
+    request: T,
+) -> (Grpc<Channel>, Vec<Response<Streaming<()>>>) {
+    let endpoint = Endpoint::from_shared(format!("http://{}", member.address())).unwrap();
+    let channel = endpoint
+        .initial_stream_window_size(1_u32 << 16)
+        .connect_lazy();
+    let (mut grpc, mut unread) = (Grpc::new(channel), Vec::new());
+    loop {
+        grpc.ready().await.unwrap();
+        let (request, path) = (
+            Request::new(request.clone()),
+            PathAndQuery::from_static(path),
+        );
+        let codec = ProstCodec::<T, ()>::default();
+        match grpc.server_streaming(request, path, codec).await {
+            Ok(response) => unread.push(response),
+            Err(refusal) => {
+                assert_eq!(refusal.message(), MEMORY_BUSY);
+                return (grpc, unread);
+            }
+        }
+        assert!(unread.len() < 20, "no call was refused");
+    }
 }
 
 #[tokio::test]
@@ -172,33 +265,106 @@ async fn the_keys_of_a_lease_that_cannot_fit_are_refused() {
 #[tokio::test]
 #[ignore = "slow"]
 async fn watchers_that_take_turns_for_memory_get_every_event() {
-    const VALUES: usize = 6;
-    let cluster = start_with_values(VALUES).await;
-    let mut streams = Vec::new();
-    // More streams than the share has batches. None is read until all are open.
+    let cluster = start_with_values(REPLAYED).await;
+    let watchers = stall_watchers(&cluster.members[0]).await;
+    join_all(watchers.into_iter().map(assert_replays)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn watchers_that_never_read_lose_their_memory_to_another() {
+    let cluster = start_with_values(REPLAYED).await;
+    let (member, client) = (&cluster.members[0], cluster.members[0].client());
+    let _watchers = stall_watchers(member).await;
+    until_aborted(member).await;
+    let stream = watch_all(&client, 1).await;
+    assert_replays((client, stream)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn an_aborted_watcher_resumes_without_losing_events() {
+    let cluster = start_with_values(REPLAYED).await;
+    let watchers = stall_watchers(&cluster.members[0]).await;
+    until_aborted(&cluster.members[0]).await;
+    join_all(watchers.into_iter().map(assert_replays)).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn a_follower_without_room_for_its_snapshot_is_refused() {
+    let cluster = start_with_values(0).await;
+    let (member, client) = (&cluster.members[0], cluster.members[0].client());
+    let mut followers = Vec::new();
     for _ in 0..24 {
-        let create = create_request(pb::WatchCreateRequest {
-            key: all().key,
-            range_end: all().range_end,
-            start_revision: 1,
-            ..pb::WatchCreateRequest::default()
-        });
-        let client = cluster.members[0].client();
-        let stream = Stream::open(&client, create).await.unwrap();
-        streams.push((client, stream));
+        let mut baton = BatonClient::new(member.client().channel());
+        let request = FollowRequest {
+            prefix: "c/".into(),
+        };
+        let stream = baton.follow(request).await.unwrap().into_inner();
+        followers.push((baton, stream));
     }
-    let replays = streams.iter_mut().map(async |(_, stream)| {
-        let mut keys = Vec::new();
-        while keys.len() < VALUES {
-            let events = next_response(stream).await.events;
-            keys.extend(events.into_iter().map(|event| event.kv.unwrap().key));
-        }
-        keys
+    for _ in 0..6 {
+        client.put("c/k", vec![b'a'; 900_000]).await.unwrap();
+    }
+    until_metric(member, "baton_payloads_refused_total", |count| count > 0.0).await;
+    let refusals = followers.iter_mut().map(|(_, stream)| {
+        Box::pin(async move {
+            loop {
+                match stream.message().await {
+                    Ok(Some(_)) => {}
+                    Err(status) if status.message() == MEMORY_BUSY => return Ok(()),
+                    end => return Err(end),
+                }
+            }
+        })
     });
-    let expected: Vec<_> = (0..VALUES).map(|number| format!("k/{number}")).collect();
-    for keys in futures_util::future::join_all(replays).await {
-        assert_eq!(keys, expected);
+    assert!(timeout(TIMEOUT, select_ok(refusals)).await.unwrap().is_ok());
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn large_claims_without_room_are_refused_and_small_ones_are_not() {
+    let cluster = start_with_values(0).await;
+    let member = &cluster.members[0];
+    let large = json!({"queue": "large", "text": "a".repeat(1 << 20)});
+    for _ in 0..20 {
+        call(member, "/v1/queue/push", &large).await;
     }
+    call(
+        member,
+        "/v1/queue/push",
+        &json!({"queue": "small", "text": "a"}),
+    )
+    .await;
+    let take = TakeJobsRequest {
+        queue: "large".into(),
+        ..TakeJobsRequest::default()
+    };
+    let _unread = stall_responses(member, "/baton.v1.Baton/TakeJobs", take).await;
+    let taken = call(member, "/v1/queue/take", &json!({"queue": "small"})).await;
+    assert!(taken["jobs"][0].is_object(), "{taken}");
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn writes_that_read_a_large_value_are_refused_without_room_and_locks_are_not() {
+    let cluster = start_with_values(1).await;
+    let (member, client) = (&cluster.members[0], cluster.members[0].client());
+    let _unread = stall_responses(member, "/etcdserverpb.KV/Txn", put_and_read()).await;
+    let lease = grant(&client, 600).await;
+    let lock = acquire(&client, "lock", lease).await;
+    unlock(&client, &lock.get_ref().key).await;
+}
+
+#[tokio::test]
+#[ignore = "slow"]
+async fn unread_responses_lose_their_memory_after_a_refusal() {
+    let cluster = start_with_values(1).await;
+    let (member, client) = (&cluster.members[0], cluster.members[0].client());
+    let _unread = stall_responses(member, "/etcdserverpb.KV/Txn", put_and_read()).await;
+    let is_served = async || client.kv().txn(put_and_read()).await.is_ok();
+    until("room for a response", is_served).await;
 }
 
 #[tokio::test]
