@@ -105,6 +105,7 @@ class Acquisition {
 
   /** Acquires with one hold ID. Returns nothing if the request needs another ID or session. */
   async #attempt(session: Session): Promise<Grant | undefined> {
+    const { timeout, signals } = this.request;
     const grant = new Grant(session, this.resource, { parent: this.#parentIn(session) });
     try {
       await this.#awaitGrant(grant);
@@ -112,12 +113,12 @@ class Acquisition {
     } catch (error) {
       if (hasReason(error, "BUSY") || hasReason(error, "STALE_HOLD_ID")) {
         grant.forget();
-        if (error instanceof Busy) throw this.#busy(error);
+        if (error instanceof Busy) throw timeout > 0 ? new Busy(`${grant.description} is busy after ${timeout} ms`, error) : error;
         this.#deadline.postpone();
         return undefined;
       }
       // The reason of a signal may be the expiry of another session.
-      if (!isAborted(this.request.signals)) session.endIfExpired(error);
+      if (!isAborted(signals)) session.endIfExpired(error);
       await grant.release(0);
       if (!(error instanceof Lost) || (error.code !== "SUSPENDED" && !session.isLost())) throw error;
       return undefined;
@@ -162,10 +163,5 @@ class Acquisition {
   #parentIn(session: Session): bigint | undefined {
     const outer = this.request.enclosing?.find((tenure) => tenure.isHandler || (tenure.session === session && !tenure.isEnded));
     return outer instanceof Grant && !outer.isHandler ? outer.id : undefined;
-  }
-
-  #busy(refusal: Busy): Busy {
-    const { timeout } = this.request;
-    return timeout > 0 ? new Busy(`${describe(this.resource)} is busy after ${timeout} ms`, refusal) : refusal;
   }
 }

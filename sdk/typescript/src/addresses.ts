@@ -1,5 +1,6 @@
 // The addresses of an endpoint's name. They are remembered, so that a DNS outage delays no connection.
 
+import { hash, randomUUID } from "node:crypto";
 import { ADDRCONFIG, lookup, type LookupAddress } from "node:dns";
 import { isIP } from "node:net";
 
@@ -8,24 +9,22 @@ import type { EndpointOrder } from "./settings.js";
 /** As in `net.connect`. */
 const HINTS = process.platform === "win32" ? 0 : ADDRCONFIG;
 
-/** Returns the items in a client's order of preference. */
-export function inOrder<T>(items: readonly T[], order: EndpointOrder): T[] {
-  const ranked = items.map((item) => ({ item, rank: drawRank(order) }));
-  return ranked.sort((a, b) => a.rank - b.rank).map(({ item }) => item);
-}
+export type Preference = (a: string, b: string) => number;
 
-function drawRank(order: EndpointOrder): number {
-  return order === "random" ? Math.random() : 0;
+/** Returns a comparison of endpoints or addresses, which stays the same for the life of a client. */
+export function newPreference(order: EndpointOrder): Preference {
+  const seed = randomUUID();
+  return (a, b) => (order === "listed" ? 0 : hash("sha256", seed + a, "buffer").compare(hash("sha256", seed + b, "buffer")));
 }
 
 export class Addresses {
   /** In order of preference. Empty until a lookup has succeeded, and for a host that is an IP address. */
-  #known: (LookupAddress & { rank: number })[] = [];
+  #known: LookupAddress[] = [];
   #lookup: Promise<Error | null> | undefined;
 
   constructor(
     private readonly host: string,
-    private readonly order: EndpointOrder,
+    private readonly compare: Preference,
   ) {}
 
   /** Returns the known addresses as a ring that begins `steps` after `address`, or else after the preferred one. */
@@ -48,19 +47,12 @@ export class Addresses {
     if (isIP(this.host)) return null;
     return (this.#lookup ??= new Promise((resolve) => {
       lookup(this.host, { all: true, hints: HINTS }, (error, found) => {
-        if (!error) this.#store(found);
+        // The resolver lists first the address family that this host can reach.
+        const rank = ({ family }: LookupAddress): number => Number(family !== found[0]?.family);
+        if (!error) this.#known = found.toSorted((a, b) => rank(a) - rank(b) || this.compare(a.address, b.address));
         this.#lookup = undefined;
         resolve(error);
       });
     }));
-  }
-
-  #store(found: LookupAddress[]): void {
-    const ranks = new Map(this.#known.map(({ address, rank }) => [address, rank]));
-    // The resolver lists first the address family that this host can reach.
-    const familyRank = ({ family }: LookupAddress): number => Number(family !== found[0]?.family);
-    this.#known = found
-      .map((each) => ({ ...each, rank: ranks.get(each.address) ?? drawRank(this.order) }))
-      .sort((a, b) => familyRank(a) - familyRank(b) || a.rank - b.rank);
   }
 }

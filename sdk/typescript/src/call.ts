@@ -74,6 +74,7 @@ export interface Attempt {
   route: Route;
   token: string | undefined;
   exchange: Exchange;
+  began: number;
   sent: Stopwatch | undefined;
 }
 
@@ -138,6 +139,7 @@ export class Call {
 
   /** Returns how long an attempt may run beyond its wait, before the next one is sent too. */
   drawHedgeDelay(): number {
+    if (this.options.isSessionStream) return Infinity;
     const random = HEDGE_DELAY_MIN + Math.random() * (HEDGE_DELAY_MAX - HEDGE_DELAY_MIN);
     const limit = Math.max((this.remaining() - this.wait) / 2, SHORTEST_HEDGE_DELAY);
     return Math.min(random, limit, this.options.hedgeDelayMax ?? Infinity);

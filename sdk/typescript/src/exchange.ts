@@ -54,8 +54,7 @@ export interface Request {
 /** One request and its response. Throws only `Refusal`, `Failure`, and `Invalid` for a TLS file. Call `close` when done. */
 export class Exchange {
   readonly #outgoing: http.ClientRequest;
-  readonly #path: string;
-  readonly #wasServed: boolean;
+  readonly #request: Request;
   readonly #response: Promise<http.IncomingMessage>;
   readonly #stream: AsyncGenerator<object, never> | undefined;
   readonly #unsubscribe: Cleanup | undefined;
@@ -67,8 +66,7 @@ export class Exchange {
 
   constructor(outgoing: http.ClientRequest, request: Request, connectEvent: string) {
     this.#outgoing = outgoing;
-    this.#path = request.path;
-    this.#wasServed = request.wasServed;
+    this.#request = request;
     this.#response = new Promise((resolve, reject) => {
       outgoing.on("response", (incoming) => resolve((this.#incoming = incoming.setEncoding("utf8"))));
       outgoing.on("error", reject).on("close", () => {
@@ -102,8 +100,8 @@ export class Exchange {
   }
 
   /** Breaks the exchange off. */
-  cancel(): void {
-    this.#fail("cancelled", "the call was cancelled");
+  cancel(kind: Failure["kind"] = "cancelled", message = "the call was cancelled"): void {
+    this.#failure ??= new Failure(kind, this.#isConnected, message);
     this.close();
   }
 
@@ -144,20 +142,18 @@ export class Exchange {
   }
 
   async #whole(incoming: http.IncomingMessage): Promise<object> {
+    const { path, wasServed } = this.#request;
     const message = parse(await readBody(incoming));
     if (incoming.statusCode === 200 && message) return message;
     const refusal = refusalIn(message);
     if (refusal) throw refusal;
-    if (incoming.statusCode === 404 && this.#path.startsWith("/v1/") && !this.#wasServed) {
-      throw new Refusal("UNSUPPORTED", `the server does not serve ${this.#path}; check that it is a Baton member`);
+    if (incoming.statusCode === 404 && path.startsWith("/v1/") && !wasServed) {
+      throw new Refusal("UNSUPPORTED", `the server does not serve ${path}; check that it is a Baton member`);
     }
     if (incoming.statusCode === 413) {
       // A retry would fail too, and an acknowledgement would be retried for as long as the session lives.
       const advice = "send less data, or raise the proxy's limit, such as nginx's client_max_body_size";
-      throw new Refusal(
-        "INVALID_ARGUMENT",
-        `a proxy refused the request to ${this.#path} as too large (HTTP status 413); ${advice}`,
-      );
+      throw new Refusal("INVALID_ARGUMENT", `a proxy refused the request to ${path} as too large (HTTP status 413); ${advice}`);
     }
     throw new Error(`HTTP status ${incoming.statusCode ?? 0} without a Baton response`);
   }
@@ -166,14 +162,9 @@ export class Exchange {
     this.#cancelTimer?.();
     this.#cancelTimer = after(ms, () => {
       // After the event loop was blocked, timers fire before it reads what has arrived meanwhile.
-      const immediate = setImmediate(() => this.#fail("broken", `no ${what} within ${Math.round(ms)} ms`));
+      const immediate = setImmediate(() => this.cancel("broken", `no ${what} within ${Math.round(ms)} ms`));
       this.#cancelTimer = () => clearImmediate(immediate);
     });
-  }
-
-  #fail(kind: Failure["kind"], message: string): void {
-    this.#failure ??= new Failure(kind, this.#isConnected, message);
-    if (!this.#incoming?.readableEnded) this.#outgoing.destroy();
   }
 
   #classify(error: unknown): Error {

@@ -246,7 +246,7 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     this.#cancelEviction?.();
     this.#gracePeriod?.cancel();
     this.onRelease?.();
-    return (this.#released = this.#deliver(timeout).then((lost) => {
+    return (this.#released = this.session.releaseHold(this.id, queuesOf(this.resource), timeout).then((lost) => {
       const reported = this.#surrender ? undefined : lost;
       if (this.#lost) this.#complete?.("cancelled", this.#lost);
       else if (reported) this.#complete?.("lost", reported);
@@ -271,20 +271,16 @@ export class Grant extends Tenure<Session> implements TrackedHold {
     }
   }
 
-  #deliver(timeout: number): Promise<Lost | undefined> {
-    return this.session.releaseHold(this.id, queuesOf(this.resource), timeout);
-  }
-
   /** Releases a hold that has stayed suspended, which a confirmed session would keep forever. */
   #lapse(): void {
     this.lose(new Lost("RENEWAL_FAILED", `${this.description} was not resumed within the grace period`));
-    void this.#deliver(0);
+    void this.session.releaseHold(this.id, queuesOf(this.resource), 0);
   }
 
   /** The work may be hung, so the release does not wait for it. The tenure does not end, so nested work keeps failing. */
   #exceed(maxHold: number): void {
     const message = `${this.description} exceeded its maximum hold time of ${maxHold} ms`;
-    this.#cancelEviction = after(this.session.stopMargin, () => void this.#deliver(0));
+    this.#cancelEviction = after(this.session.stopMargin, () => void this.session.releaseHold(this.id, queuesOf(this.resource), 0));
     this.lose(new Lost("TIME_LIMIT", message));
     this.session.warn(`${message}, and is released within ${this.session.stopMargin} ms`);
   }

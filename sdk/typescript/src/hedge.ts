@@ -5,7 +5,6 @@ import { setImmediate } from "node:timers/promises";
 import { after, isAborted, race, sleep, TIMED_OUT } from "./async.js";
 import { isRefusedBatch } from "./batch.js";
 import { backoff, blamesEndpoint, isFinal, type Attempt, type Call, type Outcome } from "./call.js";
-import { now } from "./clock.js";
 import type { Route, Routes } from "./route.js";
 
 const CLEANUP_DELAY_MAX = 3000;
@@ -18,12 +17,11 @@ export type Start = (call: Call, route: Route, hedgeDelay: number) => { attempt:
 /** Returns the first final outcome of an attempt or its hedges, or else the failure of that attempt. Never rejects. */
 export async function sendHedged(call: Call, routes: Routes, start: Start): Promise<Outcome> {
   try {
-    const [began, delay] = [now(), call.drawHedgeDelay()];
-    const firstDelay = call.options.isSessionStream ? Infinity : Math.max(delay, call.options.firstHedgeDelay?.() ?? 0);
-    const first = start(call, routes.current, firstDelay);
-    const outcome = await race(first.outcome, [], Math.min(call.wait + firstDelay, call.remaining()));
+    const delay = Math.max(call.drawHedgeDelay(), call.options.firstHedgeDelay?.() ?? 0);
+    const first = start(call, routes.current, delay);
+    const outcome = await race(first.outcome, [], Math.min(call.wait + delay, call.remaining()));
     if (outcome !== TIMED_OUT && needsNoHedge(call, routes, outcome)) return outcome;
-    return await hedge(call, routes, start, first, began, delay);
+    return await hedge(call, routes, start, first);
   } catch (error) {
     return { error };
   }
@@ -35,14 +33,7 @@ function needsNoHedge(call: Call, routes: Routes, outcome: Outcome): boolean {
   return call.mayMove(outcome) || outcome.attempt?.route !== routes.current;
 }
 
-async function hedge(
-  call: Call,
-  routes: Routes,
-  start: Start,
-  first: ReturnType<Start>,
-  began: number,
-  delay: number,
-): Promise<Outcome> {
+async function hedge(call: Call, routes: Routes, start: Start, first: ReturnType<Start>): Promise<Outcome> {
   const [from, open, decided] = [first.attempt.route, new Set([first]), new AbortController()];
   const signals = [...call.signals, decided.signal];
   let result: Outcome | undefined;
@@ -51,7 +42,7 @@ async function hedge(
     decided.abort();
   };
   void first.outcome.then((outcome) => needsNoHedge(call, routes, outcome) && decide(outcome));
-  for (let step = 1; ; step++) {
+  for (let step = 1, delay = call.drawHedgeDelay(); ; step++) {
     // After the event loop was blocked, timers fire before it reads what has arrived meanwhile.
     await setImmediate();
     if (isAborted(signals) || call.remaining() <= 0) break;
@@ -64,7 +55,7 @@ async function hedge(
       cancelDrop();
       if (!result && (isFinal(outcome) || isRefusedBatch(call, outcome))) {
         decide(outcome);
-        if (!call.isCleanup && from.heard < began) routes.failOver(from, to);
+        if (!call.isCleanup && from.heard < first.attempt.began) routes.failOver(from, to);
       } else failed.abort();
       if (!outcome.response) open.delete(next);
       if (to !== routes.current) to.retire();

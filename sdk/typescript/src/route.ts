@@ -7,7 +7,7 @@ import type { LookupFunction, Socket } from "node:net";
 import { createSecureContext, type ConnectionOptions, type SecureContext } from "node:tls";
 import { urlToHttpOptions } from "node:url";
 
-import { Addresses, inOrder } from "./addresses.js";
+import { Addresses, newPreference } from "./addresses.js";
 import { sleep } from "./async.js";
 import { Invalid, messageOf } from "./errors.js";
 import { Exchange, type Lane, type Request } from "./exchange.js";
@@ -45,7 +45,7 @@ export class Route {
   constructor(
     readonly endpoint: Endpoint,
     public address: string | undefined,
-    private readonly prepareDial: () => ConnectionOptions,
+    private readonly prepareDial: (endpoint: Endpoint) => ConnectionOptions,
   ) {}
 
   send(request: Request): Exchange {
@@ -67,13 +67,9 @@ export class Route {
   /** Closes the idle connections, and the busy ones once their exchanges have ended. */
   retire(): void {
     for (const agent of this.#agents.values()) agent.maxFreeSockets = 0;
-    this.dropIdle();
-    this.retired.abort();
-  }
-
-  dropIdle(): void {
     const idle = [...this.#agents.values()].flatMap((agent) => Object.values(agent.freeSockets).flat());
     for (const socket of idle) socket?.destroy();
+    this.retired.abort();
   }
 
   #newAgent(Agent: new (options: https.AgentOptions) => http.Agent): http.Agent {
@@ -82,10 +78,8 @@ export class Route {
     const connect = agent.createConnection.bind(agent);
     agent.createConnection = (options, done) => {
       try {
-        const socket = connect(
-          { ...options, ...this.prepareDial(), lookup: this.#lookup, noDelay: true } as typeof options,
-          done,
-        ) as Socket;
+        const dial = { ...options, ...this.prepareDial(this.endpoint), lookup: this.#lookup, noDelay: true };
+        const socket = connect(dial, done) as Socket;
         return socket.once("connect", () => (this.address = socket.remoteAddress));
       } catch (error) {
         done?.(error as Error, undefined as never);
@@ -115,18 +109,20 @@ export class Routes {
     private readonly settings: Settings,
     private readonly probe: (route: Route) => Promise<boolean>,
   ) {
-    this.endpoints = inOrder(settings.endpoints, settings.endpointOrder).map((url) => {
+    const compare = newPreference(settings.endpointOrder);
+    const urls = settings.endpoints.toSorted((a, b) => compare(a.href, b.href));
+    this.endpoints = urls.map((url) => {
       const target = urlToHttpOptions(url);
-      return { url, target, addresses: new Addresses(target.hostname ?? "", settings.endpointOrder) };
+      return { url, target, addresses: new Addresses(target.hostname ?? "", compare) };
     });
-    this.current = this.#newRoute(this.#endpointAt(0), undefined);
+    this.current = new Route(this.#endpointAt(0), undefined, this.#prepareDial);
   }
 
   /** Returns a new route. Each step leads to the next endpoint, and each round also to the endpoints' next addresses. */
   after(from: Route, steps: number): Route {
     const to = this.#endpointAt(this.endpoints.indexOf(from.endpoint) + steps);
     const rounds = Math.floor(steps / this.endpoints.length);
-    return this.#newRoute(to, to.addresses.from(to === from.endpoint ? from.address : to.start, rounds)[0]?.address);
+    return new Route(to, to.addresses.from(to === from.endpoint ? from.address : to.start, rounds)[0]?.address, this.#prepareDial);
   }
 
   /** Moves the client to the route of a hedge, or else to the next endpoint, unless a concurrent call has already left `from`. */
@@ -153,7 +149,7 @@ export class Routes {
   async #failBack(from: Route): Promise<void> {
     await sleep(FAILBACK_DELAY * (1 + 2 * Math.random()), [from.retired.signal]);
     if (from.retired.signal.aborted) return;
-    const to = this.#newRoute(this.#endpointAt(0), undefined);
+    const to = new Route(this.#endpointAt(0), undefined, this.#prepareDial);
     const isServing = await this.probe(to);
     // The probe of a name falls back to its other addresses, which may include the current one.
     const isPreferred = to.address === (to.endpoint.addresses.from(undefined)[0]?.address ?? to.address);
@@ -168,12 +164,8 @@ export class Routes {
     return endpoint;
   }
 
-  #newRoute(endpoint: Endpoint, address: string | undefined): Route {
-    return new Route(endpoint, address, () => this.#prepareDial(endpoint));
-  }
-
   /** Looks up all names at the first dial, so that no failover waits for DNS. Reads the TLS files, which may have been rotated. */
-  #prepareDial({ url }: Endpoint): ConnectionOptions {
+  readonly #prepareDial = ({ url }: Endpoint): ConnectionOptions => {
     if (!this.#hasDialed) for (const { addresses } of this.endpoints) void addresses.refresh();
     this.#hasDialed = true;
     if (url.protocol !== "https:") return {};
@@ -185,7 +177,7 @@ export class Routes {
       // Files that have worked before may be half-written, which fails only the attempt. `Invalid` ends the call.
       throw this.#hasLoadedTls ? new Error(messageOf(cause), { cause }) : cause;
     }
-  }
+  };
 }
 
 function loadContext(tls: TlsSettings): SecureContext {

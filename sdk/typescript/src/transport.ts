@@ -73,6 +73,8 @@ const RENEWAL_PATHS = ["/v1/session/renew", "/v1/shards/sync"];
 export class Transport {
   /** Number of long polls in progress. */
   polls = 0;
+  /** When a member last responded to a pooled call, on the clock of `now`. */
+  responded = -Infinity;
   readonly #settings: Settings;
   readonly #routes: Routes;
   readonly #pool = new Batcher((...request) => this.#sendAll(...request), POOL_SIZE, 1);
@@ -88,7 +90,6 @@ export class Transport {
   readonly #preparations = new Map<string, Promise<void>>();
   /** Set for good, so that renewals and failovers never wait for a check. */
   #meetsFloor = false;
-  #responded = -Infinity;
   #unbatchedUntil = -Infinity;
 
   constructor(settings: Settings) {
@@ -100,11 +101,6 @@ export class Transport {
   /** Aborts when the transport is closed. */
   get closed(): AbortSignal {
     return this.#closed.signal;
-  }
-
-  /** When a member last responded to a pooled call, on the clock of `now`. */
-  get responded(): number {
-    return this.#responded;
   }
 
   /** Makes a unary call that is safe to repeat, or a write if `requestId` is set. */
@@ -122,15 +118,11 @@ export class Transport {
 
   /** Makes a unary call that takes effect once, however often it is retried. */
   async write<T extends object>(path: string, body: object, options: CallOptions = {}): Promise<T> {
-    let doubts = 0;
-    const onDoubt = (): void => {
-      doubts++;
-      options.onDoubt?.();
-    };
+    const call = this.#start(path, body, { requestId: randomUUID(), ...options });
     try {
-      return await this.call<T>(path, body, { requestId: randomUUID(), ...options, onDoubt });
+      return await foreground(this.#retry(call, (response) => response as T));
     } catch (cause) {
-      if (doubts === 0 || !precedesDeduplication(cause)) throw cause;
+      if (!call.mayHaveEffect || !precedesDeduplication(cause)) throw cause;
       throw new OutcomeUnknown(`${path} may or may not have taken effect: ${cause.message}`, { reason: cause.reason, cause });
     }
   }
@@ -197,7 +189,7 @@ export class Transport {
         ? this.#sendInTurn(call)
         : sendHedged(call, this.#routes, this.#attempt));
       if (attempt && response) {
-        if (call.isPooled) this.#responded = now();
+        if (call.isPooled) this.responded = now();
         return finish(response, attempt);
       }
       if (attempt) await this.#recover(call, attempt, error);
@@ -248,9 +240,9 @@ export class Transport {
   /** Returns a queued call's remaining time. A backlog that is being served is not an outage, so the wait for it does not count. */
   #postpone(call: Call): number {
     const { timeout, latest = timeout === undefined ? Infinity : -Infinity } = call.options;
-    if (this.#responded > call.queued) {
-      call.deadline = Math.max(call.deadline, Math.min(call.deadline + this.#responded - call.queued, latest));
-      call.queued = this.#responded;
+    if (this.responded > call.queued) {
+      call.deadline = Math.max(call.deadline, Math.min(call.deadline + this.responded - call.queued, latest));
+      call.queued = this.responded;
     }
     return call.remaining();
   }
@@ -325,7 +317,7 @@ export class Transport {
       silenceTimeout,
       signals: moved ? [...call.signals, moved.signal] : call.signals,
     });
-    const attempt = { route, token, exchange, sent };
+    const attempt = { route, token, exchange, began: now(), sent };
     return { attempt, outcome: this.#receive(call, attempt) };
   };
 
@@ -359,7 +351,7 @@ export class Transport {
     this.#handle(call, attempt, error);
     if (call.options.isSessionStream || (call.options.isOptional && !call.mayHaveEffect)) throw this.#giveUp(call);
     debug("%s at %s: %s", call.path, attempt.route.endpoint.url.origin, error.message);
-    if (error instanceof Failure && error.kind === "stale") return attempt.route.dropIdle();
+    if (error instanceof Failure && error.kind === "stale") return;
     const count = this.#routes.endpoints.length;
     const round = Math.floor(call.failures++ / count);
     if (attempt.route !== this.#routes.current && call.failures % count !== 0) return;
@@ -377,11 +369,10 @@ export class Transport {
         if (this.#renewalToken === token && RENEWAL_PATHS.includes(call.path)) this.#renewalToken = undefined;
       } else if (isUnsupported || (isFinal({ error }) && !(reason === "INTERNAL" && call.options.isRecovery))) {
         // A final refusal, such as `Busy`, is a response too.
-        if (call.isPooled) this.#responded = now();
+        if (call.isPooled) this.responded = now();
         throw serverError(reason, message, call.options.requestId !== undefined);
       }
       call.lastReason = reason;
-      route.endpoint.lastFailure = message;
     }
     if (blamesEndpoint({ error }) && call.mayMove({ attempt, error })) this.#routes.failOver(route);
   }
@@ -394,11 +385,11 @@ export class Transport {
   }
 
   #giveUp({ path, options, mayHaveEffect, unsupported, lastReason: reason }: Call): Error {
+    const failures = this.#routes.describeFailures();
     if (options.requestId !== undefined && mayHaveEffect) {
-      return new OutcomeUnknown(`${path} may or may not have taken effect: ${this.#routes.describeFailures()}`, { reason });
+      return new OutcomeUnknown(`${path} may or may not have taken effect: ${failures}`, { reason });
     }
-    if (unsupported.size > 0)
-      return serverError("UNSUPPORTED", `no endpoint served ${path}: ${this.#routes.describeFailures()}`, false);
+    if (unsupported.size > 0) return serverError("UNSUPPORTED", `no endpoint served ${path}: ${failures}`, false);
     return this.unavailable(path, reason);
   }
 }
