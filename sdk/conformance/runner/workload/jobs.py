@@ -77,7 +77,7 @@ class Jobs:
         rng = self._settings.random(f"workers of {client.language.name} {len(self._workers)}")
         # The first workers of the clients cover all queues between them.
         own = [QUEUES[self._app.clients.index(client) % len(QUEUES)]]
-        for queues in (own, rng.sample(QUEUES, rng.randint(1, len(QUEUES))) if self._workers else list(QUEUES)):
+        for queues in (own, rng.sample(QUEUES, rng.randint(1, len(QUEUES))) if self._open_workers() else list(QUEUES)):
             slots = rng.choice((8, 12, 16) if queues is own else (1, 2, 4, 8))
             self._start_worker(client, queues, slots)
         self._start_worker(client, list(PIPELINE), rng.choice((1, 2)))
