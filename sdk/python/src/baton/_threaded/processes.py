@@ -161,7 +161,7 @@ class _Child:
             if state != (state := _claim_state(claim)):
                 self._send({"type": "claim", "claim": state})
             with contextlib.suppress(asyncio.CancelledError):
-                await wait_any(now() + _CHECK_INTERVAL, reply, claim.session._extended, *endings)
+                await wait_any(now() + _CHECK_INTERVAL, reply, claim.session._renewed, *endings)
         if not reply.done():
             if not self.ended.is_set():
                 self._kill()
