@@ -18,9 +18,8 @@ final class Routes {
 
     private final Threads threads;
     private final Predicate<Route> probe;
-    private final List<Addresses> listed;
     /** The endpoints in this client's order of preference. */
-    private final List<Addresses> ring;
+    private final List<Addresses> ring = new ArrayList<>();
 
     private final AtomicBoolean hasDialed = new AtomicBoolean();
     private volatile Route current;
@@ -30,10 +29,7 @@ final class Routes {
     Routes(Settings settings, Threads threads, Predicate<Route> probe) {
         this.threads = threads;
         this.probe = probe;
-        listed = settings.endpoints.stream()
-                .map(endpoint -> new Addresses(endpoint, settings.endpointOrder))
-                .toList();
-        ring = new ArrayList<>(listed);
+        settings.endpoints.forEach(endpoint -> ring.add(new Addresses(endpoint, settings.endpointOrder)));
         if (settings.endpointOrder == EndpointOrder.RANDOM) {
             Collections.shuffle(ring);
         }
@@ -107,7 +103,7 @@ final class Routes {
 
     /** Names each endpoint with its last failure. */
     String describeFailures() {
-        return listed.stream().map(Routes::describe).collect(Collectors.joining("; "));
+        return ring.stream().map(Routes::describe).collect(Collectors.joining("; "));
     }
 
     private static String describe(Addresses each) {

@@ -6,10 +6,8 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.Future;
 import java.util.concurrent.ThreadLocalRandom;
-import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.LockSupport;
 
@@ -56,8 +54,8 @@ final class Session {
     /** Ends when the session is expired, which makes its cleanup unnecessary. */
     final Period onServer = new Period();
 
-    private final Waiters awaitingVerdict = new Waiters();
-    private final CountDownLatch ended = new CountDownLatch(1);
+    /** The threads that wait for a verdict or the end. */
+    private final Waiters waiters = new Waiters();
     /** Ends with a suspension or the loss. A renewal that confirms a suspended session begins a new one. */
     private volatile Period period = new Period();
 
@@ -68,19 +66,10 @@ final class Session {
     private long lastHoldId;
     private long deadline;
     private long atRiskFrom;
-    private LostException loss;
+    private volatile LostException loss;
     private boolean revoking;
     private boolean mayOwnShards;
     private boolean endedWithOnlyClaims;
-
-    /** The states of a session in the session protocol. */
-    enum Phase {
-        LIVE,
-        SUSPENDED,
-        /** Given up by the client, but the server may still have the session. */
-        LOST,
-        EXPIRED
-    }
 
     /** A hold or a job. The session is not closed while it has members, because their work may still be running. */
     interface Member {
@@ -174,12 +163,12 @@ final class Session {
 
     /** Waits while the session is suspended. Returns false if {@code until} passes first. */
     boolean awaitVerdict(long until) throws InterruptedException {
-        return awaitingVerdict.await(until, () -> isLive() || loss() != null);
+        return waiters.await(until, () -> isLive() || loss() != null);
     }
 
     private void refresh() {
         members().forEach(Member::refresh);
-        awaitingVerdict.wake();
+        waiters.wake();
         states.update();
     }
 
@@ -195,19 +184,11 @@ final class Session {
     }
 
     /** Does not read the clock. */
-    private synchronized Phase phase() {
-        if (loss != null) {
-            return onServer.cause() == null ? Phase.LOST : Phase.EXPIRED;
-        }
-        return period.cause() == null ? Phase.LIVE : Phase.SUSPENDED;
-    }
-
     synchronized SessionState state() {
-        return switch (phase()) {
-            case LIVE -> Clock.now() < atRiskFrom ? SessionState.CONNECTED : SessionState.AT_RISK;
-            case SUSPENDED -> SessionState.SUSPENDED;
-            case LOST, EXPIRED -> SessionState.LOST;
-        };
+        if (loss != null || period.cause() != null) {
+            return loss == null ? SessionState.SUSPENDED : SessionState.LOST;
+        }
+        return Clock.now() < atRiskFrom ? SessionState.CONNECTED : SessionState.AT_RISK;
     }
 
     private void watchClock() {
@@ -332,7 +313,7 @@ final class Session {
         // A deadline that has passed unnoticed must first suspend the session.
         loss();
         synchronized (this) {
-            boolean live = phase() == Phase.LIVE;
+            boolean live = loss == null && period.cause() == null;
             if (loss == null && Clock.nowWithSuspend() - deadline < (live ? 0 : grace)) {
                 countFrom(sentAt, renewed);
             }
@@ -383,7 +364,7 @@ final class Session {
     }
 
     boolean awaitEnd(long until) {
-        return Threads.uninterruptibly(() -> ended.await(Clock.until(until), TimeUnit.NANOSECONDS));
+        return Threads.uninterruptibly(() -> waiters.await(until, () -> loss != null));
     }
 
     private void report(String what, BatonException error) {
@@ -491,7 +472,7 @@ final class Session {
             period.end(cause);
             // Anything but a claim has to expire once its loss is signalled.
             endedWithOnlyClaims = cause.code() == LostException.Code.RENEWAL_FAILED && holds.isEmpty() && !mayOwnShards;
-            ended.countDown();
+            waiters.wake();
         }
         signalLoss();
         return true;
@@ -507,13 +488,12 @@ final class Session {
             closeIfUnused();
         }
         members().forEach(member -> member.lose(cause));
-        awaitingVerdict.wake();
         watch.wake();
         states.update();
     }
 
     private void closeIfUnused() {
-        if (phase() == Phase.LOST && members.isEmpty() && !revoking) {
+        if (loss != null && onServer.cause() == null && members.isEmpty() && !revoking) {
             // In a thread of its own, the call overtakes the releases that it makes unnecessary.
             threads.create("cleanup", threads.supervised(this::closeLost)).start();
             revoking = true;

@@ -13,9 +13,7 @@ import java.security.cert.Certificate;
 import java.security.cert.CertificateParsingException;
 import java.security.cert.X509Certificate;
 import java.util.Collection;
-import java.util.HashMap;
 import java.util.List;
-import java.util.Map;
 import javax.net.ssl.KeyManager;
 import javax.net.ssl.KeyManagerFactory;
 import javax.net.ssl.SSLContext;
@@ -39,8 +37,7 @@ final class Tls {
     private final boolean skipVerify;
     private final SSLContext custom;
 
-    private SSLContext loaded;
-    private Map<Path, ByteBuffer> loadedFiles;
+    private volatile boolean hasLoaded;
 
     Tls(Path caCert, Path cert, Path key, boolean skipVerify, SSLContext custom) {
         if ((cert == null) != (key == null)) {
@@ -80,25 +77,20 @@ final class Tls {
     }
 
     /** Reads the files. Once they have been valid, a failure is an IOException, because a file may be half-written. */
-    synchronized SSLContext context() throws IOException {
+    SSLContext context() throws IOException {
         if (custom != null) {
             return custom;
         }
         try {
-            Map<Path, ByteBuffer> files = new HashMap<>();
-            read("cacert", skipVerify ? null : caCert, files);
-            read("cert", cert, files);
-            read("key", key, files);
-            if (!files.equals(loadedFiles)) {
-                loaded = load(files);
-                loadedFiles = files;
+            SSLContext context = SSLContext.getInstance("TLS");
+            context.init(cert == null ? null : keyManagers(), trustManagers(), null);
+            hasLoaded = true;
+            return context;
+        } catch (GeneralSecurityException | IOException e) {
+            if (hasLoaded) {
+                throw new SSLException(e.getMessage());
             }
-            return loaded;
-        } catch (InvalidException e) {
-            if (loaded == null) {
-                throw e;
-            }
-            throw new SSLException(e.getMessage());
+            throw new InvalidException(e.getMessage());
         }
     }
 
@@ -138,35 +130,25 @@ final class Tls {
         return name.equalsIgnoreCase(relative) || name.equalsIgnoreCase(relative.replaceFirst("^[^.]+\\.", "*."));
     }
 
-    private SSLContext load(Map<Path, ByteBuffer> files) {
-        try {
-            SSLContext context = SSLContext.getInstance("TLS");
-            context.init(cert == null ? null : keyManagers(files), trustManagers(files), null);
-            return context;
-        } catch (GeneralSecurityException | IOException e) {
-            throw new InvalidException("invalid TLS settings: " + e.getMessage());
-        }
-    }
-
-    private KeyManager[] keyManagers(Map<Path, ByteBuffer> files) throws GeneralSecurityException, IOException {
-        Certificate[] chain = parse("cert", cert, files, Pem::certificates);
+    private KeyManager[] keyManagers() throws GeneralSecurityException, IOException {
+        Certificate[] chain = read("cert", cert, Pem::certificates);
         String algorithm = chain[0].getPublicKey().getAlgorithm();
         char[] password = {};
         KeyStore store = emptyStore();
-        store.setKeyEntry("client", parse("key", key, files, pem -> Pem.privateKey(pem, algorithm)), password, chain);
+        store.setKeyEntry("client", read("key", key, pem -> Pem.privateKey(pem, algorithm)), password, chain);
         KeyManagerFactory factory = KeyManagerFactory.getInstance(KeyManagerFactory.getDefaultAlgorithm());
         factory.init(store, password);
         return factory.getKeyManagers();
     }
 
-    private TrustManager[] trustManagers(Map<Path, ByteBuffer> files) throws GeneralSecurityException, IOException {
+    private TrustManager[] trustManagers() throws GeneralSecurityException, IOException {
         if (skipVerify) {
             return new TrustManager[] {new TrustAll()};
         }
         KeyStore store = null;
         if (caCert != null) {
             store = emptyStore();
-            for (Certificate authority : parse("cacert", caCert, files, Pem::certificates)) {
+            for (Certificate authority : read("cacert", caCert, Pem::certificates)) {
                 store.setCertificateEntry("ca" + store.size(), authority);
             }
         }
@@ -186,31 +168,16 @@ final class Tls {
         T parse(byte[] pem) throws GeneralSecurityException;
     }
 
-    /** Adds the content of a file, unless {@code file} is null. */
-    private static void read(String setting, Path file, Map<Path, ByteBuffer> files) {
-        if (file == null) {
-            return;
-        }
+    private static <T> T read(String setting, Path file, Parser<T> parser) throws IOException {
         try (InputStream in = new FileInputStream(file.toFile())) {
-            files.put(file, ByteBuffer.wrap(in.readNBytes(64 << 20)));
+            byte[] pem = in.readNBytes(64 << 20);
             if (in.read() != -1) {
                 throw new IOException("the content exceeds the limit of 64 MiB: check that this is the intended file");
             }
-        } catch (IOException e) {
-            throw invalid(setting, file, e);
+            return parser.parse(pem);
+        } catch (GeneralSecurityException | IOException e) {
+            throw new IOException("invalid " + setting + " \"" + file + "\": " + e.getMessage());
         }
-    }
-
-    private static <T> T parse(String setting, Path file, Map<Path, ByteBuffer> files, Parser<T> parser) {
-        try {
-            return parser.parse(files.get(file).array());
-        } catch (GeneralSecurityException e) {
-            throw invalid(setting, file, e);
-        }
-    }
-
-    private static InvalidException invalid(String setting, Path file, Exception cause) {
-        return new InvalidException("invalid " + setting + " \"" + file + "\": " + cause.getMessage());
     }
 
     /** Accepts every certificate and host name. */

@@ -86,7 +86,9 @@ final class Transport {
         try {
             return new Retries(call).run();
         } catch (BatonException e) {
-            if (call.requestId != null && call.isUncertain() && e.precedesDeduplication()) {
+            boolean isUndecided =
+                    e instanceof UnavailableException || e.reason().equals("INTERNAL") || e.precedesDeduplication();
+            if (call.requestId != null && call.isUncertain() && isUndecided) {
                 throw new OutcomeUnknownException(
                         "the write to " + call.path + " may or may not have taken effect: " + e.getMessage(),
                         e.reason());
@@ -230,7 +232,7 @@ final class Transport {
                 if (Thread.interrupted()) {
                     throw new InterruptedException();
                 } else if (call.isCancelled() || Clock.until(call.deadline) <= 0) {
-                    throw giveUp();
+                    throw unavailable(reason);
                 }
                 delay = 0;
                 boolean queues = call.lane == Call.Lane.POOLED || call.lane == Call.Lane.ALONE;
@@ -316,19 +318,8 @@ final class Transport {
                 }
             } else if (!outcome.isFinal(call)) {
                 return outcome.asksToStay();
-            } else if (reason.equals("INTERNAL") && call.requestId != null && call.isUncertain()) {
-                throw new OutcomeUnknownException(error.getMessage(), reason);
             }
             throw error;
-        }
-
-        private BatonException giveUp() {
-            if (call.requestId != null && call.isUncertain()) {
-                return new OutcomeUnknownException(
-                        "the write to " + call.path + " may or may not have taken effect: " + routes.describeFailures(),
-                        reason);
-            }
-            return unavailable(reason);
         }
     }
 }

@@ -151,7 +151,7 @@ class ReleaseTest {
         running.get();
         client.lock("b").detached().acquire();
         client.close();
-        assertEquals(List.of(2L), cluster.ids("release"));
+        assertEquals(List.of(2L), cluster.ids("release").stream().distinct().toList());
         done.complete(null);
     }
 

@@ -52,7 +52,7 @@ class TransportTest {
     void aWriteFailsOverWithItsRequestIdAndTheClientStaysThere(String failure) throws Exception {
         try (MockServer bad = new MockServer(request -> failure);
                 MockServer good = new MockServer(request -> SEVEN);
-                Client client = clientOf(bad, good).build()) {
+                Client client = MockCluster.patient(clientOf(bad, good).build())) {
             // A member that has just responded to the check would keep its client.
             MockCluster.transportOf(client)
                     .floor
