@@ -64,9 +64,10 @@ def test_acknowledgement_does_not_wait_behind_a_long_poll(proxy: Proxy, name: st
 
 def test_stop_returns_the_jobs_of_a_claim_that_acknowledges(proxy: Proxy, name: str) -> None:
     with baton.Client(proxy.endpoint, ttl=600) as client:
-        jobs = client.queue(name)
-        with jobs.worker(repr) as worker:
+        jobs, handled = client.queue(name), list[baton.Job]()
+        with jobs.worker(handled.append) as worker:
             intercept(proxy, lambda request: eventually(worker._inner._stopping.is_set) and proxy.forward(request))
-            jobs.push_many(["a", "b"])
-            eventually(lambda: "acknowledge" in proxy.requests[-1].body)
-        assert jobs.stats() == baton.QueueStats(1, 0, 0, 0, 0, 0)
+            # On a busy machine, the first acknowledgements can go separately.
+            jobs.push_many(["a"] * 100)
+            eventually(lambda: any("acknowledge" in poll.body for poll in proxy.seen(NEXT)))
+        assert jobs.stats() == baton.QueueStats(100 - len(handled), 0, 0, 0, 0, 0)
