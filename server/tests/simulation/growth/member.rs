@@ -15,17 +15,17 @@ use batond_coordination::rpc::receipt::Receipt;
 use batond_replication::node::{Node, NodeOptions};
 use batond_replication::raft::seeded;
 use bytes::{Buf, BufMut, Bytes};
-use futures_util::{FutureExt, StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use http::uri::PathAndQuery;
 use prost::Message;
 use prost_reflect::{DescriptorPool, DynamicMessage, MethodDescriptor};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
+use tokio::runtime::{Handle, Runtime};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
-use tonic::{Request, Status};
+use tonic::{Request, Status, Streaming};
 
 use super::Outcome;
 use super::script::{self, Block, Line, START};
@@ -168,6 +168,9 @@ impl Member {
             let path = PathAndQuery::from_static(line.path);
             let (_, mut messages, extensions) =
                 grpc.streaming(request, path, Raw).await?.into_parts();
+            if line.path.ends_with("/Snapshot") {
+                return drain_with_stopped_clock(messages).await;
+            }
             let first = messages.message().await?.unwrap_or_default();
             receive(&first);
             extensions.get().map(Receipt::delivered);
@@ -226,6 +229,15 @@ async fn start_node(options: &NodeOptions, net: &SimNet) -> Node {
     let (disks, fatal) = (Disks::new(SEED), Arc::new(|error| panic!("{error}")));
     let started = sim::start(options, &disks, net, fatal).await;
     started.expect("a new member starts").0
+}
+
+/// Reads a stream that another thread writes, and returns its last message. Simulated time would
+/// otherwise race ahead of that thread.
+#[allow(clippy::disallowed_methods, reason = "a blocking task stops the clock")]
+async fn drain_with_stopped_clock(messages: Streaming<Bytes>) -> Result<Bytes, Status> {
+    let last = messages.try_fold(Bytes::new(), |_, message| std::future::ready(Ok(message)));
+    let drained = tokio::task::spawn_blocking(|| Handle::current().block_on(last));
+    drained.await.expect("no panic")
 }
 
 fn run<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
