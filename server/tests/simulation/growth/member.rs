@@ -173,7 +173,9 @@ impl Member {
             }
             let first = messages.message().await?.unwrap_or_default();
             receive(&first);
-            extensions.get().map(Receipt::delivered);
+            if let Some(receipt) = extensions.get::<Receipt>() {
+                receipt.delivered();
+            }
             self.streams.spawn(seeded(SEED, async move {
                 while let Ok(Some(message)) = messages.message().await {
                     receive(&message);
