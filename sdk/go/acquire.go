@@ -286,6 +286,7 @@ func (a *acquisition) ask(sending, waiting context.Context, h *Hold, req request
 		carrying.body = maps.Clone(req.body)
 		carrying.body["releases"] = releases
 	}
+	period := h.s.currentPeriod()
 	var status holdStatus
 	if _, err := h.s.call(sending, carrying, &status); err != nil {
 		return err
@@ -293,11 +294,12 @@ func (a *acquisition) ask(sending, waiting context.Context, h *Hold, req request
 	if status.ID != h.id || status.State == "WAITING" && req.body["no_wait"] == true {
 		return newError(ErrUnavailable, "unexpected response to /v1/session/acquire of hold %d: hold %d is %s", h.id, status.ID, status.State)
 	}
-	return a.await(waiting, h, &req, status)
+	return a.await(waiting, period, h, &req, status)
 }
 
-// await waits for the grant of a hold, whose Acquire call req has returned status.
-func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status holdStatus) error {
+// await waits for the grant of a hold, whose Acquire call req has returned status. period is the
+// session's period at the start of that call.
+func (a *acquisition) await(ctx, period context.Context, h *Hold, req *request, status holdStatus) error {
 	h.s.lock()
 	h.applyLocked(status)
 	h.s.unlock()
@@ -306,12 +308,13 @@ func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status h
 		defer h.s.waiters.Add(-1)
 		notify(h.s.streamDue)
 	}
-	for isStale := false; ; {
+	for {
 		h.s.lock()
 		loss, held, exceedsLimit := h.errLocked(), h.held, h.exceedsLimit
+		isStale := h.names != nil && period.Err() != nil
 		var confirmed <-chan struct{}
 		if h.names != nil && h.s.phaseLocked() != sessionLive {
-			confirmed, isStale = h.s.confirmed, held
+			confirmed = h.s.confirmed
 		} else if h.names != nil && held && !isStale {
 			h.grantedBy = req
 		}
@@ -323,13 +326,13 @@ func (a *acquisition) await(ctx context.Context, h *Hold, req *request, status h
 			return nil
 		case held && confirmed == nil:
 			// The client may have missed a forced release during the suspension.
+			period = h.s.currentPeriod()
 			if _, err := h.s.call(ctx, *req, &status); err != nil {
 				return err
 			}
 			h.s.lock()
 			h.applyLocked(status)
 			h.s.unlock()
-			isStale = false
 			continue
 		case held && !a.queued:
 			// A new request waits for the verdict without a hold, and within its limits.

@@ -39,6 +39,8 @@ type request struct {
 	hedgeDelayMax time.Duration
 	// firstHedgeDelay postpones the first hedge.
 	firstHedgeDelay time.Duration
+	// sessionDeadline is set for a renewal, whose later hedges must reach all endpoints before then.
+	sessionDeadline instant
 	// cleanup marks a call that nobody waits for.
 	cleanup bool
 	// persistent exempts the call from Options.Timeout.

@@ -16,11 +16,14 @@ const (
 	cleanupDelayMax    = 3 * time.Second
 	// hedgeLifetime is the number of hedge delays after which a hedge is dropped.
 	hedgeLifetime = 7
+	// A body adds a second for each uploadRate bytes, because overlapping uploads starve each other.
+	uploadRate = 64 << 10
 )
 
 // hedgeDelayOf returns how long an attempt of a call runs before the next one is sent too.
 func (t *transport) hedgeDelayOf(ctx context.Context, req request) time.Duration {
 	delay := cmp.Or(t.hedgeDelay, hedgeDelayMin+rand.N(hedgeJitter))
+	delay += time.Duration(len(req.payload)/uploadRate) * time.Second
 	if deadline, ok := ctx.Deadline(); ok {
 		delay = min(delay, max(time.Until(deadline)/2, shortestHedgeDelay))
 	}
@@ -95,9 +98,13 @@ func (t *transport) hedge(ctx, limit context.Context, from *route, began time.Du
 			}
 			result = result.absorb(d)
 		})
+		next := delay
+		if left := req.sessionDeadline.remaining(); req.sessionDeadline != 0 && left > 0 {
+			next = min(delay, max(left/time.Duration(count), shortestHedgeDelay))
+		}
 		// As in a failover, a failure leads on at once, with a backoff after each round.
-		if failed := !sleep(open, req.wait+delay); failed && step%count == 0 {
-			sleep(limit, min(backoff(step/count), delay/2))
+		if failed := !sleep(open, req.wait+next); failed && step%count == 0 {
+			sleep(limit, min(backoff(step/count), next/2))
 		}
 	}
 	running.Wait()

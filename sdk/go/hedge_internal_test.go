@@ -226,3 +226,12 @@ func TestOnlyASessionThatWaitsForNothingPostponesItsFirstHedge(t *testing.T) {
 		}
 	}
 }
+
+func TestALargeBodyLengthensTheHedgeDelayUpToHalfOfTheTimeout(t *testing.T) {
+	for timeout, want := range map[time.Duration]time.Duration{time.Hour: 17 * time.Second, 10 * time.Second: 5 * time.Second} {
+		tr := &transport{hedgeDelay: time.Second, timeout: timeout}
+		if got := tr.hedgeDelayOf(t.Context(), request{payload: make([]byte, 1<<20)}); got != want {
+			t.Errorf("timeout %v: the delay is %v, want %v", timeout, got, want)
+		}
+	}
+}

@@ -7,8 +7,12 @@ import (
 	"time"
 )
 
-// releasesMax limits the hold IDs in one request.
-const releasesMax = 1000
+const (
+	// releasesMax limits the hold IDs in a release or a renewal.
+	releasesMax = 1000
+	// carriedMax limits those in an acquisition, for which any that is left out can cause BUSY.
+	carriedMax = 50_000
+)
 
 // BackgroundRelease makes the hold's release return at once, which saves a round trip. The release
 // then reports only a loss that the client already knows of. Default: it waits for the cluster.
@@ -125,7 +129,7 @@ func (c *Client) releasesOf(names []string) (releases []object) {
 	c.mu.Lock()
 	sessions := c.sessions
 	c.mu.Unlock()
-	room := releasesMax
+	room := carriedMax
 	for _, s := range sessions {
 		var ids []uint64
 		s.mu.Lock()

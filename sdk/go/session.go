@@ -275,7 +275,7 @@ func (s *session) describeRenewal(req *request) {
 	}
 	// The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for
 	// something is in a hurry to leave a hung member.
-	req.firstHedgeDelay = 0
+	req.firstHedgeDelay, req.sessionDeadline = 0, s.deadline
 	if s.waiters.Load() == 0 && s.t.polls.Load() == 0 {
 		req.firstHedgeDelay = time.Duration(float64(s.deadline.remaining()) * (0.45 + 0.2*rand.Float64()))
 	}

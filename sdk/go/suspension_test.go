@@ -148,6 +148,22 @@ func TestAWaiterKeepsItsPositionButIsNotGrantedWhileSuspended(t *testing.T) {
 	equal(t, state == baton.StateSuspended, false)
 }
 
+func TestAGrantThatARenewalReportsAfterASuspensionIsConfirmed(t *testing.T) {
+	ctx, s := start(t)
+	c := newSuspendable(t, s, time.Hour)
+	c.proxy.set("/v1/session/watch", hang)
+	c.proxy.CloseClientConnections()
+	holder := must(s.Client.Lock(ctx, "a"))(t)
+	waiter := async(func() error { return c.WithLock(ctx, "a", nothing) })
+	awaitLine(t, s, "a", 2)
+	c.suspend()
+	ok(t, holder.Release(ctx))
+	// Only a confirmation meets this refusal.
+	c.proxy.set("/v1/session/acquire", reply(http.StatusRequestEntityTooLarge, ""))
+	c.heal()
+	is(t, receive(t, waiter), baton.ErrInvalid)
+}
+
 func TestACandidateLeadsAgainWithTheSameToken(t *testing.T) {
 	ctx, s := start(t)
 	c := newSuspendable(t, s, time.Hour)

@@ -215,6 +215,12 @@ def test_only_a_session_that_waits_for_nothing_postpones_its_first_hedge(
         eventually(lambda: announced() == 50)
 
 
+def test_large_body_lengthens_the_hedge_delay(monkeypatch: pytest.MonkeyPatch) -> None:
+    with Mock(lambda request: SEVEN) as member, baton.Client(member.endpoint, **UNHURRIED) as client:
+        warm_up(client, monkeypatch)
+        assert send(client, Request("/v3/kv/put", {"value": "x" * 2**20})).hedge_delay == pytest.approx(16.05)
+
+
 def test_proxy_that_refuses_the_sessions_stream_does_not_move_the_client(
     proxy: Proxy, other: baton.Client, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:

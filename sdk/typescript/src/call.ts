@@ -10,7 +10,9 @@ import { encode } from "./wire.js";
 const HEDGE_DELAY_MIN = 1000;
 export const HEDGE_DELAY_MAX = 1500;
 /** A call that has little time left hedges sooner, but not before this time. */
-const SHORTEST_HEDGE_DELAY = 200;
+export const SHORTEST_HEDGE_DELAY = 200;
+/** A body adds a second per this many bytes, because overlapping uploads starve each other. */
+const UPLOAD_RATE = 64 * 1024;
 const BACKOFF_MIN = 25;
 const BACKOFF_MAX = 500;
 
@@ -39,6 +41,8 @@ export interface CallOptions {
   hedgeDelayMax?: number;
   /** Returns a delay that postpones the first hedge. */
   firstHedgeDelay?: () => number;
+  /** Returns the time until the session's deadline, in which a renewal's later hedges must reach all endpoints. */
+  sessionRemaining?: () => number;
   /** Returns whether nobody waits for the call, which then never moves the client. */
   isCleanup?: () => boolean;
   /** Also retries after `INTERNAL`, because recovery must outlast a transient fault of a member. */
@@ -142,7 +146,8 @@ export class Call {
     if (this.options.isSessionStream) return Infinity;
     const random = HEDGE_DELAY_MIN + Math.random() * (HEDGE_DELAY_MAX - HEDGE_DELAY_MIN);
     const limit = Math.max((this.remaining() - this.wait) / 2, SHORTEST_HEDGE_DELAY);
-    return Math.min(random, limit, this.options.hedgeDelayMax ?? Infinity);
+    const upload = Math.floor(Buffer.byteLength(this.body) / UPLOAD_RATE) * 1000;
+    return Math.min(random + upload, limit, this.options.hedgeDelayMax ?? Infinity);
   }
 
   /** Updates the request for the next attempt. */

@@ -4,7 +4,7 @@ import { setImmediate } from "node:timers/promises";
 
 import { after, isAborted, race, sleep, TIMED_OUT } from "./async.js";
 import { isRefusedBatch } from "./batch.js";
-import { backoff, blamesEndpoint, isFinal, type Attempt, type Call, type Outcome } from "./call.js";
+import { backoff, blamesEndpoint, isFinal, SHORTEST_HEDGE_DELAY, type Attempt, type Call, type Outcome } from "./call.js";
 import type { Route, Routes } from "./route.js";
 
 const CLEANUP_DELAY_MAX = 3000;
@@ -46,7 +46,7 @@ async function hedge(call: Call, routes: Routes, start: Start, first: ReturnType
     // After the event loop was blocked, timers fire before it reads what has arrived meanwhile.
     await setImmediate();
     if (isAborted(signals) || call.remaining() <= 0) break;
-    if (call.isCleanup) delay = Math.min(2 * delay, CLEANUP_DELAY_MAX);
+    if (call.isCleanup) delay = Math.max(delay, Math.min(2 * delay, CLEANUP_DELAY_MAX));
     const [to, failed] = [routes.after(from, step), new AbortController()];
     const next = start(call, to, delay);
     open.add(next);
@@ -60,11 +60,13 @@ async function hedge(call: Call, routes: Routes, start: Start, first: ReturnType
       if (!outcome.response) open.delete(next);
       if (to !== routes.current) to.retire();
     });
-    await sleep(Math.min(call.wait + delay, call.remaining()), [...signals, failed.signal]);
+    const left = call.options.sessionRemaining?.() ?? 0;
+    const pause = left > 0 ? Math.min(delay, Math.max(left / routes.endpoints.length, SHORTEST_HEDGE_DELAY)) : delay;
+    await sleep(Math.min(call.wait + pause, call.remaining()), [...signals, failed.signal]);
     // As in a failover, a failure leads on at once, with a backoff after each round.
     const round = step / routes.endpoints.length;
     if (failed.signal.aborted && Number.isInteger(round))
-      await sleep(Math.min(backoff(round), delay / 2, call.remaining()), signals);
+      await sleep(Math.min(backoff(round), pause / 2, call.remaining()), signals);
   }
   const losers = [...open].filter(({ attempt }) => attempt !== result?.attempt);
   for (const { attempt } of losers) attempt.exchange.cancel();

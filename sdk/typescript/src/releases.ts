@@ -7,8 +7,10 @@ import type { Transport } from "./transport.js";
 import { int64, toLost, type LostMessage } from "./wire.js";
 
 const RELEASE_PATH = "/v1/session/release";
-/** Maximum number of hold IDs in one request. */
-export const RELEASES_MAX = 1000;
+/** Maximum number of hold IDs in a release or a renewal. */
+const RELEASES_MAX = 1000;
+/** Maximum number in an acquisition, for which any ID that is left out can cause `BUSY`. */
+export const CARRIED_MAX = 50_000;
 
 interface Pending {
   names: readonly string[];

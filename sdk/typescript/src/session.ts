@@ -7,7 +7,7 @@ import { backoff, HEDGE_DELAY_MAX, type CallOptions } from "./call.js";
 import { Stopwatch } from "./clock.js";
 import { BatonError, Closed, hasReason, Lost, messageOf, Unavailable } from "./errors.js";
 import { shielded, type SessionState } from "./hooks.js";
-import { Releases, RELEASES_MAX } from "./releases.js";
+import { CARRIED_MAX, Releases } from "./releases.js";
 import type { Settings } from "./settings.js";
 import { Standby } from "./standby.js";
 import type { Tenure } from "./tenure.js";
@@ -521,7 +521,8 @@ export class Session {
     // The hedges of a whole fleet would be a storm of handshakes, so only a client that waits for something hurries.
     const firstHedgeDelay = (): number =>
       this.#waiters + this.#transport.polls > 0 ? 0 : this.remaining() * (0.45 + 0.2 * Math.random());
-    const options = { ...RECOVERY, isRenewal: true, isTimed: true, hedgeDelayMax: this.#ttl / 5, firstHedgeDelay, ...limits };
+    const hedging = { hedgeDelayMax: this.#ttl / 5, firstHedgeDelay, sessionRemaining: (): number => this.remaining() };
+    const options = { ...RECOVERY, isRenewal: true, isTimed: true, ...hedging, ...limits };
     const renewal = await this.#transport.call<SessionRenewal>(RENEW_PATH, body, options);
     this.see(int64(renewal.revision));
     return renewal;
@@ -620,7 +621,7 @@ export class Sessions {
   /** Returns the field `releases` of an acquisition: the client's pending releases that share one of its names. */
   releasesOf(names: readonly string[]): object[] | undefined {
     const found: object[] = [];
-    let room = RELEASES_MAX;
+    let room = CARRIED_MAX;
     for (const { id, releases } of this.#unclosed) {
       const ids = releases.oldest(room, names);
       if (ids.length > 0) found.push({ session: id, ids });

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import dns from "node:dns";
+import { createRequire } from "node:module";
 import { test, type TestContext } from "node:test";
 
 import type { Client, ClientOptions } from "baton-client";
@@ -144,3 +145,11 @@ for (const failure of [undefined, new Error("SERVFAIL")]) {
     assert.ok(lookups > 1);
   });
 }
+
+test("a large body lengthens the hedge delay", () => {
+  const internal = createRequire(__filename)("../../dist/call.js") as {
+    Call: new (...parameters: unknown[]) => { drawHedgeDelay(): number };
+  };
+  const delay = new internal.Call("/v3/kv/put", { value: "x".repeat(2 ** 20) }, {}, [], Infinity).drawHedgeDelay();
+  assert.ok(delay >= 17_000 && delay <= 17_500, String(delay));
+});

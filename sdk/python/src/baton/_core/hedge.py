@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 DELAYS = (1.0, 1.5)
 # A call that has little time left hedges sooner, but not before this.
 SHORTEST_DELAY = 0.2
+# A body adds a second per this many bytes, because overlapping uploads starve each other.
+UPLOAD_RATE = 64 << 10
 _CLEANUP_DELAY_MAX = 3.0
 # The number of delays after which a hedge is dropped.
 _LIFETIME = 7
@@ -60,7 +62,10 @@ class Hedges:
         request.prepare_retry()
         if request.is_cleanup:
             self._delay = max(self._delay, min(2 * self._delay, _CLEANUP_DELAY_MAX))
-        self.schedule(request.wait + self._delay)
+        delay = self._delay
+        if (left := request.session_deadline - now()) > 0:
+            delay = min(delay, max(left / len(transport.members), SHORTEST_DELAY))
+        self.schedule(request.wait + delay)
         route = self._origin.after(number)
         attempt = Attempt(route, now() + _LIFETIME * (request.wait + self._delay), (), self._delay)
         try:
@@ -71,7 +76,7 @@ class Hedges:
                     self._win(attempt)
                 elif number == self._count:
                     # As in a failover, a failure leads on at once, with a backoff after each round.
-                    self.schedule(0 if position else backoff(rounds, min(self._delay / 2, 1)))
+                    self.schedule(0 if position else backoff(rounds, min(delay / 2, 1)))
         finally:
             if route is not transport.route:
                 route.retire()

@@ -20,14 +20,16 @@ if TYPE_CHECKING:
 ReleasesByName = dict[str, dict["Entry", None]]
 
 _PATH = "/v1/session/release"
-# Maximum number of IDs in one request.
+# Maximum number of IDs in a release or a renewal.
 _IDS_MAX = 1000
+# Maximum number in an acquisition, for which any ID that is left out can cause BUSY.
+_CARRIED_MAX = 50_000
 
 
 def carried(by_name: ReleasesByName, names: Iterable[str]) -> list[Json]:
     """Returns the `releases` of an Acquire call."""
     ids: defaultdict[str, list[str]] = defaultdict(list)
-    for entry in dict.fromkeys(islice((entry for name in names for entry in by_name.get(name, ())), _IDS_MAX)):
+    for entry in dict.fromkeys(islice((entry for name in names for entry in by_name.get(name, ())), _CARRIED_MAX)):
         ids[entry.session.id].append(str(entry.id))
     return [{"session": session, "ids": each} for session, each in ids.items()]
 

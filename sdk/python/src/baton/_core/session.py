@@ -366,6 +366,7 @@ class Session:
         # hurry to leave a hung member.
         is_waiting = self._waiters or self.polls or self._transport.calls["poll"]
         request.first_hedge_delay = 0 if is_waiting else (self._deadline - now()) * entropy.uniform(0.45, 0.65)
+        request.session_deadline = self._deadline
 
     async def _watch(self) -> None:
         """Keeps the session's stream open. It only reports changes sooner than the renewals."""

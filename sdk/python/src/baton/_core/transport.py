@@ -99,6 +99,8 @@ class Request:
     hedge_delay_max: float = math.inf
     # Postpones the first hedge.
     first_hedge_delay: float = 0
+    # Set for a renewal, whose later hedges must reach all endpoints before then.
+    session_deadline: float = -math.inf
     # Called before each attempt is sent.
     on_send: Callable[[], object] | None = None
     # Called before each attempt but the first, including hedges. It may replace the body.
@@ -235,7 +237,8 @@ class Transport:
             if number:
                 request.prepare_retry()
             half = max((request.due - request.wait - now()) / 2, hedge.SHORTEST_DELAY)
-            request.hedge_delay = min(self._random.uniform(*hedge.DELAYS), half, request.hedge_delay_max)
+            delay = self._random.uniform(*hedge.DELAYS) + len(request.encoded) // hedge.UPLOAD_RATE
+            request.hedge_delay = min(delay, half, request.hedge_delay_max)
             try:
                 attempt = await self._send_in_turn(request, stops)
             except Interrupted:

@@ -58,6 +58,8 @@ final class Call {
     final String path;
     /** Read once an attempt has its connection. */
     volatile Supplier<byte[]> body;
+    /** Size of the body, which leaves out the calls of a batch. */
+    volatile int bodyBytes;
     /** Updates the call before each retry and each hedge, in any thread. */
     Runnable refresh = () -> {};
     /** Receives the cause when an attempt fails or a stream breaks, before any retry. */
@@ -74,6 +76,8 @@ final class Call {
     volatile long serverWait;
     /** Null for the ordinary delay. */
     volatile Hedging hedging;
+    /** Set for a renewal, whose later hedges must reach all endpoints before then. */
+    volatile long sessionDeadline = Clock.NEVER;
     /** Null for a unary call. */
     Stream stream;
     /** Set for a write. */
@@ -98,6 +102,7 @@ final class Call {
     void setBody(Json request) {
         byte[] encoded = Arguments.utf8(request.toString());
         body = () -> encoded;
+        bodyBytes = encoded.length;
     }
 
     /** Marks the call as a write, which the server deduplicates. */

@@ -83,7 +83,7 @@ final class Context {
     /** Returns the field {@code releases} of an acquisition: the oldest pending releases that have one of its names. */
     List<Json> releasesOf(List<String> names) {
         List<Json> releases = new ArrayList<>();
-        int room = Releases.IDS_MAX;
+        int room = Releases.CARRIED_MAX;
         for (Session each : unexpired) {
             List<Long> ids = each.releases.idsOf(names, room);
             if (!ids.isEmpty() && each.onServer.cause() == null) {

@@ -113,7 +113,7 @@ final class Race {
             step = ++hedges;
             exchange = new Exchange(transport, call, transport.routes.after(from, step), delay);
             open.add(exchange);
-            schedule(call.serverWait + delay);
+            schedule(call.serverWait + nextDelay());
             drop = transport.threads.schedule(HEDGE_LIFETIME * (call.serverWait + delay), exchange::abort);
         }
         Outcome outcome = null;
@@ -123,6 +123,15 @@ final class Race {
             drop.cancel(false);
             conclude(exchange, step, outcome);
         }
+    }
+
+    /** Returns the time from one hedge to the next. */
+    private long nextDelay() {
+        long left = Clock.until(call.sessionDeadline);
+        if (left <= 0) {
+            return delay;
+        }
+        return Math.min(delay, Math.max(left / transport.routes.size(), Transport.SHORTEST_HEDGE_DELAY));
     }
 
     /** {@code outcome} is null after an unexpected failure. */
@@ -138,7 +147,7 @@ final class Race {
             // As in a failover, a failure leads on at once, with a backoff after each round.
             int size = transport.routes.size();
             if (step == hedges) {
-                schedule(step % size == 0 ? Math.min(Transport.backoff(step / size), delay / 2) : 0);
+                schedule(step % size == 0 ? Math.min(Transport.backoff(step / size), nextDelay() / 2) : 0);
             }
         }
     }

@@ -11,8 +11,10 @@ import java.util.concurrent.locks.LockSupport;
 
 /** The pending releases of a session, which one call at a time sends. */
 final class Releases {
-    /** Maximum number of IDs in a request. */
-    static final int IDS_MAX = 1000;
+    /** Maximum number of IDs in an acquisition, for which any ID that is left out can cause {@code BUSY}. */
+    static final int CARRIED_MAX = 50_000;
+    /** Maximum number of IDs in a release or a renewal. */
+    private static final int IDS_MAX = 1000;
 
     private final Context context;
     private final Session session;

@@ -266,6 +266,7 @@ final class Session {
         boolean waits = watch.hasWaitingHolds() || transport.isPolling();
         double share = waits ? 0 : ThreadLocalRandom.current().nextDouble(0.45, 0.65);
         call.hedging = new Call.Hedging((long) (share * Clock.until(deadline())), ttl / 5);
+        call.sessionDeadline = deadline();
     }
 
     /** Keeps a session that is presumed lost on the server while handlers run, so that their outcomes count. */

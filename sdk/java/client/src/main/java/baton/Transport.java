@@ -25,7 +25,9 @@ final class Transport {
 
     private static final long HEDGE_DELAY_MAX = Clock.millis(1500);
     /** A call that has little time left hedges sooner, but not before this. */
-    private static final long SHORTEST_HEDGE_DELAY = Clock.millis(200);
+    static final long SHORTEST_HEDGE_DELAY = Clock.millis(200);
+    /** A body adds a second per this many bytes, because overlapping uploads starve each other. */
+    private static final int UPLOAD_RATE = 64 << 10;
 
     /** Maximum number of concurrent short calls that cannot be batched. */
     private static final int POOL_SIZE = 8;
@@ -112,6 +114,7 @@ final class Transport {
     long hedgeDelayOf(Call call) {
         long delay =
                 hedgeDelay != 0 ? hedgeDelay : ThreadLocalRandom.current().nextLong(HEDGE_DELAY_MIN, HEDGE_DELAY_MAX);
+        delay += Clock.millis(1000) * (call.bodyBytes / UPLOAD_RATE);
         delay = Math.min(delay, Math.max(Clock.until(call.deadline) / 2, SHORTEST_HEDGE_DELAY));
         return call.hedging == null ? delay : Math.min(delay, call.hedging.max());
     }

@@ -256,6 +256,12 @@ class HedgeTest {
         assertFalse(hasMoved());
     }
 
+    @Test
+    void largeBodyLengthensTheHedgeDelay() {
+        Call call = new Call("/v3/kv/put", new Json().with("value", "x".repeat(1 << 20)), Clock.NEVER);
+        assertEquals(Clock.millis(16_050), transportOf(eager(client)).hedgeDelayOf(call));
+    }
+
     @ParameterizedTest
     @ValueSource(booleans = {false, true})
     void onlyASessionThatWaitsForNothingPostponesItsFirstHedge(boolean waits) throws Exception {
