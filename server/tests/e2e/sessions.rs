@@ -301,6 +301,24 @@ async fn a_request_above_the_limit_is_reported_at_once_or_when_the_limit_drops()
 }
 
 #[tokio::test]
+async fn only_a_holder_of_permits_can_proclaim() {
+    let fixture = Fixture::of(1).await;
+    let session = Session::open(fixture.client()).await;
+    let proclaim = async |fencing_token| {
+        let request = pb::ProclaimRequest {
+            of: Some(pb::proclaim_request::Of::Semaphore("s".into())),
+            fencing_token,
+            value: "new".into(),
+        };
+        baton(fixture.client()).proclaim(request).await
+    };
+    let holder = session.holds(permits(1, 3)).await.fencing_token;
+    let waiter = session.waits(permits(2, 1)).await.fencing_token;
+    proclaim(holder).await.expect("a new value");
+    assert_eq!(reason(proclaim(waiter).await), Reason::InvalidArgument);
+}
+
+#[tokio::test]
 async fn a_semaphore_can_be_deleted_only_while_it_is_unused() {
     let fixture = Fixture::of(1).await;
     let session = Session::open(fixture.client()).await;

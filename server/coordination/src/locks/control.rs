@@ -155,7 +155,8 @@ impl Coordinator {
     }
 
     /// Changes the value of a holder or waiter. A candidate with a priority is not matched, because its client supplies the
-    /// value again when it is elected.
+    /// value again when it is elected. A semaphore's waiter is refused, because a rewritten key of a
+    /// semaphore counts as a holder.
     pub async fn proclaim(
         &self,
         caller: &Caller,
@@ -163,15 +164,29 @@ impl Coordinator {
         fencing_token: i64,
         value: String,
     ) -> Result<(), RpcError> {
-        let reaches_token = |it: &Status| {
-            it.queue()
-                .any(|it| it.pair.create_revision >= fencing_token)
+        let may_rewrite = |it: &Status| {
+            it.limit().is_none()
+                || it
+                    .front()
+                    .any(|it| it.pair.create_revision == fencing_token)
         };
-        let status = self.read_queue_for_write(caller, of, reaches_token).await?;
+        let is_enough = |it: &Status| {
+            may_rewrite(it)
+                && it
+                    .queue()
+                    .any(|it| it.pair.create_revision >= fencing_token)
+        };
+        let status = self.read_queue_for_write(caller, of, is_enough).await?;
         let own = status
             .queue()
             .find(|it| it.pair.create_revision == fencing_token);
         let key = &own.ok_or(RpcError::TokenNotFound)?.pair.key;
+        if !may_rewrite(&status) {
+            let why = format!(
+                "`fencing_token` {fencing_token} belongs to a waiter, but only a holder of permits can change its value"
+            );
+            return Err(RpcError::InvalidField(why.into()));
+        }
         let put = put_if_created(key, fencing_token, value.into());
         match self.rpc.write(caller, put).await?.succeeded {
             true => Ok(()),
