@@ -23,6 +23,8 @@ const REQUEST_COPIES: u64 = 2;
 const GRPC_COPIES: u64 = 2;
 /// Copies of a JSON response, which is converted from a gRPC response in a growing buffer.
 const JSON_COPIES: u64 = 5;
+/// Maximum length of a stream message that may exceed the share of streams.
+const MODERATE_MESSAGE_BYTES: usize = 256 << 10;
 
 static REQUEST_BYTES: AtomicU64 = AtomicU64::new(0);
 static RESPONSE_BYTES: AtomicU64 = AtomicU64::new(0);
@@ -152,6 +154,11 @@ impl StreamCharge {
         STREAM_BYTES.load(Relaxed) < stream_share()
     }
 
+    /// Whether a message of `length` has room.
+    pub fn has_room_for(length: usize) -> bool {
+        STREAM_BYTES.load(Relaxed) < stream_share_for(length)
+    }
+
     /// Returns the extension that the stream's response must carry.
     pub fn memory(&self) -> StreamMemory {
         self.held.clone()
@@ -169,7 +176,7 @@ impl StreamCharge {
             return true;
         }
         let bytes = length as u64 * self.copies;
-        let (held, max) = (self.held.0.load(Relaxed), stream_share());
+        let (held, max) = (self.held.0.load(Relaxed), stream_share_for(length));
         let replace = |total: u64| (total - held < max).then_some(total - held + bytes);
         let has_room = STREAM_BYTES.try_update(Relaxed, Relaxed, replace).is_ok();
         if has_room {
@@ -267,6 +274,16 @@ fn response_bytes(length: usize) -> u64 {
 
 fn stream_share() -> u64 {
     (client_capacity::free_bytes() / 4).max(SHARE_BYTES_MIN)
+}
+
+/// Stalled streams of large messages leave room for moderate ones, which would otherwise wait until
+/// all of those streams have been aborted.
+fn stream_share_for(length: usize) -> u64 {
+    let share = stream_share();
+    match length <= MODERATE_MESSAGE_BYTES {
+        true => share + share / 4,
+        false => share,
+    }
 }
 
 fn response_share(other_bytes: u64) -> u64 {

@@ -283,6 +283,21 @@ async fn watchers_that_never_read_lose_their_memory_to_another() {
 
 #[tokio::test]
 #[ignore = "slow"]
+async fn stalled_watchers_leave_room_for_a_moderate_message() {
+    let cluster = start_with_values(REPLAYED).await;
+    let (member, client) = (&cluster.members[0], cluster.members[0].client());
+    client.put("c/k", vec![b'a'; LARGE]).await.unwrap();
+    let _watchers = stall_watchers(member).await;
+    let request = FollowRequest {
+        prefix: "c/".into(),
+    };
+    let mut baton = BatonClient::new(client.channel());
+    let mut stream = baton.follow(request).await.unwrap().into_inner();
+    assert!(stream.message().await.unwrap().is_some());
+}
+
+#[tokio::test]
+#[ignore = "slow"]
 async fn an_aborted_watcher_resumes_without_losing_events() {
     let cluster = start_with_values(REPLAYED).await;
     let watchers = stall_watchers(&cluster.members[0]).await;

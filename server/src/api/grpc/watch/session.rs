@@ -89,8 +89,8 @@ struct Watch {
     is_replaying: bool,
     /// The watcher is in [`Session::behind`].
     is_queued: bool,
-    /// The position at which a batch was taken back for lack of memory.
-    starved_at: Option<i64>,
+    /// The position and the length of a batch that was taken back for lack of memory.
+    starved_at: Option<(i64, usize)>,
     /// Events were sent since the last progress tick.
     was_sent: bool,
     _charge: Charge,
@@ -535,7 +535,8 @@ impl Session {
             true => self.memory.try_resize(BATCH_BYTES),
             false => StreamCharge::has_room(),
         };
-        if !has_room && watch.starved_at == Some(position) {
+        let is_starved = |(at, length)| at == position && !StreamCharge::has_room_for(length);
+        if !has_room && watch.starved_at.is_some_and(is_starved) {
             self.behind.push_back(watch_id);
             tokio::time::sleep(MEMORY_POLL_INTERVAL).await;
             return Ok(());
@@ -549,7 +550,7 @@ impl Session {
             Read::Events(batch) if !self.memory.try_resize(batch.bytes) => {
                 watch.cursor.rewind(position);
                 // After a full-size batch, a small one may still fit.
-                watch.starved_at = (!has_room).then_some(position);
+                watch.starved_at = (!has_room).then_some((position, batch.bytes));
                 self.behind.push_back(watch_id);
             }
             Read::Events(batch) => {
