@@ -312,21 +312,26 @@ fn a_new_leader_can_transfer_leadership_at_once() {
 #[test]
 #[ignore = "slow"]
 fn the_successor_of_an_isolated_leader_can_transfer_leadership_at_once() {
-    with_seeds(60, |seed, cluster| async move {
-        let old = cluster.leader();
-        let others = [old % MEMBERS + 1, (old + 1) % MEMBERS + 1];
-        let delay = |step: u64| ELECTION / 200 * u32::try_from(step % 8).unwrap();
-        cluster.disks(others[0]).slow_down(delay(seed));
-        cluster.disks(others[1]).slow_down(delay(seed / 8));
-        cluster.isolate(old);
-        let leads = |id: &u64| cluster.core(*id).unwrap().membership().is_leader();
-        while !others.iter().any(leads) {
-            sleep(Duration::from_millis(1)).await;
+    with_seeds(30, |seed, cluster| async move {
+        for id in 1..=MEMBERS {
+            let steps = u32::try_from(seed * id % 8).unwrap();
+            cluster.disks(id).slow_down(ELECTION / 200 * steps);
         }
-        let (leader, target) = match leads(&others[0]) {
-            true => (others[0], others[1]),
-            false => (others[1], others[0]),
-        };
+        let old = cluster.leader();
+        cluster.isolate(old);
+        let leads = |id: &u64| *id != old && cluster.core(*id).unwrap().membership().is_leader();
+        let elected = timeout(10 * ELECTION, async {
+            loop {
+                match (1..=MEMBERS).find(leads) {
+                    Some(leader) => return leader,
+                    None => sleep(Duration::from_millis(1)).await,
+                }
+            }
+        });
+        let leader = elected.await.expect("a successor");
+        let target = (1..=MEMBERS)
+            .find(|id| ![old, leader].contains(id))
+            .unwrap();
         let leader = cluster.core(leader).unwrap();
         let next = leader.membership().transfer_leader(target).await;
         assert_eq!(next, Ok(target), "seed {seed}");

@@ -29,7 +29,12 @@ impl Session {
     /// Opens a session on the leader.
     async fn open(cluster: &Cluster) -> Self {
         cluster.publish_all().await;
-        let mut session = Self::on(cluster, cluster.leader(), 0);
+        Self::on(cluster, cluster.leader(), 0).another().await
+    }
+
+    /// Opens a session through the same services. A member's second set would repeat lease IDs.
+    async fn another(&self) -> Self {
+        let mut session = self.clone();
         let request = pb::OpenSessionRequest {
             ttl_ms: 600_000,
             ..Default::default()

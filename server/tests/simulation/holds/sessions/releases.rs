@@ -90,8 +90,8 @@ fn a_try_is_not_busy_because_of_a_hold_that_it_lists() {
 #[test]
 fn a_lagging_member_releases_a_listed_hold_of_another_session_that_it_has_not_seen() {
     with_cluster(1, async |cluster| {
-        let session = Session::open(&cluster).await.on_follower(&cluster).await;
         let earlier = Session::open(&cluster).await;
+        let session = earlier.another().await.on_follower(&cluster).await;
         cluster.isolate(session.core.member_id());
         earlier.holds(lock(1)).await;
         cluster.heal();
