@@ -3,7 +3,7 @@
 //! A client names a pending release in every acquisition and renewal until it has seen the result.
 //! Those calls wait for the release in flight, instead of proposing it again.
 
-use std::collections::hash_map::{Entry, HashMap};
+use std::collections::btree_map::{BTreeMap, Entry};
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -13,7 +13,7 @@ type HoldId = (i64, u64);
 
 /// The holds that a call is releasing, each with the calls that wait for it.
 #[derive(Default)]
-pub(crate) struct InFlightReleases(Mutex<HashMap<HoldId, Vec<oneshot::Sender<()>>>>);
+pub(crate) struct InFlightReleases(Mutex<BTreeMap<HoldId, Vec<oneshot::Sender<()>>>>);
 
 /// RAII guard of a release in flight.
 pub(super) struct InFlight<'a> {
