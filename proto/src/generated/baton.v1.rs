@@ -5003,7 +5003,8 @@ pub mod baton_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// Changes the `value` of a holder or waiter, such as the address that an election's leader publishes. The fencing token and the
-        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token.
+        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token, and with
+        /// `INVALID_ARGUMENT` for a semaphore's waiter.
         ///
         /// POST /v1/proclaim
         pub async fn proclaim(
@@ -7462,7 +7463,8 @@ pub mod baton_server {
             tonic::Status,
         >;
         /// Changes the `value` of a holder or waiter, such as the address that an election's leader publishes. The fencing token and the
-        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token.
+        /// position stay the same. Fails with `FAILED_PRECONDITION` if no entry in the wait queue has the token, and with
+        /// `INVALID_ARGUMENT` for a semaphore's waiter.
         ///
         /// POST /v1/proclaim
         async fn proclaim(
